@@ -12,7 +12,7 @@ public struct RequestCounts: Codable, Sendable, Equatable {
     /// nil: all requests for the model, including those that reached no site.
     public var site: String?
     public var answered = 0
-    /// Requests whose user got an error or a broken answer through no fault of their own.
+    /// Requests whose user got an error or a broken response through no fault of their own.
     public var failures = 0
     /// Attempts that the site failed, even if another site then answered.
     public var failedAttempts = 0
@@ -44,7 +44,7 @@ public struct RequestCounts: Codable, Sendable, Equatable {
 
 /// Counts the requests that came to this node in the last quarter of an hour, by model and site.
 ///
-/// Answers are counted from the journal, so only a failure takes the lock on an event loop. `now` is in monotonic nanoseconds.
+/// Successes are counted from the journal, so only a failure takes the lock on an event loop. `now` is in monotonic nanoseconds.
 public final class RecentRequests: Sendable {
     private struct Minute {
         var answered = 0
@@ -81,8 +81,6 @@ public final class RecentRequests: Sendable {
     private static let minutes: UInt64 = 15
     private let state = Locked(State())
 
-    init() {}
-
     /// Counts the answered requests among `records` whose entry node is `entry`.
     public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {
         var counts: [(model: String, site: String?, count: Int)] = []
@@ -105,8 +103,8 @@ public final class RecentRequests: Sendable {
 
     /// - Parameter site: the site that is to blame, if any.
     func failed(_ model: String, at site: String?, user: String, _ reason: String, now: UInt64) {
-        for place in Set([nil, site]) {
-            update(model, place, reason, now: now) {
+        for countedSite in Set([nil, site]) {
+            update(model, countedSite, reason, now: now) {
                 $0.failures += 1
                 if $0.users.count < Self.usersPerMinute { $0.users.insert(user.hashValue) }
             }

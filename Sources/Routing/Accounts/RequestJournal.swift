@@ -113,8 +113,8 @@ package final class RecordRing: @unchecked Sendable {
     }
 
     deinit {
-        for place in taken.load(ordering: .relaxed)..<put.load(ordering: .relaxed) {
-            (slots + place % capacity).deinitialize(count: 1)
+        for index in taken.load(ordering: .relaxed)..<put.load(ordering: .relaxed) {
+            (slots + index % capacity).deinitialize(count: 1)
         }
         slots.deallocate()
     }
@@ -130,20 +130,20 @@ package final class RecordRing: @unchecked Sendable {
     @discardableResult
     package func put(_ record: consuming RequestRecord) -> Bool {
         guard hasRoom else { return false }
-        let place = put.load(ordering: .relaxed)
-        (slots + place & (capacity - 1)).initialize(to: record)
-        put.store(place + 1, ordering: .sequentiallyConsistent)
+        let index = put.load(ordering: .relaxed)
+        (slots + index & (capacity - 1)).initialize(to: record)
+        put.store(index + 1, ordering: .sequentiallyConsistent)
         return true
     }
 
     /// Moves all records to the end of `records`. Only one thread at a time may call this.
     package func take(into records: inout [RequestRecord]) {
         let end = put.load(ordering: .acquiring)
-        var place = taken.load(ordering: .relaxed)
-        records.reserveCapacity(records.count + end - place)
-        while place < end {
-            records.append((slots + place & (capacity - 1)).move())
-            place += 1
+        var index = taken.load(ordering: .relaxed)
+        records.reserveCapacity(records.count + end - index)
+        while index < end {
+            records.append((slots + index & (capacity - 1)).move())
+            index += 1
         }
         taken.store(end, ordering: .releasing)
     }

@@ -138,17 +138,17 @@ public final class ServedVariant: Sendable {
 public final class ParameterText: Sendable {
     let json: [UInt8]
     /// Cached value of `recordText`.
-    private let described = Locked<String?>(nil)
+    private let cachedText = Locked<String?>(nil)
 
     /// - Parameter json: a JSON object, as returned by `InferenceBody.parameters`.
     public init(json: [UInt8]) { self.json = json }
 
     /// The digest of the parameters and the disclosed ones, as JSON for a signed record. Computed once.
     var recordText: String {
-        if let known = described.withLock({ $0 }) { return known }
-        let made = RequestParameters(json: json)?.recordText ?? "null"
-        described.withLock { $0 = made }
-        return made
+        if let known = cachedText.withLock({ $0 }) { return known }
+        let text = RequestParameters(json: json)?.recordText ?? "null"
+        cachedText.withLock { $0 = text }
+        return text
     }
 }
 

@@ -16,12 +16,12 @@ final class ResponseTap {
 
         /// Drops counts that are implausible for the size of the request and response. Another site's counts are not trusted blindly, because
         /// they are charged to the user's quota.
-        func within(promptBytes: Int, answerBytes: Int) -> ReportedUsage {
+        func within(promptBytes: Int, responseBytes: Int) -> ReportedUsage {
             var reportedUsage = self
             if let input = inputTokens, input > ResponseTap.maxTokenCount(in: promptBytes) {
                 (reportedUsage.inputTokens, reportedUsage.cachedTokens) = (nil, nil)
             }
-            if let output = outputTokens, output > ResponseTap.maxTokenCount(in: answerBytes) {
+            if let output = outputTokens, output > ResponseTap.maxTokenCount(in: responseBytes) {
                 reportedUsage.outputTokens = nil
             }
             return reportedUsage
@@ -41,23 +41,23 @@ final class ResponseTap {
     /// Maximum number of bytes of the `usage` object that are parsed.
     private static let usageBytes = 512
 
-    /// What the response reports, if `isRead`. Not an optional, which would be copied by generic code.
+    /// What the response reports, if `isParsed`. Not an optional, which would be copied by generic code.
     private var found = ReportedUsage()
-    private var isRead = false
+    private var isParsed = false
     /// The end of a response that arrives in parts: at least its last `tailBytes`, or all from its last event with text on.
     private var memory: UnsafeMutableRawPointer?
     private var capacity = 0
     private var tailCount = 0
     /// What the first `headBytes` report, once they have left `memory`.
-    private var ofHead: ReportedUsage?
+    private var headUsage: ReportedUsage?
     /// Maximum size of the tail buffer. The slack avoids moving the tail for every chunk of a stream.
-    private static let tailRoom = tailBytes + 512
+    private static let maxTailBytes = tailBytes + 512
     /// Size of the response so far, in bytes.
     private(set) var bytes = 0
     /// Arrival time of the first chunk in monotonic nanoseconds, or 0 if none has arrived.
     private(set) var firstAt: UInt64 = 0
     /// Number of events that carry text, which approximates the number of tokens.
-    var pieces = 0
+    var textEvents = 0
 
     deinit { memory?.deallocate() }
 
@@ -66,32 +66,32 @@ final class ResponseTap {
         tailCount = 0
         bytes = 0
         firstAt = 0
-        pieces = 0
-        isRead = false
-        ofHead = nil
+        textEvents = 0
+        isParsed = false
+        headUsage = nil
     }
 
     /// Whether any part of a response has arrived.
-    var hasAnswer: Bool { firstAt != 0 }
+    var hasResponse: Bool { firstAt != 0 }
 
     /// Reads a response that arrived in one piece, without copying it.
     func observe(whole body: UnsafeRawBufferPointer, now: UInt64) {
         (firstAt, bytes) = (max(now, 1), body.count)
-        (found, isRead) = (Self.read(body, ofHead: nil), true)
+        (found, isParsed) = (Self.read(body, headUsage: nil), true)
     }
 
     func observe(_ part: UnsafeRawBufferPointer, now: UInt64) {
         guard let source = part.baseAddress, !part.isEmpty else { return }
         if firstAt == 0 { firstAt = max(now, 1) }
         let added = min(part.count, Self.tailBytes)
-        let tail = reserve(min(tailCount + part.count, Self.tailRoom))
-        if ofHead == nil, added < part.count || tailCount + added > Self.tailRoom {
+        let tail = reserve(min(tailCount + part.count, Self.maxTailBytes))
+        if headUsage == nil, added < part.count || tailCount + added > Self.maxTailBytes {
             if tailCount < Self.headBytes {
                 (tail + tailCount).copyMemory(from: source, byteCount: Self.headBytes - tailCount)
             }
             readHead(count: Self.headBytes)
         }
-        if tailCount + added > Self.tailRoom {
+        if tailCount + added > Self.maxTailBytes {
             let retainedBytes = Self.tailBytes - added
             tail.copyMemory(from: tail + tailCount - retainedBytes, byteCount: retainedBytes)
             tailCount = retainedBytes
@@ -99,28 +99,28 @@ final class ResponseTap {
         (tail + tailCount).copyMemory(from: source + part.count - added, byteCount: added)
         tailCount += added
         bytes &+= part.count
-        isRead = false
+        isParsed = false
     }
 
     /// Like `observe`, for events that all carry generated text. Servers report the counts and the finish reason in the last such event or after it, so
-    /// only what precedes the first of them is read, and nothing before the last is kept. A long stream then holds one event instead of `tailRoom`.
+    /// only what precedes the first of them is read, and nothing before the last is kept. A long stream then holds one event instead of `maxTailBytes`.
     func observe(text events: UnsafeRawBufferPointer, now: UInt64) {
         guard bytes > 0, events.count <= Self.tailBytes, let source = events.baseAddress else {
             return observe(events, now: now)
         }
-        if ofHead == nil { readHead(count: min(tailCount, Self.headBytes)) }
+        if headUsage == nil { readHead(count: min(tailCount, Self.headBytes)) }
         tailCount = 0
         if capacity > 4 * events.count + 128 { capacity = 0 }
         reserve(events.count).copyMemory(from: source, byteCount: events.count)
         tailCount = events.count
         bytes &+= events.count
-        isRead = false
+        isParsed = false
     }
 
     @inline(__always)
     private func reserve(_ count: Int) -> UnsafeMutableRawPointer {
         if let memory, capacity >= count { return memory }
-        return reallocate(min(max(count + 64, 2 * capacity), Self.tailRoom))
+        return reallocate(min(max(count + 64, 2 * capacity), Self.maxTailBytes))
     }
 
     @inline(never)
@@ -140,29 +140,31 @@ final class ResponseTap {
         let head = UnsafeRawBufferPointer(start: memory, count: count)
         var reportedUsage = Self.counts(head)
         reportedUsage.finish = Self.finish(head)
-        ofHead = reportedUsage
+        headUsage = reportedUsage
     }
 
     var reportedUsage: ReportedUsage {
-        if !isRead {
-            (found, isRead) = (Self.read(UnsafeRawBufferPointer(start: memory, count: tailCount), ofHead: ofHead), true)
+        if !isParsed {
+            (found, isParsed) = (
+                Self.read(UnsafeRawBufferPointer(start: memory, count: tailCount), headUsage: headUsage), true
+            )
         }
         return found
     }
 
-    /// - Parameter ofHead: nil if `bytes` begin with the head.
-    private static func read(_ bytes: UnsafeRawBufferPointer, ofHead: ReportedUsage?) -> ReportedUsage {
+    /// - Parameter headUsage: nil if `bytes` begin with the head.
+    private static func read(_ bytes: UnsafeRawBufferPointer, headUsage: ReportedUsage?) -> ReportedUsage {
         let head = UnsafeRawBufferPointer(rebasing: bytes.prefix(headBytes))
         let tail = UnsafeRawBufferPointer(rebasing: bytes.suffix(tailBytes))
         var reportedUsage = counts(tail)
         // Anthropic streams report the prompt tokens at the start.
         if reportedUsage.inputTokens == nil || reportedUsage.outputTokens == nil {
-            let first = ofHead ?? counts(head)
+            let first = headUsage ?? counts(head)
             reportedUsage.inputTokens = reportedUsage.inputTokens ?? first.inputTokens
             reportedUsage.outputTokens = reportedUsage.outputTokens ?? first.outputTokens
             reportedUsage.cachedTokens = reportedUsage.cachedTokens ?? first.cachedTokens
         }
-        reportedUsage.finish = finish(tail) ?? (ofHead == nil ? finish(head) : ofHead?.finish)
+        reportedUsage.finish = finish(tail) ?? (headUsage == nil ? finish(head) : headUsage?.finish)
         return reportedUsage
     }
 
@@ -273,7 +275,7 @@ struct UsageCounts {
                     guard let quote = memchr(base + at + 1, 0x22, bytes.count - at - 1) else { return }
                     at = UnsafeRawPointer(quote) - base
                 } while Self.isEscaped(at, bytes)
-                note(start..<at, bytes)
+                store(start..<at, bytes)
             default: break
             }
             at += 1
@@ -288,7 +290,7 @@ struct UsageCounts {
     }
 
     /// Stores the number after a member name, if the name is known and the number is valid.
-    private mutating func note(_ name: Range<Int>, _ bytes: UnsafeRawBufferPointer) {
+    private mutating func store(_ name: Range<Int>, _ bytes: UnsafeRawBufferPointer) {
         var at = name.upperBound + 1
         while at < bytes.count, bytes[at] == 32 { at += 1 }
         guard at < bytes.count, bytes[at] == UInt8(ascii: ":") else { return }
@@ -302,7 +304,7 @@ struct UsageCounts {
         }
         // A number at the very end may be truncated.
         guard at > start, at < bytes.count, !(48...57).contains(bytes[at]), let base = bytes.baseAddress else { return }
-        func note(_ count: Count) {
+        func store(_ count: Count) {
             if count.name.utf8CodeUnitCount == name.count,
                 memcmp(base + name.lowerBound, count.name.utf8Start, name.count) == 0
             {
@@ -310,14 +312,14 @@ struct UsageCounts {
             }
         }
         switch bytes[name.lowerBound] {
-        case UInt8(ascii: "p"): note(.promptTokens)
-        case UInt8(ascii: "i"): note(.inputTokens)
-        case UInt8(ascii: "o"): note(.outputTokens)
+        case UInt8(ascii: "p"): store(.promptTokens)
+        case UInt8(ascii: "i"): store(.inputTokens)
+        case UInt8(ascii: "o"): store(.outputTokens)
         case UInt8(ascii: "c"):
-            note(.completionTokens)
-            note(.cachedTokens)
-            note(.cacheReadInputTokens)
-            note(.cacheCreationInputTokens)
+            store(.completionTokens)
+            store(.cachedTokens)
+            store(.cacheReadInputTokens)
+            store(.cacheCreationInputTokens)
         default: break
         }
     }
@@ -325,10 +327,10 @@ struct UsageCounts {
 
 extension TokenCount {
     /// Reads the usage from a complete response. Missing counts are zero.
-    public init(reportedBy answer: [UInt8]) {
-        let notes = ResponseTap()
-        answer.withUnsafeBytes { notes.observe(whole: $0, now: 1) }
-        let reportedUsage = notes.reportedUsage
+    public init(reportedBy response: [UInt8]) {
+        let tap = ResponseTap()
+        response.withUnsafeBytes { tap.observe(whole: $0, now: 1) }
+        let reportedUsage = tap.reportedUsage
         self.init(
             input: reportedUsage.inputTokens ?? 0, output: reportedUsage.outputTokens ?? 0,
             cached: reportedUsage.cachedTokens ?? 0,

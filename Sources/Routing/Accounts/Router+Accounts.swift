@@ -3,7 +3,7 @@ import Gossip
 import Transport
 
 /// The part of a response that one node produced.
-struct AnswerPart {
+struct ResponsePart {
     let server: NodeID
     let tokens: TokenCount
     /// Arrival time of the first chunk, in monotonic nanoseconds.
@@ -35,8 +35,8 @@ extension Router {
     /// Attaches the details of a local run to the last part of the response, if there is one.
     @inline(never)
     func recordRun(of request: InferenceRequest, by model: LocalModel) {
-        guard signsRecords, journal != nil, request.inFlight.notes.hasAnswer else { return }
-        let reportedUsage = request.inFlight.notes.reportedUsage
+        guard signsRecords, journal != nil, request.inFlight.tap.hasResponse else { return }
+        let reportedUsage = request.inFlight.tap.reportedUsage
         request.inFlight.attachRun(
             RequestRun(
                 variant: model.served, endpointSite: request.endpointSite, parameters: request.parameters,
@@ -47,35 +47,37 @@ extension Router {
     /// Records that a node produced all or part of the response.
     @inline(never)
     func recordPart(in request: InferenceRequest, _ attempt: Attempt) {
-        guard request.inFlight.notes.hasAnswer else { return }
+        guard request.inFlight.tap.hasResponse else { return }
         switch attempt {
         case .answered, .interrupted, .broken, .clientGone: break
         case .refused, .failed: return
         }
         request.inFlight.addPart(
-            AnswerPart(
+            ResponsePart(
                 server: request.inFlight.target ?? me,
-                tokens: tokens(of: request, request.inFlight.notes, from: request.inFlight.target ?? me),
-                firstAt: request.inFlight.notes.firstAt,
+                tokens: tokens(of: request, request.inFlight.tap, from: request.inFlight.target ?? me),
+                firstAt: request.inFlight.tap.firstAt,
                 isDirect: request.endpointSite != nil, isContinuation: request.isContinuation))
     }
 
     /// The token counts that the server reported. Missing ones are estimated from the response.
-    private func tokens(of request: InferenceRequest, _ notes: ResponseTap, from server: NodeID) -> TokenCount {
-        var reportedUsage = notes.reportedUsage
+    private func tokens(of request: InferenceRequest, _ tap: ResponseTap, from server: NodeID) -> TokenCount {
+        var reportedUsage = tap.reportedUsage
         if server != me, server.siteName != me.siteName {
             reportedUsage = reportedUsage.within(
-                promptBytes: request.upstreamForm.generatedBody?.bytes.count ?? request.body.count, answerBytes: notes.bytes)
+                promptBytes: request.upstreamForm.generatedBody?.bytes.count ?? request.body.count, responseBytes: tap.bytes)
         }
         let generatesText = request.route.generatesText
-        let pieces = request.isStream ? notes.pieces : generatesText ? notes.bytes / 4 : 0
+        let textEvents = request.isStream ? tap.textEvents : generatesText ? tap.bytes / 4 : 0
         // A Messages stream starts with counts that do not include the output yet.
-        let isCut = request.isStream && generatesText && reportedUsage.finish == nil
-        let output = isCut ? max(reportedUsage.outputTokens ?? 0, pieces) : reportedUsage.outputTokens ?? pieces
+        let isTruncated = request.isStream && generatesText && reportedUsage.finish == nil
+        let output =
+            isTruncated ? max(reportedUsage.outputTokens ?? 0, textEvents) : reportedUsage.outputTokens ?? textEvents
         return TokenCount(
             input: reportedUsage.inputTokens ?? request.needs.promptTokens, output: output,
             cached: reportedUsage.cachedTokens ?? 0,
-            isEstimated: reportedUsage.inputTokens == nil || isCut || generatesText && reportedUsage.outputTokens == nil)
+            isEstimated: reportedUsage.inputTokens == nil || isTruncated
+                || generatesText && reportedUsage.outputTokens == nil)
     }
 
     /// Records a finished request for which this node is the entry node.
@@ -145,7 +147,7 @@ extension Router {
 
     /// The record of one node's part of a response.
     private func record(
-        of request: InferenceRequest, at: UInt64, _ labels: SharedLabels, _ part: borrowing AnswerPart
+        of request: InferenceRequest, at: UInt64, _ labels: SharedLabels, _ part: borrowing ResponsePart
     ) -> RequestRecord {
         var record = record(of: request, at: at, labels)
         record.tokens = part.tokens
@@ -156,8 +158,8 @@ extension Router {
 
     /// Arrival time of a request, in milliseconds since 1970.
     private func arrivalTime(_ request: InferenceRequest) -> UInt64 {
-        let passed = request.loop.now &- request.inFlight.startedAt
-        return (mesh_realtime_ns() &- passed) / 1_000_000
+        let elapsed = request.loop.now &- request.inFlight.startedAt
+        return (mesh_realtime_ns() &- elapsed) / 1_000_000
     }
 
     private func variantText(_ server: NodeID, _ routes: ModelRoutes) -> String {
@@ -198,7 +200,8 @@ extension Router {
         let isRetried = failure.map { request.isRetried?($0) == true } ?? false
         if let failure {
             if failure.kind == .clientGone {
-                progress.receipt.outcome = progress.runsOn ? "clientGone: the task runs on at the endpoint" : "clientGone"
+                progress.receipt.outcome =
+                    progress.taskKeepsRunning ? "clientGone: the task runs on at the endpoint" : "clientGone"
                 counters.clientsGone.increment()
             } else if isRetried {
                 progress.receipt.outcome = "retried: \(failure.message)"
@@ -206,7 +209,7 @@ extension Router {
             } else {
                 progress.receipt.outcome = "failed: \(failure.message)"
                 counters.failed.increment()
-                if failure.isOurs {
+                if failure.isMeshFault {
                     recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
                 }
             }
@@ -243,11 +246,11 @@ extension ReceiptTrail {
         guard failure.kind == .unreachable || failure.kind == .deadline,
             let mark = marks.last(where: { if case .failed? = $0.ended { true } else { false } })
         else { return nil }
-        return (mark.direct ?? mark.picked.map { among(mark.leg)[$0.index].node })?.siteName
+        return node(of: mark)?.siteName
     }
 }
 
 extension RoutingFailure {
     /// Whether the failure is the mesh's fault rather than the user's. A model that is starting does not count.
-    var isOurs: Bool { self.status >= 500 && !(self.kind == .noneRunning && self.site != nil) }
+    var isMeshFault: Bool { self.status >= 500 && !(self.kind == .noneRunning && self.site != nil) }
 }

@@ -13,7 +13,8 @@ final class BatchPreemption {
 
     /// Returns nil if the request cannot be retried, because its client receives part of the response early.
     static func of(_ request: InferenceRequest, at gate: Gate) -> BatchPreemption? {
-        request.yields && !request.isStream && !request.sink.isHeadCommitted ? BatchPreemption(request, at: gate) : nil
+        request.isPreemptible && !request.isStream && !request.sink.isHeadCommitted
+            ? BatchPreemption(request, at: gate) : nil
     }
 
     private init(_ request: InferenceRequest, at gate: Gate) {

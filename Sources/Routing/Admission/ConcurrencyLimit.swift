@@ -8,7 +8,7 @@ import Base
 struct ConcurrencyLimit: Sendable {
     struct Settings: Sendable, Equatable {
         /// The initial limit. It is low, so that the first samples establish the baseline.
-        var first = 4
+        var initial = 4
         /// Upper bound of the limit.
         var maximum = 256
         /// A median signals overload if it exceeds the baseline both by this factor and by `slackSeconds`.
@@ -34,13 +34,13 @@ struct ConcurrencyLimit: Sendable {
     private var value: Double
     private var samples: [Double] = []
     private var windowStartedAt: UInt64 = 0
-    private var wasUsed = false
+    private var wasSaturated = false
     /// The limit doubles until its first decrease.
     private var hasDecreased = false
     /// When the limit last changed. Requests that began earlier ran under another limit and are ignored.
-    private var changed: UInt64 = 0
+    private var changedAt: UInt64 = 0
     private var baselines = [Double](repeating: .infinity, count: Int(memorySlots))
-    private var bestSlot: UInt64 = 0
+    private var latestSlot: UInt64 = 0
     private var lastProbe: UInt64 = 0
     /// The limit to restore after the current probe.
     private var limitBeforeProbe: Double?
@@ -48,7 +48,7 @@ struct ConcurrencyLimit: Sendable {
     init(settings: Settings = Settings()) {
         self.settings = settings
         maximum = max(settings.maximum, 1)
-        value = Double(min(max(settings.first, 1), maximum))
+        value = Double(min(max(settings.initial, 1), maximum))
     }
 
     var limit: Int { max(1, Int(value)) }
@@ -66,13 +66,13 @@ struct ConcurrencyLimit: Sendable {
     ///   - startedAt: when it was sent to the backend, in monotonic nanoseconds.
     ///   - running: requests on the backend now, including this one.
     mutating func sample(startedAt: UInt64, now: UInt64, promptTokens: Int, running: Int) {
-        guard now > startedAt, startedAt >= changed else { return }
+        guard now > startedAt, startedAt >= changedAt else { return }
         if samples.isEmpty {
             windowStartedAt = now
-            wasUsed = false
+            wasSaturated = false
         }
         if lastProbe == 0 { lastProbe = now }
-        if running * 4 >= limit * 3 { wasUsed = true }
+        if running * 4 >= limit * 3 { wasSaturated = true }
         let seconds = Double(now - startedAt) * 1e-9
         if samples.count < Self.maxSamples {
             samples.append(seconds / (1 + Double(max(promptTokens, 0)) / settings.promptTokens))
@@ -84,11 +84,11 @@ struct ConcurrencyLimit: Sendable {
         samples.sort()
         let median = samples[samples.count / 2]
         samples.removeAll(keepingCapacity: true)
-        close(median, now)
+        closeWindow(median, now)
     }
 
-    private mutating func close(_ median: Double, _ now: UInt64) {
-        remember(median, now)
+    private mutating func closeWindow(_ median: Double, _ now: UInt64) {
+        recordBaseline(median, now)
         if let limitBeforeProbe {
             // The probe has finished.
             self.limitBeforeProbe = nil
@@ -99,7 +99,7 @@ struct ConcurrencyLimit: Sendable {
             hasDecreased = true
             return set(value * settings.decrease, now)
         }
-        guard wasUsed else {
+        guard wasSaturated else {
             // A window with spare capacity counts as a probe.
             lastProbe = now
             return
@@ -116,15 +116,15 @@ struct ConcurrencyLimit: Sendable {
 
     private mutating func set(_ wanted: Double, _ now: UInt64) {
         value = min(max(wanted, 1), Double(maximum))
-        changed = now
+        changedAt = now
     }
 
-    private mutating func remember(_ median: Double, _ now: UInt64) {
+    private mutating func recordBaseline(_ median: Double, _ now: UInt64) {
         let slot = now / (settings.memoryNanoseconds / Self.memorySlots)
-        if slot > bestSlot {
-            let forgotten = min(slot - bestSlot, Self.memorySlots)
+        if slot > latestSlot {
+            let forgotten = min(slot - latestSlot, Self.memorySlots)
             for back in 0..<forgotten { baselines[Int((slot - back) % Self.memorySlots)] = .infinity }
-            bestSlot = slot
+            latestSlot = slot
         }
         baselines[Int(slot % Self.memorySlots)] = min(baselines[Int(slot % Self.memorySlots)], median)
     }
@@ -152,7 +152,7 @@ struct ServiceRate: Sendable {
     /// Records that a request released its slot.
     ///
     /// - Parameter isFull: whether another request took the slot immediately.
-    mutating func left(slots: Int, isFull: Bool, now: UInt64) {
+    mutating func slotReleased(slots: Int, isFull: Bool, now: UInt64) {
         if let since {
             let seconds = Double(now > since ? now - since : 0) * 1e-9 * Double(max(slots, 1))
             samples = min(samples + 1, max(Self.rounds * slots, Self.minSamples))
@@ -178,8 +178,6 @@ final class GenerationSpeed: Sendable {
     private static let weight = 0.1
 
     private let measured = Locked<(tokensPerSecond: Double?, firstTokenSeconds: Double?)>((nil, nil))
-
-    init() {}
 
     /// Nil until the first measurement.
     var tokensPerSecond: Double? { measured.withLock { $0.tokensPerSecond } }

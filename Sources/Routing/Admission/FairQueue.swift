@@ -9,7 +9,6 @@ struct FairQueue<Element> {
         var capacity = 256
         /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
         var batchShare = 0.125
-        init() {}
     }
 
     struct Ticket: Equatable {
@@ -91,7 +90,7 @@ struct FairQueue<Element> {
 /// The queued requests of one priority, served round robin across entry sites and, within a site, across users.
 struct RoundRobinQueue<Element> {
     struct Ticket: Equatable {
-        fileprivate let place: Int
+        fileprivate let index: Int
         fileprivate let serial: UInt64
     }
 
@@ -136,69 +135,70 @@ struct RoundRobinQueue<Element> {
     }
 
     mutating func add(_ element: Element, entry: UInt64, user: UInt64, cost: Int) -> Ticket {
-        let site = sites.place(of: entry) ?? sites.insert(entry, Site(users: DeficitRing(quantum: quantum)))
-        let owner = sites[site].users.place(of: user) ?? sites[site].users.insert(user, User())
+        let site = sites.index(of: entry) ?? sites.insert(entry, Site(users: DeficitRing(quantum: quantum)))
+        let userIndex = sites[site].users.index(of: user) ?? sites[site].users.insert(user, User())
         serial += 1
-        let last = sites[site].users[owner].last
-        let newEntry = Entry(element: element, cost: cost, site: site, user: owner, previous: last, next: -1, serial: serial)
-        let place: Int
+        let last = sites[site].users[userIndex].last
+        let newEntry = Entry(
+            element: element, cost: cost, site: site, user: userIndex, previous: last, next: -1, serial: serial)
+        let index: Int
         if let reused = free.popLast() {
-            place = reused
-            entries[place] = newEntry
+            index = reused
+            entries[index] = newEntry
         } else {
-            place = entries.count
+            index = entries.count
             entries.append(newEntry)
         }
-        if last >= 0 { entries[last].next = place } else { sites[site].users[owner].first = place }
-        sites[site].users[owner].last = place
-        sites[site].users[owner].count += 1
+        if last >= 0 { entries[last].next = index } else { sites[site].users[userIndex].first = index }
+        sites[site].users[userIndex].last = index
+        sites[site].users[userIndex].count += 1
         sites[site].count += 1
         count += 1
-        return Ticket(place: place, serial: serial)
+        return Ticket(index: index, serial: serial)
     }
 
     /// The cost of the next request, or nil if the queue is empty.
     mutating func nextCost() -> Int? {
-        guard let (_, _, place) = pick() else { return nil }
-        return entries[place].cost
+        guard let (_, _, index) = pick() else { return nil }
+        return entries[index].cost
     }
 
     mutating func next() -> Element? {
-        guard let (site, user, place) = pick() else { return nil }
-        sites[site].users.charge(user, entries[place].cost)
-        sites.charge(site, entries[place].cost)
-        return take(place)
+        guard let (site, user, index) = pick() else { return nil }
+        sites[site].users.charge(user, entries[index].cost)
+        sites.charge(site, entries[index].cost)
+        return take(index)
     }
 
     /// Removes a request without charging its cost. Returns false if it was already dequeued.
     mutating func remove(_ ticket: Ticket) -> Bool {
-        guard entries.indices.contains(ticket.place), entries[ticket.place].serial == ticket.serial,
-            entries[ticket.place].element != nil
+        guard entries.indices.contains(ticket.index), entries[ticket.index].serial == ticket.serial,
+            entries[ticket.index].element != nil
         else { return false }
-        _ = take(ticket.place)
+        _ = take(ticket.index)
         return true
     }
 
     /// Number of requests that would be served before a new one from this user, assuming similar costs.
     func ahead(entry: UInt64, user: UInt64) -> Int {
-        let site = sites.place(of: entry).map { sites[$0] }
-        let own = site.flatMap { site in site.users.place(of: user).map { site.users[$0].count } } ?? 0
-        let others = max((site?.users.count ?? 0) - (own > 0 ? 1 : 0), 0)
+        let site = sites.index(of: entry).map { sites[$0] }
+        let queuedByUser = site.flatMap { site in site.users.index(of: user).map { site.users[$0].count } } ?? 0
+        let others = max((site?.users.count ?? 0) - (queuedByUser > 0 ? 1 : 0), 0)
         // Each of this user's turns follows one turn of every other user that has enough requests.
-        let inSite = min(site?.count ?? 0, own + (own + 1) * others)
+        let inSite = min(site?.count ?? 0, queuedByUser + (queuedByUser + 1) * others)
         let otherSites = max(sites.count - (site == nil ? 0 : 1), 0)
         return min(count, inSite + (inSite + 1) * otherSites)
     }
 
-    private mutating func pick() -> (site: Int, user: Int, place: Int)? {
+    private mutating func pick() -> (site: Int, user: Int, index: Int)? {
         guard count > 0, let site = sites.turn(), let user = sites[site].users.turn() else { return nil }
         return (site, user, sites[site].users[user].first)
     }
 
-    private mutating func take(_ place: Int) -> Element? {
-        let entry = entries[place]
-        let element = entries[place].element
-        entries[place].element = nil
+    private mutating func take(_ index: Int) -> Element? {
+        let entry = entries[index]
+        let element = entries[index].element
+        entries[index].element = nil
         if entry.previous >= 0 {
             entries[entry.previous].next = entry.next
         } else {
@@ -209,7 +209,7 @@ struct RoundRobinQueue<Element> {
         } else {
             sites[entry.site].users[entry.user].last = entry.previous
         }
-        free.append(place)
+        free.append(index)
         count -= 1
         sites[entry.site].users[entry.user].count -= 1
         sites[entry.site].count -= 1
@@ -219,9 +219,9 @@ struct RoundRobinQueue<Element> {
             return element
         }
         if !sites[entry.site].users[entry.user].isWaiting {
-            sites[entry.site].users.settle(entry.user, keeping: Self.maxDebtors)
+            sites[entry.site].users.removeIfNotInDebt(entry.user, keeping: Self.maxDebtors)
         }
-        if !sites[entry.site].isWaiting { sites.settle(entry.site, keeping: Self.maxDebtors) }
+        if !sites[entry.site].isWaiting { sites.removeIfNotInDebt(entry.site, keeping: Self.maxDebtors) }
         return element
     }
 
@@ -254,7 +254,7 @@ struct DeficitRing<Flow: ScheduledFlow> {
     let quantum: Int
     private var nodes: [Node] = []
     private var free: [Int] = []
-    private var places: [UInt64: Int] = [:]
+    private var indexByKey: [UInt64: Int] = [:]
     /// Index of the flow whose turn it is, or -1 if the ring is empty.
     private var current = -1
 
@@ -264,45 +264,45 @@ struct DeficitRing<Flow: ScheduledFlow> {
     }
 
     /// Number of flows that are backlogged or in debt.
-    var count: Int { places.count }
+    var count: Int { indexByKey.count }
 
-    func place(of key: UInt64) -> Int? { places[key] }
+    func index(of key: UInt64) -> Int? { indexByKey[key] }
 
-    subscript(place: Int) -> Flow {
-        get { nodes[place].flow }
-        _modify { yield &nodes[place].flow }
+    subscript(index: Int) -> Flow {
+        get { nodes[index].flow }
+        _modify { yield &nodes[index].flow }
     }
 
     /// Adds a flow at the end of the round.
     mutating func insert(_ key: UInt64, _ flow: Flow) -> Int {
-        precondition(places[key] == nil, "the key is already in the ring")
+        precondition(indexByKey[key] == nil, "the key is already in the ring")
         var node = Node(key: key, flow: flow, deficit: quantum, previous: 0, next: 0)
-        let place: Int
+        let index: Int
         if let reused = free.popLast() {
-            place = reused
-            nodes[place] = node
+            index = reused
+            nodes[index] = node
         } else {
-            place = nodes.count
+            index = nodes.count
             nodes.append(node)
         }
         if current < 0 {
-            node.previous = place
-            node.next = place
-            current = place
+            node.previous = index
+            node.next = index
+            current = index
         } else {
             node.previous = nodes[current].previous
             node.next = current
-            nodes[node.previous].next = place
-            nodes[current].previous = place
+            nodes[node.previous].next = index
+            nodes[current].previous = index
         }
-        nodes[place] = node
-        places[key] = place
-        return place
+        nodes[index] = node
+        indexByKey[key] = index
+        return index
     }
 
     /// Returns the flow whose turn it is, or nil if all are idle. Returns the same flow until `charge` is called.
     mutating func turn() -> Int? {
-        var passed = 0
+        var visited = 0
         while current >= 0 {
             if nodes[current].deficit > 0 {
                 if nodes[current].flow.isWaiting { return current }
@@ -312,11 +312,11 @@ struct DeficitRing<Flow: ScheduledFlow> {
             }
             nodes[current].deficit += quantum
             current = nodes[current].next
-            passed += 1
+            visited += 1
             // After a round in which no flow could be served, skip all further such rounds in one step.
-            if passed >= count {
+            if visited >= count {
                 skipRounds()
-                passed = 0
+                visited = 0
             }
         }
         return nil
@@ -325,33 +325,33 @@ struct DeficitRing<Flow: ScheduledFlow> {
     /// Advances by as many rounds as it takes for a backlogged flow to repay its debt.
     private mutating func skipRounds() {
         var rounds = Int.max
-        for place in places.values where nodes[place].flow.isWaiting {
-            let deficit = nodes[place].deficit
+        for index in indexByKey.values where nodes[index].flow.isWaiting {
+            let deficit = nodes[index].deficit
             rounds = min(rounds, deficit > 0 ? 0 : -deficit / quantum + 1)
         }
         guard rounds > 0, rounds < Int.max else { return }
-        for place in places.values { nodes[place].deficit += rounds * quantum }
+        for index in indexByKey.values { nodes[index].deficit += rounds * quantum }
     }
 
     /// Charges a flow for the work served in its turn.
-    mutating func charge(_ place: Int, _ cost: Int) { nodes[place].deficit -= cost }
+    mutating func charge(_ index: Int, _ cost: Int) { nodes[index].deficit -= cost }
 
     /// Removes a flow that went idle, unless it is in debt and there is room to remember that.
-    mutating func settle(_ place: Int, keeping maximum: Int) {
-        precondition(!nodes[place].flow.isWaiting, "cannot settle a flow with queued work")
-        if nodes[place].deficit > 0 || count > maximum { remove(place) }
+    mutating func removeIfNotInDebt(_ index: Int, keeping maximum: Int) {
+        precondition(!nodes[index].flow.isWaiting, "cannot settle a flow with queued work")
+        if nodes[index].deficit > 0 || count > maximum { remove(index) }
     }
 
-    private mutating func remove(_ place: Int) {
-        let node = nodes[place]
-        places[node.key] = nil
-        free.append(place)
-        if node.next == place {
+    private mutating func remove(_ index: Int) {
+        let node = nodes[index]
+        indexByKey[node.key] = nil
+        free.append(index)
+        if node.next == index {
             current = -1
             return
         }
         nodes[node.previous].next = node.next
         nodes[node.next].previous = node.previous
-        if current == place { current = node.next }
+        if current == index { current = node.next }
     }
 }

@@ -30,7 +30,7 @@ public final class Gate: Sendable {
         var interactiveQueued = 0
         var interactiveQueuedSince: UInt64 = 0
         /// Running batch requests that can be preempted, and those that are about to yield their slots.
-        var yieldable = 0
+        var preemptible = 0
         var yielding = 0
         /// Arrival time of the last interactive request in monotonic nanoseconds, or 0 if there was none.
         var interactiveAt: UInt64 = 0
@@ -203,7 +203,7 @@ public final class Gate: Sendable {
     ) -> Bool {
         guard limit > now else { return true }
         // Batch requests are preempted for interactive ones, so their duration does not matter.
-        if request.priority == .interactive, state.yieldable > state.interactiveQueued { return false }
+        if request.priority == .interactive, state.preemptible > state.interactiveQueued { return false }
         let turn = state.queue.ahead(of: request) + 1
         guard let seconds = state.rate.seconds(for: turn, slots: state.slots, now: now) else { return false }
         return seconds * 1e9 > Double(limit - now)
@@ -213,12 +213,12 @@ public final class Gate: Sendable {
         state.withLock { $0.statistics.waited.add(Double(nanoseconds) * 1e-9) }
     }
 
-    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, _ why: Refusal) -> Refusal {
+    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, _ refusal: Refusal) -> Refusal {
         state.withLock {
-            $0.statistics.refused[why, default: 0] += 1
+            $0.statistics.refused[refusal, default: 0] += 1
             if $0.queue.remove(ticket) { report($0) }
         }
-        return why
+        return refusal
     }
 
     /// Releases a slot, handing it to the next queued request if there is one.
@@ -227,13 +227,13 @@ public final class Gate: Sendable {
         while true {
             let successor: OneShotWaiter? = state.withLock { state in
                 if state.running <= state.slots, let next = state.queue.next() {
-                    state.rate.left(slots: state.slots, isFull: true, now: now)
+                    state.rate.slotReleased(slots: state.slots, isFull: true, now: now)
                     report(state)
                     return next
                 }
                 state.running -= 1
                 precondition(state.running >= 0, "a slot was released twice")
-                state.rate.left(slots: state.slots, isFull: !state.hasRoom, now: now)
+                state.rate.slotReleased(slots: state.slots, isFull: !state.hasRoom, now: now)
                 report(state)
                 return nil
             }
@@ -250,12 +250,12 @@ public final class Gate: Sendable {
     private func interactiveLeftQueue() { state.withLock { $0.interactiveQueued -= 1 } }
 
     /// Registers a running request that can be preempted. Must be balanced by one `endPreemptible`.
-    func beginPreemptible() { state.withLock { $0.yieldable += 1 } }
+    func beginPreemptible() { state.withLock { $0.preemptible += 1 } }
 
     /// - Parameter hasYielded: whether `claimYield` returned true.
     func endPreemptible(hasYielded: Bool) {
         state.withLock { state in
-            state.yieldable -= 1
+            state.preemptible -= 1
             if hasYielded { state.yielding -= 1 }
         }
     }
@@ -336,12 +336,12 @@ extension Gate {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
             let isFree = state.hasRoom && state.queue.isEmpty
-            let newcomer = AdmissionRequest(entry: 0, user: 0)
+            let newRequest = AdmissionRequest(entry: 0, user: 0)
             return AdmissionState(
                 configuredSlots: state.cap, slots: state.slots, running: state.running,
                 interactive: state.queue.count(.interactive), batch: state.queue.count(.batch),
                 expectedSeconds: isFree
-                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newcomer) + 1, slots: state.slots, now: now),
+                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newRequest) + 1, slots: state.slots, now: now),
                 statistics: state.statistics)
         }
     }

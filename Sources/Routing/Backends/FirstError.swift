@@ -84,9 +84,9 @@ extension WireValue {
 
 /// Classifies a FIRST gateway's error: either the request is at fault and the client gets the error, or the site is and another site may be
 /// tried.
-enum FirstVerdict {
+enum GatewayErrorAction {
     /// The final response to the request, with a body in OpenAI's format.
-    case answer(status: Int, body: String)
+    case respond(status: Int, body: String)
     /// Another site may succeed. `operatorMessage` is for this site's operators.
     case failure(RoutingFailure, operatorMessage: String?)
 
@@ -102,8 +102,8 @@ enum FirstVerdict {
         let summary = "the FIRST gateway of site \(site): \(error.message)"
         switch error.status {
         case 401, 403:
-            let why = "the FIRST gateway refuses site \(site)'s own account for this model: \(error.message)"
-            self = .failure(RoutingFailure(.unreachable, status: 502, why), operatorMessage: why)
+            let message = "the FIRST gateway refuses site \(site)'s own account for this model: \(error.message)"
+            self = .failure(RoutingFailure(.unreachable, status: 502, message), operatorMessage: message)
         case 404, 405, 501:
             self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 400 where error.code == "unsupported_framework":
@@ -122,7 +122,7 @@ enum FirstVerdict {
                     .noneRunning, status: 503, summary, retryAfterSeconds: retryAfterSeconds ?? Self.retryAfterSeconds),
                 operatorMessage: nil)
         case 400..<500:
-            self = .answer(status: error.status, body: Self.body(error, type: "invalid_request_error"))
+            self = .respond(status: error.status, body: Self.body(error, type: "invalid_request_error"))
         default:
             let status = (500..<600).contains(error.status) ? error.status : 502
             self = .failure(RoutingFailure(.unreachable, status: status, summary), operatorMessage: nil)
@@ -140,7 +140,7 @@ enum FirstVerdict {
             failure.answer = (429, "application/json", Array(upstream.body.utf8))
             self = .failure(failure, operatorMessage: nil)
         case 400..<500:
-            self = .answer(status: upstream.status, body: upstream.body)
+            self = .respond(status: upstream.status, body: upstream.body)
         default:
             var failure = RoutingFailure(.unreachable, status: upstream.status, summary)
             failure.answer = (upstream.status, "application/json", Array(upstream.body.utf8))
@@ -155,7 +155,7 @@ enum FirstVerdict {
 
 /// An `{"error":{…}}` body in OpenAI's format.
 func openAIError(message: String, type: String, parameter: String? = nil, code: String?) -> String {
-    return #"{"error":{"message":"# + jsonQuoted(message) + #","type":"# + jsonQuoted(type) + #","param":"#
+    #"{"error":{"message":"# + jsonQuoted(message) + #","type":"# + jsonQuoted(type) + #","param":"#
         + jsonQuoted(parameter)
         + #","code":"# + jsonQuoted(code) + "}}"
 }

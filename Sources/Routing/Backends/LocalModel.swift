@@ -1,7 +1,6 @@
 import Base
 import CLinux
 import Gossip
-import Synchronization
 import Transport
 
 /// What runs a model.
@@ -35,7 +34,7 @@ public final class LocalModel: Sendable {
     /// The starter for a server that loads the model on its first request.
     let loader = Starter(.loadedByServer)
     let refused = LearnedRefusals()
-    private let lastSeen = Locked<Observation?>(nil)
+    private let lastObservation = Locked<Observation?>(nil)
     private let installedHooks = Locked<ModelHooks?>(nil)
 
     /// The node's services for a model.
@@ -48,7 +47,7 @@ public final class LocalModel: Sendable {
         let saveStartState: @Sendable (PersistedStartState) -> Void
     }
     private let current: Locked<ServedVariant>
-    private let seenLoad = Locked<(running: Int, waiting: Int)>((0, 0))
+    private let serverLoad = Locked<(running: Int, waiting: Int)>((0, 0))
 
     package init(
         declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?, starter: Starter? = nil
@@ -65,7 +64,7 @@ public final class LocalModel: Sendable {
 
     /// How the model is started when it is not running; nil if it cannot be.
     public var starter: Starter? {
-        configuredStarter ?? (lastSeen.withLock { $0?.loadsOnRequest } == true ? loader : nil)
+        configuredStarter ?? (lastObservation.withLock { $0?.loadsOnRequest } == true ? loader : nil)
     }
 
     /// Whether requests keep running after their clients disconnect: Globus Compute cannot stop a function that does not stop itself.
@@ -75,7 +74,7 @@ public final class LocalModel: Sendable {
 
     /// Whether the model is served by this directly connected server.
     public func runs(on server: InferenceServer) -> Bool {
-        if case .server(let own) = backend { own === server } else { false }
+        if case .server(let current) = backend { current === server } else { false }
     }
 
     public var variant: Variant { served.variant }
@@ -87,42 +86,43 @@ public final class LocalModel: Sendable {
 
     /// Applies an observation of the server; returns true if anything changed.
     package func observe(_ observation: Observation) -> Bool {
-        lastSeen.withLock { $0 = observation }
-        let seen = starter?.seen(observation, now: mesh_monotonic_ns()) ?? observation
-        if declaredSlots == nil, let slots = seen.slots, slots > 0, slots != gate.snapshot.configuredSlots {
+        lastObservation.withLock { $0 = observation }
+        let observed = starter?.adjust(observation, now: mesh_monotonic_ns()) ?? observation
+        if declaredSlots == nil, let slots = observed.slots, slots > 0, slots != gate.snapshot.configuredSlots {
             gate.resize(slots: slots)
         }
         gate.load.learn(
-            walltimeEnds: Self.walltimeEnd(in: seen.walltimeRemainingSeconds), tokensPerSecond: gate.speed.tokensPerSecond)
+            walltimeEnds: Self.walltimeEnd(in: observed.walltimeRemainingSeconds),
+            tokensPerSecond: gate.speed.tokensPerSecond)
         return current.withLock { current in
             let variant = current.variant
             // Read under this lock, because `declare` may run concurrently.
             var next = declaration.withLock { $0 }
             next.start = starter?.offer
-            next.state = seen.state
-            next.etaSeconds = seen.etaSeconds
-            next.stateReason = seen.reason
-            next.walltimeRemainingSeconds = seen.walltimeRemainingSeconds
-            if next.contextTokens.value == nil { next.contextTokens = Fact(seen.contextTokens, .observed) }
+            next.state = observed.state
+            next.etaSeconds = observed.etaSeconds
+            next.stateReason = observed.reason
+            next.walltimeRemainingSeconds = observed.walltimeRemainingSeconds
+            if next.contextTokens.value == nil { next.contextTokens = Fact(observed.contextTokens, .observed) }
             let declared = next.capabilities.value
             // Declared capabilities are treated as complete, except for those that few servers have.
-            let found = declared == nil ? seen.abilities.has : seen.abilities.has.intersection(.rare)
+            let found = declared == nil ? observed.abilities.has : observed.abilities.has.intersection(.rare)
             if !found.isEmpty {
                 next.capabilities = Fact(
                     (declared ?? []) + found.names.filter { declared?.contains($0) != true },
                     declared == nil ? .observed : .declared)
             }
-            if declared == nil { next.lacks = seen.abilities.lacks.names }
-            if next.engine.value == nil { next.engine = Fact(seen.engine, .observed) }
-            if next.engineVersion.value == nil { next.engineVersion = Fact(seen.engineVersion, .observed) }
-            if next.dtype.value == nil { next.dtype = Fact(seen.dtype, .observed) }
-            if next.repository.value == nil { next.repository = Fact(seen.repository, .observed) }
+            if declared == nil { next.lacks = observed.abilities.lacks.names }
+            if next.engine.value == nil { next.engine = Fact(observed.engine, .observed) }
+            if next.engineVersion.value == nil { next.engineVersion = Fact(observed.engineVersion, .observed) }
+            if next.dtype.value == nil { next.dtype = Fact(observed.dtype, .observed) }
+            if next.repository.value == nil { next.repository = Fact(observed.repository, .observed) }
             if case .tasks(let backend) = backend, next.direct != nil {
                 // The direct offer is useless to others until there is a function to submit to.
                 if let function = backend.function { next.direct?.function = function } else { next.direct = nil }
             }
             // Keep what a server reported earlier while it is down.
-            if seen.state != .running {
+            if observed.state != .running {
                 if next.contextTokens.value == nil { next.contextTokens = variant.contextTokens }
                 if next.capabilities.value == nil {
                     next.capabilities = variant.capabilities
@@ -147,8 +147,8 @@ public final class LocalModel: Sendable {
             $0 = variant
             $0.direct = direct
         }
-        if let seen = lastSeen.withLock({ $0 }) {
-            _ = observe(seen)
+        if let observed = lastObservation.withLock({ $0 }) {
+            _ = observe(observed)
         } else {
             current.withLock { $0 = ServedVariant(variant) }
         }
@@ -174,52 +174,52 @@ public final class LocalModel: Sendable {
         log: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
         remembered: PersistedStartState?, saveStartState: @escaping @Sendable (PersistedStartState) -> Void
     ) {
-        let own = ModelHooks(
+        let hooks = ModelHooks(
             changed: changed, spawn: spawn, log: log, mayStart: mayStart, others: others, saveStartState: saveStartState)
         if let remembered {
-            starter?.remember(
-                remembered, now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000)
+            starter?.restore(
+                remembered, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
         }
-        installedHooks.withLock { $0 = own }
+        installedHooks.withLock { $0 = hooks }
     }
 
     /// The node's services for this model; nil until they are installed.
     var hooks: ModelHooks? { installedHooks.withLock { $0 } }
 
     /// The unmodified state that the server or scheduler last reported.
-    var lastState: ModelState? { lastSeen.withLock { $0?.state } }
+    var lastState: ModelState? { lastObservation.withLock { $0?.state } }
 
     /// Whether the server reports any requests, including those that bypassed this node.
-    var serverIsBusy: Bool { seenLoad.withLock { $0.running + $0.waiting > 0 } }
+    var serverIsBusy: Bool { serverLoad.withLock { $0.running + $0.waiting > 0 } }
 
     func spawn(_ body: @escaping @Sendable (WorkerContext) async -> Void) { installedHooks.withLock { $0 }?.spawn(body) }
 
     /// Re-evaluates the last observation after a start has begun or failed.
     func startStateDidChange() {
-        guard let seen = lastSeen.withLock({ $0 }), observe(seen) else { return }
+        guard let observed = lastObservation.withLock({ $0 }), observe(observed) else { return }
         installedHooks.withLock { $0 }?.changed()
     }
 
     /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
-    func hasLoaded(_ properties: ServerProperties) {
-        guard var seen = lastSeen.withLock({ $0 }) else { return }
-        seen.state = .running
-        seen.reason = nil
-        properties.add(to: &seen)
-        if observe(seen) { installedHooks.withLock { $0 }?.changed() }
+    func didLoad(_ properties: ServerProperties) {
+        guard var observed = lastObservation.withLock({ $0 }) else { return }
+        observed.state = .running
+        observed.reason = nil
+        properties.add(to: &observed)
+        if observe(observed) { installedHooks.withLock { $0 }?.changed() }
     }
 
     /// Records the server's request counts, which include requests that bypassed this node.
-    package func observeLoad(running: Int, waiting: Int) { seenLoad.withLock { $0 = (running, waiting) } }
+    package func observeLoad(running: Int, waiting: Int) { serverLoad.withLock { $0 = (running, waiting) } }
 
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {
-        let gated = gate.snapshot
-        let seen = seenLoad.withLock { $0 }
+        let snapshot = gate.snapshot
+        let observed = serverLoad.withLock { $0 }
         var load = ModelLoad(
-            id: id, slots: gated.slots, running: max(gated.running, min(seen.running, gated.slots)),
-            waiting: max(gated.interactive + gated.batch, seen.waiting))
-        load.queueSeconds = gated.expectedSeconds.map { ($0 * 10).rounded() / 10 }
+            id: id, slots: snapshot.slots, running: max(snapshot.running, min(observed.running, snapshot.slots)),
+            waiting: max(snapshot.interactive + snapshot.batch, observed.waiting))
+        load.queueSeconds = snapshot.expectedSeconds.map { ($0 * 10).rounded() / 10 }
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }

@@ -103,10 +103,10 @@ package struct ServerProperties: Decodable, Equatable {
     }
 
     /// Merges these properties into a model's observation.
-    package func add(to seen: inout Observation) {
-        seen.slots = slots
-        if let contextTokens { seen.contextTokens = contextTokens }
-        seen.abilities.record(.images, acceptsImages)
-        seen.abilities.record(.audio, acceptsAudio)
+    package func add(to observation: inout Observation) {
+        observation.slots = slots
+        if let contextTokens { observation.contextTokens = contextTokens }
+        observation.abilities.record(.images, acceptsImages)
+        observation.abilities.record(.audio, acceptsAudio)
     }
 }

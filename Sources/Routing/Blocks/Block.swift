@@ -169,11 +169,11 @@ public final class BlockSet: Sendable {
     public func published(_ variant: Variant, nowSeconds: UInt64) -> Variant {
         let isBlocked = model(variant.id, nowSeconds: nowSeconds) != nil
         guard isBlocked || isolation(nowSeconds: nowSeconds) != nil else { return variant }
-        var shown = variant
-        shown.state = .maintenance
-        shown.stateReason = isBlocked ? "blocked by the site's operator" : "the node is isolated by its operator"
-        shown.direct = nil
-        return shown
+        var published = variant
+        published.state = .maintenance
+        published.stateReason = isBlocked ? "blocked by the site's operator" : "the node is isolated by its operator"
+        published.direct = nil
+        return published
     }
 
     /// A key over the inputs of `published`. The catalog changes when it does.
@@ -185,7 +185,7 @@ public final class BlockSet: Sendable {
 /// The active blocks of this node, shared by all its components. If there are none, a lookup costs one atomic load.
 public final class Blocks: Sendable {
     private let isSet = Atomic<Bool>(false)
-    private let held = Locked<BlockSet?>(nil)
+    private let blockSet = Locked<BlockSet?>(nil)
 
     public init() {}
 
@@ -194,11 +194,11 @@ public final class Blocks: Sendable {
         @inline(__always) get { isSet.load(ordering: .acquiring) ? locked() : nil }
     }
 
-    private func locked() -> BlockSet? { held.withLock { $0 } }
+    private func locked() -> BlockSet? { blockSet.withLock { $0 } }
 
     /// Applies to all later lookups. In-flight requests need `Router.enforceBlocks`.
     public func set(_ blocks: [Block]) {
-        held.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks) }
+        blockSet.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks) }
         isSet.store(!blocks.isEmpty, ordering: .releasing)
     }
 }
@@ -216,10 +216,10 @@ extension Router {
         guard !ended.isEmpty else { return }
         counters.ended.add(ended.count, ordering: .relaxed)
         let alarm = Alarm(loop: worker.loop)
-        let limit = worker.loop.now &+ Self.endingNanoseconds
+        let limit = worker.loop.now &+ Self.gracePeriodNanoseconds
         while worker.loop.now < limit {
             await alarm.sleep(nanoseconds: 20_000_000)
-            ended.removeAll { $0.request.place < 0 || $0.request.serial != $0.serial || $0.request.block == nil }
+            ended.removeAll { $0.request.registryIndex < 0 || $0.request.serial != $0.serial || $0.request.block == nil }
             if ended.isEmpty { return }
         }
         // These clients do not read, or send very slowly, so they cannot receive an error.
@@ -229,14 +229,14 @@ extension Router {
     }
 
     /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
-    private static let endingNanoseconds: UInt64 = 4_000_000_000
+    private static let gracePeriodNanoseconds: UInt64 = 4_000_000_000
 
     /// Seconds since 1970.
     static var nowSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
 
     /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
     @inline(never)
-    func ended(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
+    func interruptionFailure(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
         if let block = inFlight.block { return RoutingFailure(block, at: me) }
         guard error?.code == .revoked else { return nil }
         let failure = RoutingFailure(
@@ -246,8 +246,8 @@ extension Router {
 
     /// The outcome of a cancelled attempt: the client disconnected, or a block ended the request.
     @inline(never)
-    func lost(_ inFlight: InFlightRequest) -> Attempt {
-        if !inFlight.isAbandoned, let failure = ended(nil, inFlight, site: me.site) { return .failed(failure) }
+    func cancelledAttempt(_ inFlight: InFlightRequest) -> Attempt {
+        if !inFlight.isAbandoned, let failure = interruptionFailure(nil, inFlight, site: me.site) { return .failed(failure) }
         return .clientGone
     }
 }

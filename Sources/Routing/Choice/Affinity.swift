@@ -20,7 +20,7 @@ public enum AffinityKey {
             return nonzero(hash(UnsafeRawBufferPointer(rebasing: body[range]), seed ^ 2))
         }
         guard let range = scan.prompt, !range.isEmpty else { return 0 }
-        let end = beginning(of: range, isList: body[range.lowerBound] == 0x5B, firstTurnEnd: scan.firstTurnEnd)
+        let end = prefixEnd(of: range, isList: body[range.lowerBound] == 0x5B, firstTurnEnd: scan.firstTurnEnd)
         return nonzero(hash(UnsafeRawBufferPointer(rebasing: body[range.lowerBound..<end]), seed ^ 3))
     }
 
@@ -36,7 +36,7 @@ public enum AffinityKey {
     }
 
     /// The end of what later turns of the same conversation repeat.
-    private static func beginning(of prompt: Range<Int>, isList: Bool, firstTurnEnd: Int) -> Int {
+    private static func prefixEnd(of prompt: Range<Int>, isList: Bool, firstTurnEnd: Int) -> Int {
         guard isList else { return min(prompt.upperBound, prompt.lowerBound + plainBytes) }
         let end = firstTurnEnd > prompt.lowerBound ? min(firstTurnEnd, prompt.upperBound) : prompt.upperBound
         return min(end, prompt.lowerBound + maxBytes)
@@ -102,34 +102,34 @@ extension Choice {
     ///
     /// Uses rendezvous hashing (Thaler and Ravishankar 1998) with bounded load (Mirrokni, Thorup and Zadimoghaddam 2018): the first candidate in
     /// the key's order that is more likely free than not. No candidate is therefore overloaded for the sake of its cache.
-    func affine(_ field: inout Field, _ needs: RequestNeeds) -> AffinityMatch? {
+    func affinityMatch(_ shortlist: inout Shortlist, _ needs: RequestNeeds) -> AffinityMatch? {
         guard needs.affinity != 0, needs.policy == .best || needs.policy == .latency else { return nil }
         let saved = Double(needs.promptTokens) / settings.promptTokensPerSecond
         var best: Int?
         var bestWeight: UInt64 = 0
-        Field.forEach(in: field.all) { index in
-            let tag = field.tag(index)
+        Shortlist.forEach(in: shortlist.all) { index in
+            let tag = shortlist.tag(index)
             let weight =
                 tag == needs.servedBy
                 ? UInt64.max : Self.mix(needs.affinity ^ UInt64(tag) &* 0x9e37_79b9_7f4a_7c15) >> 1
-            guard best == nil || weight > bestWeight, field.reading(index).chance > 0.5 else { return }
+            guard best == nil || weight > bestWeight, shortlist.estimate(index).chance > 0.5 else { return }
             best = index
             bestWeight = weight
         }
         return best.map { index in
-            let isKnown = field.tag(index) == needs.servedBy
+            let isKnown = shortlist.tag(index) == needs.servedBy
             // A guess is right only if the same prefix arrived through other nodes, so count half the saving.
             return AffinityMatch(index: index, isKnown: isKnown, savedSeconds: isKnown ? saved : saved / 2)
         }
     }
 
     /// The first pinned site with a free slot, or else the first pinned site.
-    func pinned(_ field: inout Field, _ candidates: [Candidate], _ needs: RequestNeeds) -> Picked? {
+    func pinned(_ shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds) -> Picked? {
         var first: Int?
         for site in needs.order ?? [] {
             for index in candidates.indices
-            where field.all & (1 << UInt64(index)) != 0 && candidates[index].node.siteName == site {
-                if field.reading(index).chance > 0.5 { return Picked(index: index, reason: .pinned, hasRoom: true) }
+            where shortlist.all & (1 << UInt64(index)) != 0 && candidates[index].node.siteName == site {
+                if shortlist.estimate(index).chance > 0.5 { return Picked(index: index, reason: .pinned, hasRoom: true) }
                 if first == nil { first = index }
             }
         }

@@ -45,9 +45,9 @@ public final class Candidate: Sendable {
         self.variant = variant
         capabilities = variant.capabilities.value.map { Capabilities(names: $0) }
         // A declared list is complete. A probed list only adds the rare capabilities.
-        let isWhole = variant.capabilities.provenance == .declared
+        let isDeclared = variant.capabilities.provenance == .declared
         usableCapabilities =
-            isWhole
+            isDeclared
             ? capabilities ?? []
             : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
         self.load = load
@@ -95,7 +95,6 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
     case endsTooSoon(leftSeconds: Double, neededSeconds: Double)
     /// The model's routing policy names other sites.
     case notPinned
-    case alreadyTried
     case failedLately
 
     public var description: String {
@@ -107,7 +106,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .forbidden(let refusal): refusal.description
         case .blocked(let block): block.exclusion
         case .notVouched(let refusal): refusal.description
-        case .highAssurance(let api): Self.ownNodeOnly(api)
+        case .highAssurance(let api): Self.highAssuranceMessage(api)
         case .data(let refusal): refusal.description
         case .localOnly: "the site serves this model to its own users only"
         case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
@@ -119,13 +118,12 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
         case .endsTooSoon(let left, let needed):
             "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(needed, 1e6).rounded(.up))) s"
         case .notPinned: "the model's routing policy names other sites"
-        case .alreadyTried: "already tried for this request"
         case .failedLately: "it failed recently"
         }
     }
 
     /// Explains why a high-assurance model cannot be used through another node.
-    static func ownNodeOnly(_ api: String?) -> String {
+    static func highAssuranceMessage(_ api: String?) -> String {
         "it does not accept users authenticated by another node (highAssurance): "
             + "use its site's own API\(api.map { " at \($0)" } ?? "")"
     }

@@ -10,7 +10,7 @@ extension Choice {
     ) -> Exclusion? {
         if let sites = needs.sites, !sites.contains(candidate.node.siteName) { return .siteNotAllowed }
         if let block = block(on: candidate, for: needs) { return .blocked(block) }
-        if let refused = policyExclusion(of: candidate, for: needs) { return refused }
+        if let excluded = policyExclusion(of: candidate, for: needs) { return excluded }
         if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
         if candidate.isDraining, !candidate.isLocal { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
@@ -90,14 +90,14 @@ extension Choice {
         if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
         if needs.ignoresAccess { return nil }
         guard let vouching = candidate.vouching, let user = needs.user?.identity else {
-            return refused(candidate, needs.user?.identity, needs)
+            return accessExclusion(candidate, needs.user?.identity, needs)
         }
         if let refusal = vouching.refusal(of: user) { return .notVouched(refusal) }
         // The site's rules see the user as this node presents them.
-        return candidate.variant.access.isEmpty ? nil : refused(candidate, vouching.seen(user), needs)
+        return candidate.variant.access.isEmpty ? nil : accessExclusion(candidate, vouching.seen(user), needs)
     }
 
-    private func refused(_ candidate: Candidate, _ user: UserIdentity?, _ needs: RequestNeeds) -> Exclusion? {
+    private func accessExclusion(_ candidate: Candidate, _ user: UserIdentity?, _ needs: RequestNeeds) -> Exclusion? {
         if candidate.variant.access.isEmpty { return nil }
         return candidate.variant.access.refusal(of: user, nowSeconds: needs.nowSeconds).map { .forbidden($0) }
     }

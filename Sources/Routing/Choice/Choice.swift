@@ -149,14 +149,17 @@ public struct Choice: Sendable {
         _ candidates: [Candidate], _ loads: Span<LiveLoad.Sample>, for needs: RequestNeeds, tried: UInt64 = 0, now: UInt64,
         random: inout some RandomNumberGenerator
     ) -> Picked? {
-        precondition(candidates.count <= Field.maxCandidates, "a model has at most \(Field.maxCandidates) candidates")
+        precondition(
+            candidates.count <= Shortlist.maxCandidates, "a model has at most \(Shortlist.maxCandidates) candidates")
         precondition(candidates.count == loads.count, "each candidate has its load")
         return loads.withUnsafeBufferPointer { loads in
             if let home = localFastPath(candidates, loads, needs, tried: tried, now: now) { return home }
-            return withUnsafeTemporaryAllocation(of: Reading.self, capacity: candidates.count) { readings in
-                guard var field = field(candidates, loads, needs, tried: tried, readings, now: now) else { return nil }
-                let isOnly = field.count == 1 && tried == 0
-                guard let found = pick(from: &field, candidates, needs, random: &random) else { return nil }
+            return withUnsafeTemporaryAllocation(of: CandidateEstimate.self, capacity: candidates.count) { estimates in
+                guard var shortlist = shortlist(candidates, loads, needs, tried: tried, estimates, now: now) else {
+                    return nil
+                }
+                let isOnly = shortlist.count == 1 && tried == 0
+                guard let found = pick(from: &shortlist, candidates, needs, random: &random) else { return nil }
                 let isPinned = needs.sites?.count == 1 || needs.policy == .pinned
                 let reason: RouteReason = isPinned ? .pinned : isOnly && found.reason != .home ? .only : found.reason
                 return Picked(index: found.index, reason: reason, hasRoom: found.hasRoom)
@@ -181,19 +184,20 @@ public struct Choice: Sendable {
     }
 
     private func pick(
-        from field: inout Field, _ candidates: [Candidate], _ needs: RequestNeeds, random: inout some RandomNumberGenerator
+        from shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds,
+        random: inout some RandomNumberGenerator
     ) -> Picked? {
-        if needs.policy == .pinned { return pinned(&field, candidates, needs) }
-        let affine = affine(&field, needs)
-        if let home = field.home, needs.policy == .best || needs.policy == .home {
-            let hasRoom = field.load(home).free > 0
+        if needs.policy == .pinned { return pinned(&shortlist, candidates, needs) }
+        let affinityMatch = affinityMatch(&shortlist, needs)
+        if let home = shortlist.home, needs.policy == .best || needs.policy == .home {
+            let hasRoom = shortlist.load(home).free > 0
             // With this policy, requests queue locally before they go elsewhere.
             if needs.policy == .home { return Picked(index: home, reason: .home, hasRoom: hasRoom) }
             if hasRoom {
-                guard let affine, affine.isKnown, affine.index != home,
-                    cost(field.reading(affine.index), of: 1) < affine.savedSeconds
+                guard let affinityMatch, affinityMatch.isKnown, affinityMatch.index != home,
+                    cost(shortlist.estimate(affinityMatch.index), of: 1) < affinityMatch.savedSeconds
                 else { return Picked(index: home, reason: .home, hasRoom: true) }
-                return Picked(index: affine.index, reason: .affinity, hasRoom: true)
+                return Picked(index: affinityMatch.index, reason: .affinity, hasRoom: true)
             }
         }
         // The last-slot penalty protects other requests, but `latency` optimizes only this one.
@@ -202,21 +206,23 @@ public struct Choice: Sendable {
             guard tier != 0 else { return nil }
             let drawn =
                 needs.policy == .spread
-                ? spread(&field, tier, random: &random)
-                : soonest(&field, tier, affine, lastSlotSeconds: lastSlot, random: &random)
+                ? spread(&shortlist, tier, random: &random)
+                : fastestCandidate(&shortlist, tier, affinityMatch, lastSlotSeconds: lastSlot, random: &random)
             return drawn.map { index in
-                let reason: RouteReason = index == field.home ? .home : index == affine?.index ? .affinity : .spill
+                let reason: RouteReason =
+                    index == shortlist.home ? .home : index == affinityMatch?.index ? .affinity : .spill
                 return Picked(index: index, reason: reason, hasRoom: true)
             }
         }
         // Use linked federations only if our own has no room.
-        if let own = drawn(from: field.own) ?? drawn(from: field.all & ~field.own) { return own }
-        if let brief = drawn(from: field.brief) {
-            return candidates.isLocal(brief.index) ? Picked(index: brief.index, reason: .home, hasRoom: true) : brief
+        if let own = drawn(from: shortlist.own) ?? drawn(from: shortlist.all & ~shortlist.own) { return own }
+        if let endingSoon = drawn(from: shortlist.endingSoon) {
+            return candidates.isLocal(endingSoon.index)
+                ? Picked(index: endingSoon.index, reason: .home, hasRoom: true) : endingSoon
         }
         // All seem full.
-        let shortest = shortestQueue(&field, field.own != 0 ? field.own : field.all)
-        return Picked(index: shortest, reason: shortest == field.home ? .home : .spill, hasRoom: false)
+        let shortest = shortestQueue(&shortlist, shortlist.own != 0 ? shortlist.own : shortlist.all)
+        return Picked(index: shortest, reason: shortest == shortlist.home ? .home : .spill, hasRoom: false)
     }
 }
 
@@ -228,10 +234,7 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
 
     public mutating func next() -> UInt64 {
         state &+= 0x9e37_79b9_7f4a_7c15
-        var mixed = state
-        mixed = (mixed ^ (mixed >> 30)) &* 0xbf58_476d_1ce4_e5b9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94d0_49bb_1331_11eb
-        return mixed ^ (mixed >> 31)
+        return Choice.mix(state)
     }
 }
 
@@ -240,20 +243,20 @@ extension Choice {
     /// Whether a candidate is in backoff after failures. After the backoff, one request at a time tests whether it has recovered.
     func isInBackoff(_ load: LiveLoad.Sample, now: UInt64) -> Bool {
         guard load.failed != 0 else { return false }
-        let rest = min(settings.failureRest << UInt64(min(max(load.failures - 1, 0), 16)), settings.longestRest)
-        if now &- load.failed < rest || load.failed > now { return load.failed <= now }
+        let backoff = min(settings.failureRest << UInt64(min(max(load.failures - 1, 0), 16)), settings.longestRest)
+        if now &- load.failed < backoff || load.failed > now { return load.failed <= now }
         return load.failures > 1 && load.tried > load.failed && now &- load.tried < settings.failureRest
     }
 
     /// The probability that a candidate has a free slot. The last report, minus requests sent since, decays with age towards the long-term mean
     /// and becomes less certain. Without any report it is 0.5.
-    func chance(_ load: LiveLoad.Sample, now: UInt64) -> Double { chance(load, trust(load, now: now), now: now) }
+    func chance(_ load: LiveLoad.Sample, now: UInt64) -> Double { chance(load, reportWeight(load, now: now), now: now) }
 
-    func chance(_ load: LiveLoad.Sample, _ trust: Double, now: UInt64) -> Double {
+    func chance(_ load: LiveLoad.Sample, _ reportWeight: Double, now: UInt64) -> Double {
         let share = slowStartShare(load, now: now)
         guard load.heard > 0 else { return 0.5 * share }
-        let variance = max(load.freeVariance, 1) * (1 - trust * trust) + 0.01
-        let distance = expectedFree(load, trust) - 0.5
+        let variance = max(load.freeVariance, 1) * (1 - reportWeight * reportWeight) + 0.01
+        let distance = expectedFree(load, reportWeight) - 0.5
         return (0.5 + 0.5 * distance / (variance + distance * distance).squareRoot()) * share
     }
 
@@ -263,8 +266,8 @@ extension Choice {
         return max(Double(now - load.recovered) / Double(settings.slowStart), 0.1)
     }
 
-    func expectedFree(_ load: LiveLoad.Sample, _ trust: Double) -> Double {
-        Double(load.free) * trust + load.meanFree * (1 - trust)
+    func expectedFree(_ load: LiveLoad.Sample, _ reportWeight: Double) -> Double {
+        Double(load.free) * reportWeight + load.meanFree * (1 - reportWeight)
     }
 
     /// The round-trip time to another node, in seconds.
@@ -273,7 +276,7 @@ extension Choice {
     }
 
     /// The recent excess of the time to first byte over the normal value. It decays with age, so that the candidate is tried again.
-    func late(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+    func excessLatency(_ load: LiveLoad.Sample, now: UInt64) -> Double {
         guard load.lateSeconds > settings.usualFirstByteSeconds else { return 0 }
         let age = now > load.lateAt ? Double(now - load.lateAt) : 0
         return (load.lateSeconds - settings.usualFirstByteSeconds) * Double(settings.firstByteHalfLife)
@@ -281,17 +284,17 @@ extension Choice {
     }
 
     /// The weight of the last load report, which falls with its age.
-    func trust(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+    func reportWeight(_ load: LiveLoad.Sample, now: UInt64) -> Double {
         let age = now > load.heard ? Double(now - load.heard) : 0
         return Double(settings.loadHalfLife) / (Double(settings.loadHalfLife) + age)
     }
 
     /// Expected seconds until a candidate starts a request: its round trip, its recent excess time to first byte, and the expected cost of a
     /// rejection scaled by `share`. Infinite if a free slot is unlikely.
-    func cost(_ reading: Reading, of share: Double) -> Double {
-        guard reading.chance > settings.leastChance else { return .infinity }
-        let taken = 1 - reading.expectedFree / Double(max(reading.slots, 1))
-        return reading.roundTrip + reading.late + (1 - reading.chance) * settings.refusalSeconds * share
+    func cost(_ estimate: CandidateEstimate, of share: Double) -> Double {
+        guard estimate.chance > settings.leastChance else { return .infinity }
+        let taken = 1 - estimate.expectedFree / Double(max(estimate.slots, 1))
+        return estimate.roundTrip + estimate.late + (1 - estimate.chance) * settings.refusalSeconds * share
             + min(max(taken, 0), 1) * settings.crowdedSeconds
     }
 
@@ -299,20 +302,20 @@ extension Choice {
     ///
     /// The rejection cost is randomized per candidate by ±50%, and the round trip gets a little jitter. This keeps nodes with the same
     /// information from choosing the same candidate (on the harm of greedy choices from stale data, see Mitzenmacher 2000).
-    func soonest(
-        _ field: inout Field, _ eligible: UInt64, _ affine: AffinityMatch?, lastSlotSeconds: Double,
+    func fastestCandidate(
+        _ shortlist: inout Shortlist, _ eligible: UInt64, _ affinityMatch: AffinityMatch?, lastSlotSeconds: Double,
         random: inout some RandomNumberGenerator
     ) -> Int? {
         var best: Int?
         var bestSeconds = Double.infinity
-        Field.forEach(in: eligible) { index in
-            let saved = if let affine, affine.index == index { affine.savedSeconds } else { 0.0 }
+        Shortlist.forEach(in: eligible) { index in
+            let saved = if let affinityMatch, affinityMatch.index == index { affinityMatch.savedSeconds } else { 0.0 }
             // Skip the common case in which the round trip alone exceeds the best total so far.
-            guard field.roundTrip(index) - saved < bestSeconds else { return }
-            let reading = field.reading(index)
+            guard shortlist.roundTrip(index) - saved < bestSeconds else { return }
+            let estimate = shortlist.estimate(index)
             let seconds =
-                cost(reading, of: 0.5 + unit(&random)) + unit(&random) * settings.nearSeconds - saved
-                + lastSlotSeconds / max(reading.expectedFree, 1)
+                cost(estimate, of: 0.5 + randomFraction(&random)) + randomFraction(&random) * settings.nearSeconds - saved
+                + lastSlotSeconds / max(estimate.expectedFree, 1)
             if seconds < bestSeconds {
                 best = index
                 bestSeconds = seconds
@@ -322,17 +325,17 @@ extension Choice {
     }
 
     /// A random candidate, weighted by its estimated free slots.
-    func spread(_ field: inout Field, _ eligible: UInt64, random: inout some RandomNumberGenerator) -> Int? {
-        func share(_ reading: Reading) -> Double {
-            guard reading.chance > settings.leastChance else { return 0 }
-            return reading.hasLoadReport ? max(reading.expectedFree, 0.1) : 1
+    func spread(_ shortlist: inout Shortlist, _ eligible: UInt64, random: inout some RandomNumberGenerator) -> Int? {
+        func share(_ estimate: CandidateEstimate) -> Double {
+            guard estimate.chance > settings.leastChance else { return 0 }
+            return estimate.hasLoadReport ? max(estimate.expectedFree, 0.1) : 1
         }
         var total = 0.0
-        Field.forEach(in: eligible) { total += share(field.reading($0)) }
-        var point = unit(&random) * total
+        Shortlist.forEach(in: eligible) { total += share(shortlist.estimate($0)) }
+        var point = randomFraction(&random) * total
         var last: Int?
-        Field.forEach(in: eligible) { index in
-            let share = share(field.reading(index))
+        Shortlist.forEach(in: eligible) { index in
+            let share = share(shortlist.estimate(index))
             guard share > 0, last == nil || point >= 0 else { return }
             last = index
             point -= share
@@ -341,11 +344,11 @@ extension Choice {
     }
 
     /// Among candidates that seem full, the one with the shortest estimated queue time, including the round trip.
-    func shortestQueue(_ field: inout Field, _ eligible: UInt64) -> Int {
+    func shortestQueue(_ shortlist: inout Shortlist, _ eligible: UInt64) -> Int {
         var best = -1
         var bestWait = Double.infinity
-        Field.forEach(in: eligible) { index in
-            let wait = queueSeconds(field.reading(index))
+        Shortlist.forEach(in: eligible) { index in
+            let wait = queueSeconds(shortlist.estimate(index))
             if wait < bestWait {
                 best = index
                 bestWait = wait
@@ -355,23 +358,25 @@ extension Choice {
     }
 
     /// The estimated queue time, including the round trip.
-    private func queueSeconds(_ reading: Reading) -> Double {
-        let line = max(1 - reading.expectedFree, 0.5) / Double(max(reading.slots, 1))
+    private func queueSeconds(_ estimate: CandidateEstimate) -> Double {
+        let queueLength = max(1 - estimate.expectedFree, 0.5) / Double(max(estimate.slots, 1))
         var service = settings.meanServiceSeconds
-        if let tokens = settings.meanAnswerTokens, reading.tokensPerSecond > 0 {
-            service = tokens / max(reading.tokensPerSecond, 1)
+        if let tokens = settings.meanAnswerTokens, estimate.tokensPerSecond > 0 {
+            service = tokens / max(estimate.tokensPerSecond, 1)
         }
-        return line * service + reading.roundTrip + reading.late
+        return queueLength * service + estimate.roundTrip + estimate.late
     }
 
     /// Expected seconds until a request starts at a candidate, for display. It has no random terms, and is the queue time if a free slot is
     /// unlikely.
     func expectedSeconds(_ load: LiveLoad.Sample, isLocal: Bool, now: UInt64) -> Double {
-        var reading = Reading(tag: 0, roundTrip: isLocal ? 0 : roundTrip(load))
-        fillReading(of: load, now: now, &reading)
-        let cost = cost(reading, of: 1)
-        return cost.isFinite ? cost : queueSeconds(reading)
+        var estimate = CandidateEstimate(tag: 0, roundTrip: isLocal ? 0 : roundTrip(load))
+        fillEstimate(of: load, now: now, &estimate)
+        let cost = cost(estimate, of: 1)
+        return cost.isFinite ? cost : queueSeconds(estimate)
     }
 
-    private func unit(_ random: inout some RandomNumberGenerator) -> Double { Double(random.next() >> 11) * 0x1p-53 }
+    private func randomFraction(_ random: inout some RandomNumberGenerator) -> Double {
+        Double(random.next() >> 11) * 0x1p-53
+    }
 }

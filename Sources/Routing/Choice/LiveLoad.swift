@@ -45,8 +45,8 @@ public final class LiveLoad: Sendable {
 
     /// Updates the moving means, weighted by the time since the last report.
     private func learn(free: Double, since before: UInt64, now: UInt64) {
-        let passed = Double(now - before)
-        let weight = before == 0 ? 1 : passed / (passed + Self.averagingNanoseconds)
+        let elapsed = Double(now - before)
+        let weight = before == 0 ? 1 : elapsed / (elapsed + Self.averagingNanoseconds)
         let mean = Double(bitPattern: meanFreeBits.load(ordering: .relaxed))
         let square = Double(bitPattern: meanSquareBits.load(ordering: .relaxed))
         meanFreeBits.store((mean + (free - mean) * weight).bitPattern, ordering: .relaxed)
@@ -146,12 +146,13 @@ public final class LiveLoad: Sendable {
 
     /// A report that is younger than this needs no probe.
     static let freshNanoseconds: UInt64 = 250_000_000
-    /// Pause after a probe that got no answer. Nodes of release 0.1.0 answer none.
+    /// Backoff after an unanswered probe. Nodes of release 0.1.0 answer none.
     static let probeBackoffNanoseconds: UInt64 = 30_000_000_000
 
     func isProbeDue(now: UInt64) -> Bool {
-        let heard = reportReceivedAt.load(ordering: .relaxed)
-        return now >= nextProbeNanoseconds.load(ordering: .relaxed) && now > heard && now - heard > Self.freshNanoseconds
+        let receivedAt = reportReceivedAt.load(ordering: .relaxed)
+        return now >= nextProbeNanoseconds.load(ordering: .relaxed) && now > receivedAt
+            && now - receivedAt > Self.freshNanoseconds
     }
 
     /// - Returns: false if another event loop has just started a probe.
@@ -196,7 +197,7 @@ public final class LiveLoad: Sendable {
         public var heard: UInt64
         /// Time of the last failure in monotonic nanoseconds, or 0 if there was none since the last success.
         public var failed: UInt64
-        /// 0: not measured.
+        /// The round-trip time, or 0 if it was not measured.
         public var roundTripSeconds: Double
         /// Mean and mean square of the free slots over the last minutes.
         public var meanFree: Double

@@ -9,7 +9,7 @@ public struct RequestNeeds: Sendable {
     public var contextTokens: Int
     /// Tokens of the prompt, as estimated.
     public var promptTokens = 0
-    /// Tokens that the answer is expected to have.
+    /// Expected number of output tokens.
     public var answerTokens = 0
     /// The request's `AffinityKey`, or 0 if it has none.
     public var affinity: UInt64 = 0

@@ -85,11 +85,11 @@ struct ColdWait {
     private var late: [NodeID] = []
     private var refusals: [String] = []
     /// The first estimate of each start, shared by all requests.
-    private let promises: StartEstimates
+    private let estimates: StartEstimates
     private let model: String
 
-    init(_ promises: StartEstimates, model: String) {
-        self.promises = promises
+    init(_ estimates: StartEstimates, model: String) {
+        self.estimates = estimates
         self.model = model
     }
 
@@ -109,9 +109,9 @@ struct ColdWait {
     }
 
     /// Records that a node refused to start the model.
-    mutating func refused(_ node: NodeID, _ why: String) {
+    mutating func refused(_ node: NodeID, _ reason: String) {
         declined.append(node)
-        if refusals.count < Self.maxRefusals { refusals.append("\(node.siteName): \(why)") }
+        if refusals.count < Self.maxRefusals { refusals.append("\(node.siteName): \(reason)") }
     }
 
     /// Records a wait for a node. A late start may never finish, so another candidate is then started too, if there is one.
@@ -120,11 +120,11 @@ struct ColdWait {
     ///   - seconds: The node's current estimate, if any.
     ///   - now: Monotonic nanoseconds.
     /// - Returns: The remaining seconds, guessed if there is no estimate.
-    mutating func waits(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
-        let promise = promises.promise(of: model, at: node, seconds: seconds, now: now)
-        let waited = Double(now - min(promise.createdAt, now)) * 1e-9
-        if waited > max(promise.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
-        return seconds ?? max(promise.seconds - waited, 0)
+    mutating func recordWait(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
+        let estimate = estimates.estimate(of: model, at: node, seconds: seconds, now: now)
+        let waited = Double(now - min(estimate.createdAt, now)) * 1e-9
+        if waited > max(estimate.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
+        return seconds ?? max(estimate.seconds - waited, 0)
     }
 
     /// Adds to a failure the reasons of the nodes that refused to start the model.
@@ -143,19 +143,19 @@ extension RoutingFailure {
     /// The failure for a model that will not be running before the client's wait limit.
     ///
     /// - Parameter seconds: The estimated time until it runs; nil if unknown, 0 if overdue.
-    static func notYet(_ model: String, at site: String, _ seconds: Double?) -> RoutingFailure {
+    static func stillStarting(_ model: String, at site: String, _ seconds: Double?) -> RoutingFailure {
         guard let seconds, seconds > 0 else {
-            let why = seconds == nil ? "its start time is unknown" : "it is late"
+            let reason = seconds == nil ? "its start time is unknown" : "it is late"
             var failure = RoutingFailure(
-                .noneRunning, status: 503, "\(model) is being started at site \(site): \(why)",
+                .noneRunning, status: 503, "\(model) is being started at site \(site): \(reason)",
                 retryAfterSeconds: unknownStartRetrySeconds)
             failure.site = site
             return failure
         }
-        let whole = Int(min(seconds.rounded(.up), StartOffer.secondsAllowed.upperBound))
+        let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsAllowed.upperBound))
         var failure = RoutingFailure(
-            .noneRunning, status: 503, "\(model) is being started at site \(site) and is expected in \(whole) s",
-            retryAfterSeconds: max(1, min(whole, 600)))
+            .noneRunning, status: 503, "\(model) is being started at site \(site) and is expected in \(wholeSeconds) s",
+            retryAfterSeconds: max(1, min(wholeSeconds, 600)))
         failure.etaSeconds = seconds.rounded(.up)
         failure.site = site
         return failure

@@ -10,7 +10,7 @@ extension LocalModel {
     ///   - site: The other site whose user is asking; nil for a user of this site.
     ///   - log: Receives messages for operators.
     func start(for site: String?, _ user: UserIdentity?, log: @escaping @Sendable (String) -> Void)
-        -> Starter.Answer
+        -> Starter.StartResult
     {
         guard let starter else { return .refused("its node cannot start it") }
         if isRetired { return .refused("it is retired") }
@@ -22,18 +22,18 @@ extension LocalModel {
                 "it is already starting \(others.limit) models for other sites, which is its limit"
             )
         }
-        let answer = starter.ask(
-            from: site, user, now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000)
-        guard case .begin = answer else {
-            if case .refused = answer, admission == .begun { others?.end(id) }
-            return answer
+        let result = starter.requestStart(
+            from: site, user, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
+        guard case .begin = result else {
+            if case .refused = result, admission == .begun { others?.end(id) }
+            return result
         }
         // Persist first, so that a crash does not cause a second start.
         persistStartState()
         log("\(id) is started for \(user?.username ?? "a user") of \(site ?? "this site")")
         startStateDidChange()
         runStart(log)
-        return answer
+        return result
     }
 
     /// Pins the model so that it keeps running regardless of demand, or unpins it. This persists across restarts.
@@ -49,21 +49,21 @@ extension LocalModel {
 
     /// Persists the start state that must survive a restart, if it has changed.
     func persistStartState() {
-        guard let starter, let own = hooks else { return }
-        own.saveStartState(starter.memory(now: mesh_monotonic_ns(), wallSeconds: mesh_realtime_ns() / 1_000_000_000))
+        guard let starter, let hooks else { return }
+        hooks.saveStartState(starter.persistedState(now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds))
     }
 
     /// Executes a start that has been recorded as begun.
     func runStart(_ log: @escaping @Sendable (String) -> Void) {
         guard let starter else { return }
-        let failed: @Sendable (String) -> Void = { why in
-            starter.failed(why, now: mesh_monotonic_ns())
-            log("\(self.id) could not be started: \(why)")
+        let failed: @Sendable (String) -> Void = { reason in
+            starter.failed(reason, now: mesh_monotonic_ns())
+            log("\(self.id) could not be started: \(reason)")
             self.startStateDidChange()
         }
         if let command = starter.settings.command {
             let secrets = starter.settings.commandEnvironment
-            Task.detached { if let why = await Self.run(command, passing: secrets) { failed(why) } }
+            Task.detached { if let reason = await Self.run(command, passing: secrets) { failed(reason) } }
         } else if starter === loader {
             load(failed)
         } else {
@@ -97,15 +97,15 @@ extension LocalModel {
             var fields: [(StaticString, String)] = []
             if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
             do throws(TransportError) {
-                let answer = try await context.pool.request(
+                let response = try await context.pool.request(
                     server.upstream, target: target, fields: fields, limit: 4 << 20,
                     deadline: context.loop.now &+ 3_600_000_000_000)
-                guard answer.status == 200, let properties = ServerProperties(answer.body) else {
+                guard response.status == 200, let properties = ServerProperties(response.body) else {
                     let refusal = FirstError(
-                        status: answer.status, body: answer.body, otherwise: "its server answered \(answer.status)")
+                        status: response.status, body: response.body, otherwise: "its server answered \(response.status)")
                     return failed(refusal.message)
                 }
-                self.hasLoaded(properties)
+                self.didLoad(properties)
             } catch { failed(error.message) }
         }
     }
@@ -123,10 +123,10 @@ extension LocalModel {
                 var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
                 if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
                 do throws(TransportError) {
-                    let answer = try await context.pool.request(
+                    let response = try await context.pool.request(
                         server.upstream, method: "POST", target: target, fields: fields, body: Array(request.body.utf8),
                         limit: 1 << 20, deadline: context.loop.now &+ 3_600_000_000_000)
-                    if answer.status == 401 || answer.status == 403 { failed("its server answered \(answer.status)") }
+                    if response.status == 401 || response.status == 403 { failed("its server answered \(response.status)") }
                 } catch {
                     // A timeout is expected while the model loads; polls of the server show when it is running.
                     if error.isRefusal { failed(error.message) }
@@ -151,16 +151,16 @@ package struct WarmUpRequest: Sendable {
 extension LocalModel {
     /// Starts or stops the model as the site's policy requires; called after each poll.
     package func runMaintenance() {
-        guard let starter, let raw = lastState, let own = hooks else { return }
+        guard let starter, let raw = lastState, let hooks else { return }
         persistStartState()
-        if !starter.isStarting { own.others.end(id) }
-        let gated = gate.counts
+        if !starter.isStarting { hooks.others.end(id) }
+        let counts = gate.counts
         let statistics = gate.snapshot.statistics
-        let look = Starter.Poll(
-            raw: raw, state: variant.state, isBusy: gated.running + gated.waiting > 0 || serverIsBusy,
-            entered: statistics.entered, mayStart: own.mayStart() && !isRetired)
-        let log = own.log
-        switch starter.maintenanceAction(after: look, now: mesh_monotonic_ns()) {
+        let poll = Starter.Poll(
+            raw: raw, state: variant.state, isBusy: counts.running + counts.waiting > 0 || serverIsBusy,
+            entered: statistics.entered, mayStart: hooks.mayStart() && !isRetired)
+        let log = hooks.log
+        switch starter.maintenanceAction(after: poll, now: mesh_monotonic_ns()) {
         case .none: return
         case .start:
             log("\(id) is pinned but not running: starting it")
@@ -173,7 +173,7 @@ extension LocalModel {
             log("\(id) has stopped\(startsAgain ? ", and is restarting: it was requested in the meantime" : "")")
             startStateDidChange()
             if startsAgain { runStart(log) }
-        case .runsOn:
+        case .stillRunning:
             gate.open()
             log("\(id) was stopped, and still runs \(Starter.stopTimeout / 1_000_000_000) s later: it stays in use")
             startStateDidChange()
@@ -188,12 +188,12 @@ extension LocalModel {
         log("\(id) is released: no request for \(Int(starter.settings.idleSeconds ?? 0)) s")
         startStateDidChange()
         Task.detached {
-            guard let why = await Self.run(command, passing: starter.settings.commandEnvironment) else {
+            guard let reason = await Self.run(command, passing: starter.settings.commandEnvironment) else {
                 return starter.stopEnded()
             }
             starter.stopFailed(now: mesh_monotonic_ns())
             self.gate.open()
-            log("\(self.id) could not be stopped, and stays in use: \(why)")
+            log("\(self.id) could not be stopped, and stays in use: \(reason)")
             self.startStateDidChange()
         }
     }
@@ -213,7 +213,7 @@ extension MeshPort {
         let inFlight = exchange.inFlight
         inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
         defer { inFlight.end() }
-        if isBlocked(inFlight), let block = inFlight.ending { return await refuse(exchange, block, model) }
+        if isBlocked(inFlight), let block = inFlight.endingBlock { return await refuse(exchange, block, model) }
         if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
         let site = peer.site == router.me.site ? nil : peer.site
         switch model.start(for: site, user?.identity, log: router.log) {
@@ -221,9 +221,9 @@ extension MeshPort {
             let eta = seconds.map { "\(Int($0))" } ?? "null"
             await exchange.respond(
                 status: 202, contentType: "application/json", body: #"{"state":"starting","etaSeconds":\#(eta)}"#)
-        case .refused(let why):
-            refusals(peer, "a start of the model \(model.id): \(why)")
-            await answer(exchange, 409, "not_started", why)
+        case .refused(let reason):
+            refusals(peer, "a start of the model \(model.id): \(reason)")
+            await sendError(exchange, 409, "not_started", reason)
         }
     }
 }

@@ -13,14 +13,14 @@ extension Router {
 
     /// Waits until a model that is not running has started somewhere, then forwards the request.
     ///
-    /// - Parameter none: Why no candidate was available.
+    /// - Parameter firstFailure: Why no candidate was available.
     /// - Returns: The same as `tryCandidates`.
     @inline(never)
     func tryOnceStarted(
-        _ request: InferenceRequest, _ model: String, _ none: RoutingFailure, _ progress: inout Progress,
+        _ request: InferenceRequest, _ model: String, _ firstFailure: RoutingFailure, _ progress: inout Progress,
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
-        var failure = none
+        var failure = firstFailure
         for round in 0..<Self.maxRounds {
             // A node that has just stopped the model reports that before the mesh view does.
             if failure.isStale, let end = await pause(Self.pollInterval << UInt64(round), request.inFlight) { return end }
@@ -72,7 +72,7 @@ extension Router {
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         let loop = request.loop
-        var wait = ColdWait(promises, model: model)
+        var wait = ColdWait(startEstimates, model: model)
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -86,17 +86,17 @@ extension Router {
             let plan = wait.plan(candidates, for: request.needs, choice, site: me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
-            case .none: return wait.addingRefusals(to: explainNone(routes, request.needs, or: failure))
+            case .none: return wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
             case .wait(let found, let left): (index, seconds) = (found, left)
             case .start(let found, let left):
                 (index, seconds) = (found, left)
-                if let why = await requestStart(routes, found, request) {
-                    wait.refused(candidates[found].node, why)
+                if let reason = await requestStart(routes, found, request) {
+                    wait.refused(candidates[found].node, reason)
                     continue
                 }
             }
             let site = candidates[index].node.siteName
-            var left = wait.waits(for: candidates[index].node, seconds: seconds, now: loop.now)
+            var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let variant = candidates[index].variant
             let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
             if variant.awaitsWorker {
@@ -109,7 +109,7 @@ extension Router {
                 left = 0
             }
             if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
-                return .notYet(model, at: site, seconds)
+                return .stillStarting(model, at: site, seconds)
             }
             if loop.now >= nextKeepAliveAt {
                 nextKeepAliveAt = loop.now &+ timeouts.streamKeepAlive
@@ -122,7 +122,9 @@ extension Router {
     }
 
     /// A model that failed while it was awaited is reported with its reason.
-    private func explainNone(_ routes: ModelRoutes, _ needs: RequestNeeds, or failure: RoutingFailure) -> RoutingFailure {
+    private func noCandidateFailure(_ routes: ModelRoutes, _ needs: RequestNeeds, or failure: RoutingFailure)
+        -> RoutingFailure
+    {
         let failed = routes.candidates.first {
             $0.variant.state == .failed && choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
         }
@@ -156,7 +158,7 @@ extension Router {
     private func pause(_ nanoseconds: UInt64, _ inFlight: InFlightRequest) async -> RoutingFailure? {
         let deadline = inFlight.worker.loop.now &+ nanoseconds
         guard await OneShotWaiter().wait(for: inFlight.cancellation, deadline: deadline) == .clientGone else { return nil }
-        return inFlight.isAbandoned ? .clientGone : ended(nil, inFlight, site: me.site) ?? .clientGone
+        return inFlight.isAbandoned ? .clientGone : interruptionFailure(nil, inFlight, site: me.site) ?? .clientGone
     }
 
     /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
@@ -173,27 +175,23 @@ extension Router {
         let candidate = routes.candidates[index]
         switch routes.targets[index] {
         case .local(let model):
-            if case .refused(let why) = model.start(for: nil, request.needs.user?.identity, log: log) {
-                return why
+            if case .refused(let reason) = model.start(for: nil, request.needs.user?.identity, log: log) {
+                return reason
             }
             return nil
         case .peer(let upstream):
-            guard startRequestThrottle.mayAsk("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
+            guard startRequestThrottle.maySend("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
             do throws(TransportError) {
-                let answer = try await request.worker.pool.request(
+                let response = try await request.worker.pool.request(
                     upstream, method: "POST", target: MeshPort.startPath.description,
                     fields: [("Meshnode-Model", routes.id), ("Meshnode-Request-Id", request.requestID)], limit: 16_384,
                     deadline: min(request.loop.now &+ 10_000_000_000, request.deadline),
-                    checkPeer: { (stream) throws(TransportError) in
-                        guard stream.peerIdentity as? NodeID == candidate.node else {
-                            throw TransportError(.tls, "another node answers where \(candidate.node) was expected")
-                        }
-                    },
+                    checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) },
                     identify: { stream -> [(StaticString, String)] in
-                        guard let word = assertion(of: request, for: candidate, over: stream) else { return [] }
-                        return [("Meshnode-Identity", String(decoding: word, as: UTF8.self))]
+                        guard let token = assertion(of: request, for: candidate, over: stream) else { return [] }
+                        return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
                     })
-                return answer.status == 202 ? nil : "it answered \(answer.status)"
+                return response.status == 202 ? nil : "it answered \(response.status)"
             } catch { return error.message }
         }
     }
@@ -202,7 +200,7 @@ extension Router {
 /// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler
 /// has postponed the start since.
 final class StartEstimates: Sendable {
-    struct Promise: Sendable {
+    struct Estimate: Sendable {
         /// Monotonic nanoseconds.
         let createdAt: UInt64
         let seconds: Double
@@ -213,32 +211,32 @@ final class StartEstimates: Sendable {
         let node: NodeID
     }
 
-    private let promises = Locked<[Key: Promise]>([:])
+    private let estimates = Locked<[Key: Estimate]>([:])
 
     /// Syncs with the catalog, dropping the starts that have finished or been abandoned.
     func update(_ routes: [String: ModelRoutes], now: UInt64) {
-        promises.withLock { promises in
-            var byKey: [Key: Promise] = [:]
+        estimates.withLock { estimates in
+            var byKey: [Key: Estimate] = [:]
             for routes in routes.values {
                 for candidate in routes.candidates where candidate.variant.state.isStartPending {
-                    let place = Key(model: routes.id, node: candidate.node)
-                    byKey[place] =
-                        promises[place]
-                        ?? Promise(createdAt: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
+                    let key = Key(model: routes.id, node: candidate.node)
+                    byKey[key] =
+                        estimates[key]
+                        ?? Estimate(createdAt: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
                 }
             }
-            promises = byKey
+            estimates = byKey
         }
     }
 
     /// The first estimate of a start; recorded now if the catalog does not show the start yet.
-    func promise(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> Promise {
-        promises.withLock { promises in
-            let place = Key(model: model, node: node)
-            if let known = promises[place] { return known }
-            let promise = Promise(createdAt: now, seconds: seconds ?? ColdPlan.defaultSeconds)
-            promises[place] = promise
-            return promise
+    func estimate(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> Estimate {
+        estimates.withLock { estimates in
+            let key = Key(model: model, node: node)
+            if let known = estimates[key] { return known }
+            let estimate = Estimate(createdAt: now, seconds: seconds ?? ColdPlan.defaultSeconds)
+            estimates[key] = estimate
+            return estimate
         }
     }
 }
@@ -254,7 +252,7 @@ final class StartRequestThrottle: Sendable {
     static let interval: UInt64 = 2_000_000_000
 
     /// Whether to send a start request now: true at most once per key in two seconds.
-    func mayAsk(_ key: String, now: UInt64) -> Bool {
+    func maySend(_ key: String, now: UInt64) -> Bool {
         requestedAt.withLock {
             if let last = $0[key], now &- last < Self.interval { return false }
             if $0.count >= 1024 { $0 = $0.filter { now &- $0.value < Self.interval } }

@@ -4,7 +4,7 @@ import Gossip
 /// Controls how and for whom a site starts one of its models and when it stops it, and tracks the start or stop in progress. Concurrent requests
 /// share one start, and no start begins before a stop has finished.
 public final class Starter: Sendable {
-    public enum Answer: Sendable, Equatable {
+    public enum StartResult: Sendable, Equatable {
         /// The caller must run the start now. `seconds` is the estimated duration; nil if unknown.
         case begin(seconds: Double?)
         case inProgress(seconds: Double?)
@@ -23,7 +23,7 @@ public final class Starter: Sendable {
         /// Whether the stop command has succeeded.
         var hasEnded = false
         /// Whether the model was requested meanwhile, so that it restarts once it has stopped.
-        var isWanted = false
+        var restarts = false
     }
 
     struct State {
@@ -105,13 +105,13 @@ public final class Starter: Sendable {
     ///   - site: The other site whose user is asking; nil for a user of this site.
     ///   - now: Monotonic nanoseconds.
     ///   - wallSeconds: Seconds since 1970, for the daily budget.
-    func ask(from site: String?, _ user: UserIdentity?, now: UInt64, wallSeconds: UInt64) -> Answer {
+    func requestStart(from site: String?, _ user: UserIdentity?, now: UInt64, wallSeconds: UInt64) -> StartResult {
         if let site, let refusal = refusal(site, user) { return .refused(refusal) }
         return state.withLock { state in
             if case .starting(let since) = state.phase {
                 return .inProgress(seconds: Self.remainingSeconds(state, since, now))
             }
-            if case .stopping(let stop) = state.phase, stop.isWanted { return .inProgress(seconds: state.expectedSeconds) }
+            if case .stopping(let stop) = state.phase, stop.restarts { return .inProgress(seconds: state.expectedSeconds) }
             if now < state.backoffUntil { return .refused("its last start failed: \(state.failure ?? "reason unknown")") }
             if site != nil, let budget = settings.nodeHoursPerDay {
                 if state.day != wallSeconds / 86_400 { (state.day, state.spent) = (wallSeconds / 86_400, 0) }
@@ -121,7 +121,7 @@ public final class Starter: Sendable {
                 state.spent += settings.nodeHours
             }
             if case .stopping(var stop) = state.phase {
-                stop.isWanted = true
+                stop.restarts = true
                 state.phase = .stopping(stop)
                 return .inProgress(seconds: state.expectedSeconds)
             }
@@ -152,12 +152,12 @@ public final class Starter: Sendable {
     }
 
     /// Records a failed start.
-    func failed(_ why: String, now: UInt64) { state.withLock { Self.failed(&$0, why, now) } }
+    func failed(_ reason: String, now: UInt64) { state.withLock { Self.failed(&$0, reason, now) } }
 
     /// Records a failed start. A model that is kept running is retried after a minute, doubling with each failure up to an hour.
-    private static func failed(_ state: inout State, _ why: String, _ now: UInt64) {
+    private static func failed(_ state: inout State, _ reason: String, _ now: UInt64) {
         state.phase = .none
-        state.failure = why
+        state.failure = reason
         state.consecutiveFailures = min(state.consecutiveFailures + 1, 7)
         state.backoffUntil = now &+ failureBackoff
         state.autoStartBackoffUntil =
@@ -165,46 +165,49 @@ public final class Starter: Sendable {
     }
 
     /// Adjusts an observation of the model for the start or stop in progress.
-    func seen(_ observation: Observation, now: UInt64) -> Observation {
+    func adjust(_ observation: Observation, now: UInt64) -> Observation {
         state.withLock { state in
-            var seen = observation
+            var adjusted = observation
             state.startsForAnyone = observation.startsForAnyone && !isConfigured
             switch state.phase {
             case .none:
-                if observation.state == .running { seen.walltimeRemainingSeconds = remainingSeconds(state, seen, now) }
-                // A model with a start command counts as stopped, not offline, while it is down.
-                if settings.command != nil, seen.state == .offline { seen.state = .stopped }
-                guard seen.state == .stopped, seen.reason == nil else { return seen }
-                if now < state.backoffUntil {
-                    seen.reason = state.failure
-                } else if state.isReleased {
-                    seen.reason = released
+                if observation.state == .running {
+                    adjusted.walltimeRemainingSeconds = remainingSeconds(state, adjusted, now)
                 }
-                return seen
+                // A model with a start command counts as stopped, not offline, while it is down.
+                if settings.command != nil, adjusted.state == .offline { adjusted.state = .stopped }
+                guard adjusted.state == .stopped, adjusted.reason == nil else { return adjusted }
+                if now < state.backoffUntil {
+                    adjusted.reason = state.failure
+                } else if state.isReleased {
+                    adjusted.reason = released
+                }
+                return adjusted
             case .stopping(let stop):
                 // A model that is stopping takes no requests, even if its server still responds.
-                seen.state = stop.isWanted ? .starting : .stopped
-                seen.etaSeconds = stop.isWanted ? state.expectedSeconds?.rounded() : nil
-                seen.reason = released
-                return seen
+                adjusted.state = stop.restarts ? .starting : .stopped
+                adjusted.etaSeconds = stop.restarts ? state.expectedSeconds?.rounded() : nil
+                adjusted.reason = released
+                return adjusted
             case .starting(let since):
                 let elapsed = Double(now &- min(since, now)) * 1e-9
                 if observation.endsStart {
                     state.phase = .none
-                    return seen
+                    return adjusted
                 }
                 if observation.state == .running {
                     state.phase = .none
                     state.consecutiveFailures = 0
                     // If it took too long, this node was down meanwhile and does not know when the model began to run.
-                    let isSeen = elapsed < max((state.expectedSeconds ?? StartOffer.defaultSeconds) * Self.timeoutFactor, 30)
-                    state.runsSince = isSeen ? max(now, 1) : 0
-                    seen.walltimeRemainingSeconds = remainingSeconds(state, seen, now)
-                    guard isSeen else { return seen }
+                    let isDurationKnown =
+                        elapsed < max((state.expectedSeconds ?? StartOffer.defaultSeconds) * Self.timeoutFactor, 30)
+                    state.runsSince = isDurationKnown ? max(now, 1) : 0
+                    adjusted.walltimeRemainingSeconds = remainingSeconds(state, adjusted, now)
+                    guard isDurationKnown else { return adjusted }
                     // Update the estimate with a moving average of recent starts.
                     let elapsed = max(elapsed, 1)
                     state.expectedSeconds = state.expectedSeconds.map { $0 + (elapsed - $0) * 0.3 } ?? elapsed
-                    return seen
+                    return adjusted
                 }
                 let expected = state.expectedSeconds ?? StartOffer.defaultSeconds
                 guard elapsed < max(expected * Self.timeoutFactor, 30) else {
@@ -212,17 +215,19 @@ public final class Starter: Sendable {
                     return observation
                 }
                 // Report it as starting until the server or scheduler reports a state of its own.
-                if [.stopped, .offline, .unknown].contains(seen.state) { (seen.state, seen.reason) = (.starting, nil) }
-                if seen.etaSeconds == nil { seen.etaSeconds = Self.remainingSeconds(state, since, now)?.rounded() }
-                return seen
+                if [.stopped, .offline, .unknown].contains(adjusted.state) {
+                    (adjusted.state, adjusted.reason) = (.starting, nil)
+                }
+                if adjusted.etaSeconds == nil { adjusted.etaSeconds = Self.remainingSeconds(state, since, now)?.rounded() }
+                return adjusted
             }
         }
     }
 
     /// Seconds until the scheduler ends the job: as the scheduler reports it, or else computed to the minute.
-    private func remainingSeconds(_ state: borrowing State, _ seen: Observation, _ now: UInt64) -> Double? {
-        guard seen.walltimeRemainingSeconds == nil, let walltime = settings.walltimeSeconds, state.runsSince != 0 else {
-            return seen.walltimeRemainingSeconds
+    private func remainingSeconds(_ state: borrowing State, _ adjusted: Observation, _ now: UInt64) -> Double? {
+        guard adjusted.walltimeRemainingSeconds == nil, let walltime = settings.walltimeSeconds, state.runsSince != 0 else {
+            return adjusted.walltimeRemainingSeconds
         }
         let ran = Double(now &- min(state.runsSince, now)) * 1e-9
         return (max(walltime - ran, 0) / 60).rounded(.down) * 60
@@ -294,7 +299,7 @@ extension Starter {
         /// The model has stopped. `startsAgain`: a request arrived in the meantime.
         case released(startsAgain: Bool)
         /// The model was told to stop but is still running.
-        case runsOn
+        case stillRunning
     }
 
     /// Consecutive polls that must find a model stopped before it is started automatically, because a busy server may miss one.
@@ -309,29 +314,29 @@ extension Starter {
     /// The action to take after a poll.
     ///
     /// - Parameter now: Monotonic nanoseconds.
-    func maintenanceAction(after look: Poll, now: UInt64) -> MaintenanceAction {
+    func maintenanceAction(after poll: Poll, now: UInt64) -> MaintenanceAction {
         state.withLock { state in
             switch state.phase {
             case .starting: return .none
             case .stopping(let stop):
-                if stop.hasEnded, look.raw != .running {
+                if stop.hasEnded, poll.raw != .running {
                     state.releases += 1
                     state.phase = .none
                     state.isReleased = true
-                    if stop.isWanted { Self.begin(&state, now) }
-                    return .released(startsAgain: stop.isWanted)
+                    if stop.restarts { Self.begin(&state, now) }
+                    return .released(startsAgain: stop.restarts)
                 }
                 guard now &- min(stop.since, now) > Self.stopTimeout else { return .none }
                 Self.stopFailed(&state, now)
-                return .runsOn
+                return .stillRunning
             case .none: break
             }
-            guard look.state == .running else {
+            guard poll.state == .running else {
                 state.usedAt = 0
-                state.stoppedPolls = look.state == .stopped ? min(state.stoppedPolls + 1, Self.stoppedPolls) : 0
+                state.stoppedPolls = poll.state == .stopped ? min(state.stoppedPolls + 1, Self.stoppedPolls) : 0
                 // The next start may not come from this node.
                 if state.stoppedPolls >= Self.stoppedPolls { state.runsSince = 0 }
-                guard state.pinned ?? settings.isKept, look.mayStart, state.stoppedPolls >= Self.stoppedPolls,
+                guard state.pinned ?? settings.isKept, poll.mayStart, state.stoppedPolls >= Self.stoppedPolls,
                     now >= state.autoStartBackoffUntil
                 else { return .none }
                 Self.begin(&state, now)
@@ -342,12 +347,12 @@ extension Starter {
             // Give the requests that waited for the start time to arrive.
             if isNew {
                 state.freshUntil = now &+ Self.startGracePeriod
-            } else if look.entered != state.entered {
+            } else if poll.entered != state.entered {
                 state.freshUntil = 0
             }
-            if isNew || look.isBusy || look.entered != state.entered {
+            if isNew || poll.isBusy || poll.entered != state.entered {
                 state.usedAt = max(now, 1)
-                state.entered = look.entered
+                state.entered = poll.entered
             }
             guard let idle = settings.idleSeconds, settings.stop != nil, !(state.pinned ?? settings.isKept),
                 now >= max(state.stopBackoffUntil, state.freshUntil),
@@ -399,31 +404,31 @@ public struct PersistedStartState: Codable, Sendable, Equatable {
 }
 
 extension Starter {
-    func memory(now: UInt64, wallSeconds: UInt64) -> PersistedStartState {
+    func persistedState(now: UInt64, wallSeconds: UInt64) -> PersistedStartState {
         state.withLock { state in
             func wall(_ moment: UInt64) -> UInt64 {
                 let seconds = (now &- min(moment, now)) / 1_000_000_000
                 return wallSeconds - min(seconds, wallSeconds)
             }
-            var memory = PersistedStartState()
-            if case .starting(let since) = state.phase { memory.startedAt = wall(since) }
-            if state.runsSince != 0 { memory.runsSince = wall(state.runsSince) }
-            (memory.day, memory.spent, memory.pinned) = (state.day, state.spent, state.pinned)
-            return memory
+            var saved = PersistedStartState()
+            if case .starting(let since) = state.phase { saved.startedAt = wall(since) }
+            if state.runsSince != 0 { saved.runsSince = wall(state.runsSince) }
+            (saved.day, saved.spent, saved.pinned) = (state.day, state.spent, state.pinned)
+            return saved
         }
     }
 
     /// Restores the state saved before a restart.
-    func remember(_ memory: PersistedStartState, now: UInt64, wallSeconds: UInt64) {
+    func restore(_ saved: PersistedStartState, now: UInt64, wallSeconds: UInt64) {
         state.withLock { state in
             func moment(_ wall: UInt64) -> UInt64 {
                 now - min((wallSeconds - min(wall, wallSeconds)) * 1_000_000_000, now - 1)
             }
-            if let startedAt = memory.startedAt, case .none = state.phase {
+            if let startedAt = saved.startedAt, case .none = state.phase {
                 state.phase = .starting(since: moment(startedAt))
             }
-            if let runsSince = memory.runsSince { state.runsSince = moment(runsSince) }
-            (state.day, state.spent, state.pinned) = (memory.day, memory.spent, memory.pinned)
+            if let runsSince = saved.runsSince { state.runsSince = moment(runsSince) }
+            (state.day, state.spent, state.pinned) = (saved.day, saved.spent, saved.pinned)
         }
     }
 
@@ -439,9 +444,9 @@ public final class RemoteStartLimiter: Sendable {
 
     public init(limit: Int) { self.limit = limit }
 
-    enum Beginning { case begun, inProgress, tooMany }
+    enum Admission { case begun, inProgress, tooMany }
 
-    func begin(_ model: String) -> Beginning {
+    func begin(_ model: String) -> Admission {
         models.withLock { models in
             guard !models.contains(model) else { return .inProgress }
             guard models.count < limit else { return .tooMany }

@@ -11,17 +11,17 @@ struct ChatNormalizer {
     private var pendingInstructions = ""
 
     static func strict(_ messages: [WireValue]) -> [WireValue] {
-        var order = ChatNormalizer()
+        var normalizer = ChatNormalizer()
         let leading = messages.prefix(while: isInstruction)
         if leading.count == 1, leading[0]["role"]?.text == "system" {
-            order.messages.append(leading[0])
+            normalizer.messages.append(leading[0])
         } else if !leading.isEmpty {
             let text = leading.reduce("") { joined($0, Self.text(of: $1)) }
-            order.messages.append(.members(["role": .string("system"), "content": .string(text)]))
+            normalizer.messages.append(.members(["role": .string("system"), "content": .string(text)]))
         }
-        for message in messages.dropFirst(leading.count) { order.add(message) }
-        order.flushInstructions()
-        return order.messages
+        for message in messages.dropFirst(leading.count) { normalizer.add(message) }
+        normalizer.flushInstructions()
+        return normalizer.messages
     }
 
     private static func isInstruction(_ message: WireValue) -> Bool {
@@ -75,9 +75,9 @@ struct ChatNormalizer {
         if let calls = message["tool_calls"]?.items {
             message = message.with("tool_calls", .list(calls.map(Self.withArguments)))
         }
-        let apart = ["reasoning_content", "reasoning", "name", "refusal"]
+        let unmergeableFields = ["reasoning_content", "reasoning", "name", "refusal"]
         if lastRole == "assistant", let last = messages.last, last["tool_calls"]?.items?.isEmpty != false,
-            apart.allSatisfy({ last[$0] == nil && message[$0] == nil })
+            unmergeableFields.allSatisfy({ last[$0] == nil && message[$0] == nil })
         {
             let content = Self.joined(last["content"] ?? .null, message["content"] ?? .null)
             messages[messages.count - 1] = message.with("content", content)

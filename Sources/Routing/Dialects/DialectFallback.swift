@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Gossip
 import Transport
 
@@ -67,10 +66,7 @@ extension InferenceRequest {
         }
     }
 
-    private var hasImages: Bool {
-        let mark: StaticString = "\"image_url\""
-        return memmem(bodyBytes.baseAddress, bodyBytes.count, mark.utf8Start, mark.utf8CodeUnitCount) != nil
-    }
+    private var hasImages: Bool { bodyBytes.contains(text: "\"image_url\"") }
 
     /// Whether a rejection might be fixed by a fallback. Only then is the error body read here.
     fileprivate var mayHaveFallback: Bool {
@@ -126,7 +122,7 @@ extension Router {
         async -> Attempt
     {
         if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
-            return await ask(model, Slot(of: model.gate), request, fields: fields)
+            return await callBackend(model, Slot(of: model.gate), request, fields: fields)
         }
         await request.sink.respond(
             status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
@@ -145,19 +141,19 @@ extension Router {
         guard [400, 422, 500, 501].contains(status), server.gateway == nil, let model = request.model else { return nil }
         if request.original == nil, request.route == .chat, request.orderMessages() {
             request.original?.trial = .messageOrder
-            await discard(connection)
-            return .again
+            await drain(connection)
+            return .retry
         }
         guard request.mayHaveFallback else { return nil }
         let contentType = connection.head.first(.contentType).map {
             String(decoding: connection.headBytes[$0], as: UTF8.self)
         }
-        let refusal = await readError(connection)
+        let refusal = await drain(connection, limit: Self.maxErrorBytes)
         do throws(RoutingFailure) {
-            if try request.applyFallback(after: status, refusal, by: model) { return .again }
-        } catch { return .settled(.failed(error)) }
+            if try request.applyFallback(after: status, refusal, by: model) { return .retry }
+        } catch { return .ended(.failed(error)) }
         if status >= 500 {
-            return .settled(
+            return .ended(
                 .failed(
                     RoutingFailure(
                         status: status, contentType: contentType ?? "application/json", body: refusal,
@@ -165,10 +161,10 @@ extension Router {
         }
         if request.canRetryWithLongerContext, refusal.withUnsafeBytes({ ContextLengthError.matches(status: status, $0) }) {
             let failure = refusal.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: me.site) }
-            return .settled(.failed(failure))
+            return .ended(.failed(failure))
         }
-        let answer = FirstVerdict.answer(status: status, body: String(decoding: refusal, as: UTF8.self))
-        return .settled(await answer.perform(server, request, site: me.site, fields: fields))
+        let action = GatewayErrorAction.respond(status: status, body: String(decoding: refusal, as: UTF8.self))
+        return .ended(await action.perform(server, request, site: me.site, fields: fields))
     }
 }
 

@@ -72,10 +72,10 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     }
 
     /// Maximum size of one stream event, in bytes.
-    var eventBytes: Int {
+    var maxEventBytes: Int {
         switch self {
-        case .images, .imageEdits, .imageVariations: RelayLimits.heldImageEventBytes
-        default: RelayLimits.heldEventBytes
+        case .images, .imageEdits, .imageVariations: RelayLimits.maxImageEventBytes
+        default: RelayLimits.maxEventBytes
         }
     }
 
@@ -134,9 +134,9 @@ extension InferenceRoute {
 
     /// Checks a body against the route's requirements.
     public func check(_ body: InferenceBody) throws(UnmetRequirement) {
-        for demand in demands {
+        for requirement in demands {
             var isMet = false
-            for entry in demand.fields {
+            for entry in requirement.fields {
                 guard let kind = body.kind(of: entry.field) else { continue }
                 guard entry.kinds.contains(kind) else {
                     throw UnmetRequirement(
@@ -147,7 +147,7 @@ extension InferenceRoute {
                 }
                 isMet = true
             }
-            guard !isMet, let primary = demand.fields.first else { continue }
+            guard !isMet, let primary = requirement.fields.first else { continue }
             throw UnmetRequirement(
                 field: "\(primary.field.name)", message: "\(path) needs the field `\(primary.field.name)`", isMissing: true)
         }

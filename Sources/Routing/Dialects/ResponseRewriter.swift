@@ -9,22 +9,22 @@ public protocol ResponseRewriter: AnyObject {
     /// Why a complete body could not be rewritten, in which case another site may be tried; nil on success.
     var fault: String? { get }
     /// Waits for work that must finish before the client receives the latest output, and may append its result to `output`.
-    func settle(_ output: inout [UInt8]) async
+    func finishPendingWork(_ output: inout [UInt8]) async
 }
 
 extension ResponseRewriter {
     public var fault: String? { nil }
-    public func settle(_ output: inout [UInt8]) async {}
+    public func finishPendingWork(_ output: inout [UInt8]) async {}
 }
 
 /// A response with its rewriters applied, in order.
 final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     /// Maximum bytes buffered for a non-streamed response or for one event.
-    static var heldBytes: Int { 64 << 20 }
+    static var maxBufferedBytes: Int { 64 << 20 }
 
     private let source: Source
     private let rewriters: [any ResponseRewriter]
-    private var held = ByteBuffer()
+    private var buffer = ByteBuffer()
     private var boundaries = EventBoundaryScanner()
     /// The chunk returned last.
     private var output = ByteBuffer()
@@ -52,10 +52,10 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
         while output.isEmpty {
             if isEnded { return nil }
             if let part = try await source.nextBodyPart(deadline: deadline) {
-                held.append(part)
+                buffer.append(part)
                 if isEventStream { await passEvents() }
-                guard held.count <= Self.heldBytes else {
-                    throw TransportError(.connectionLost, "the response is larger than \(Self.heldBytes) bytes")
+                guard buffer.count <= Self.maxBufferedBytes else {
+                    throw TransportError(.connectionLost, "the response is larger than \(Self.maxBufferedBytes) bytes")
                 }
             } else {
                 isEnded = true
@@ -66,27 +66,27 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     }
 
     private func passEvents() async {
-        let whole = boundaries.wholeEvents(held.readable)
-        guard whole > 0 else { return }
-        var events = Array(held.readable[..<whole])
-        held.consume(whole)
-        boundaries.consumed(whole)
+        let completeBytes = boundaries.wholeEvents(buffer.readable)
+        guard completeBytes > 0 else { return }
+        var events = Array(buffer.readable[..<completeBytes])
+        buffer.consume(completeBytes)
+        boundaries.consumed(completeBytes)
         for rewriter in rewriters where !events.isEmpty {
             var next: [UInt8] = []
             events.withUnsafeBytes { rewriter.rewrite(events: $0, into: &next) }
-            await rewriter.settle(&next)
+            await rewriter.finishPendingWork(&next)
             events = next
         }
         output.append(events)
     }
 
     private func passBody() async throws(TransportError) {
-        var body = Array(held.readable)
-        held.removeAll()
+        var body = Array(buffer.readable)
+        buffer.removeAll()
         for rewriter in rewriters {
             body = rewriter.rewrite(body: body, status: status)
             if let fault = rewriter.fault { throw TransportError(.endOfStream, fault) }
-            await rewriter.settle(&body)
+            await rewriter.finishPendingWork(&body)
         }
         output.append(body)
     }

@@ -39,11 +39,11 @@ extension LocalModel {
     var traits: ServerTraits {
         let variant = variant
         let isDirect = if case .server(let server) = backend { server.gateway == nil } else { false }
-        let isListWhole = variant.capabilities.provenance == .declared
+        let isDeclared = variant.capabilities.provenance == .declared
         return ServerTraits(
             prefix: variant.prefixStyle ?? .fields,
             acceptsImages: !refused.contains(.images) && !variant.lacks.contains("images")
-                && (!isListWhole || variant.capabilities.value?.contains("images") == true),
+                && (!isDeclared || variant.capabilities.value?.contains("images") == true),
             // Rejections cannot be learned from behind a gateway or a function.
             acceptsHighEfforts: isDirect && !refused.contains(.highEfforts), contextTokens: variant.contextTokens.value)
     }
@@ -53,7 +53,7 @@ extension LocalModel {
         guard route.isTranslated else { return true }
         // Servers behind Globus Compute or a FIRST gateway cannot be probed, and all of them support chat completions.
         guard case .server(let server) = backend, server.gateway == nil else { return false }
-        return server.supportsNatively(route)
+        return server.nativeRoutes.contains(route)
     }
 }
 
@@ -73,8 +73,4 @@ package final class NativeRoutes: Sendable {
 
     /// Clears the routes when the server goes down, because a different one may replace it.
     func forget() { bits.store(0, ordering: .relaxed) }
-}
-
-extension InferenceServer {
-    func supportsNatively(_ route: InferenceRoute) -> Bool { nativeRoutes.contains(route) }
 }

@@ -179,7 +179,7 @@ enum ToolArguments {
     }
 
     /// Whether the text is a complete JSON object.
-    static func isWhole(_ text: String) -> Bool {
+    static func isComplete(_ text: String) -> Bool {
         text.utf8.last { $0 > 0x20 } == UInt8(ascii: "}") && WireValue.string(text).unwrapped.pairs != nil
     }
 }

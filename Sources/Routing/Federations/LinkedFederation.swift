@@ -66,14 +66,6 @@ public struct LinkList: Codable, Sendable, Equatable {
         public var mesh: String
         public var models: [Variant]
         public var load: [ModelLoad]
-
-        public init(site: String, node: String, mesh: String, models: [Variant], load: [ModelLoad]) {
-            self.site = site
-            self.node = node
-            self.mesh = mesh
-            self.models = models
-            self.load = load
-        }
     }
 
     /// The sending federation.
@@ -89,12 +81,6 @@ public struct LinkList: Codable, Sendable, Equatable {
 
     /// The path of the list on the mesh port.
     public static let path: StaticString = "/meshnode/v1/link"
-
-    public init(federation: String, vouches: [String], nodes: [Node]) {
-        self.federation = federation
-        self.vouches = vouches
-        self.nodes = nodes
-    }
 
     public func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
 
@@ -124,15 +110,6 @@ public struct LinkedNode: Sendable, Equatable {
     public var vouches: [String]
     /// When the node was last listed, in monotonic nanoseconds.
     public var lastContactAt: UInt64
-
-    public init(id: NodeID, mesh: String, models: [Variant], load: [ModelLoad], vouches: [String], lastContactAt: UInt64) {
-        self.id = id
-        self.mesh = mesh
-        self.models = models
-        self.load = load
-        self.vouches = vouches
-        self.lastContactAt = lastContactAt
-    }
 }
 
 extension LinkedFederation {

@@ -35,12 +35,16 @@ public struct HeaderForwarding: Sendable, Equatable {
     /// Whether a response header from another site is passed to the client. Only content and API headers are. Others, such as `Clear-Site-Data`
     /// and `Alt-Svc`, would apply to this node's whole origin in a browser.
     static func isReturnedToClient(_ name: UnsafeRawBufferPointer) -> Bool {
-        answerPrefixes.contains { beginsFolded(name, $0) }
-            && !steeringPrefixes.contains { beginsFolded(name, $0) }
+        responsePrefixes.contains { beginsFolded(name, $0) }
+            && !browserPolicyPrefixes.contains { beginsFolded(name, $0) }
     }
 
-    private static let answerPrefixes: [StaticString] = ["x-", "openai-", "anthropic-", "mesh-", "content-", "retry-after-"]
-    private static let steeringPrefixes: [StaticString] = ["content-security-policy", "x-frame-options", "x-xss-protection"]
+    private static let responsePrefixes: [StaticString] = [
+        "x-", "openai-", "anthropic-", "mesh-", "content-", "retry-after-",
+    ]
+    private static let browserPolicyPrefixes: [StaticString] = [
+        "content-security-policy", "x-frame-options", "x-xss-protection",
+    ]
 
     private static func isListed(_ name: UnsafeRawBufferPointer, in names: [String]) -> Bool {
         names.contains { listed in

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Gossip
 import Transport
 import Trust
@@ -19,7 +18,7 @@ public final class InFlightRequest {
     /// Arrival time, in monotonic nanoseconds.
     public private(set) var startedAt: UInt64 = 0
     /// The index in the registry, or -1 if the request has ended.
-    fileprivate(set) var place = -1
+    fileprivate(set) var registryIndex = -1
     /// Distinguishes successive requests on a connection.
     private(set) var serial = 0
 
@@ -46,9 +45,9 @@ public final class InFlightRequest {
     private var lastToken: DigestMemo?
 
     /// Captures token counts and the finish reason from the response.
-    let notes = ResponseTap()
+    let tap = ResponseTap()
     /// The parts of the response that each node produced, in order.
-    private(set) var parts: ContiguousArray<AnswerPart> = []
+    private(set) var parts: ContiguousArray<ResponsePart> = []
     /// A buffer for relaying the response.
     var scratch = ByteBuffer()
 
@@ -107,7 +106,7 @@ public final class InFlightRequest {
     func releaseSlot() { slot = nil }
 
     /// Records that a node produced all or part of the response.
-    func addPart(_ part: AnswerPart) { parts.append(part) }
+    func addPart(_ part: ResponsePart) { parts.append(part) }
 
     /// Attaches the details of a local run to the last part of the response.
     func attachRun(_ run: RequestRun, _ reported: ReportedTokens) {
@@ -125,7 +124,7 @@ public final class InFlightRequest {
     }
 
     /// The block that ended the whole request.
-    var ending: Block? { endedBy?.block }
+    var endingBlock: Block? { endedBy?.block }
     var isEndedByBlock: Bool { endedBy != nil }
 
     /// The block that ended the request or its current attempt.
@@ -183,20 +182,20 @@ final class RequestRegistry {
     init() { requests.reserveCapacity(64) }
 
     fileprivate func add(_ request: InFlightRequest) {
-        precondition(request.place < 0, "the request is already registered")
-        request.place = requests.count
+        precondition(request.registryIndex < 0, "the request is already registered")
+        request.registryIndex = requests.count
         requests.append(request)
     }
 
     fileprivate func remove(_ request: InFlightRequest) {
-        let place = request.place
-        guard place >= 0 else { return }
+        let registryIndex = request.registryIndex
+        guard registryIndex >= 0 else { return }
         let last = requests.removeLast()
         if last !== request {
-            requests[place] = last
-            last.place = place
+            requests[registryIndex] = last
+            last.registryIndex = registryIndex
         }
-        request.place = -1
+        request.registryIndex = -1
     }
 }
 
@@ -204,8 +203,8 @@ extension HTTPExchange {
     /// The reusable state of this connection's successive inference requests.
     public var inFlight: InFlightRequest {
         if let known = attachment as? InFlightRequest { return known }
-        let made = InFlightRequest(request, to: self, cancellation, on: worker)
-        attachment = made
-        return made
+        let created = InFlightRequest(request, to: self, cancellation, on: worker)
+        attachment = created
+        return created
     }
 }

@@ -48,13 +48,13 @@ public final class InferenceRequest {
     /// Whether the request may queue for a slot. If not, it is rejected and retried by its sender. Batch lines work this way and are spread over
     /// all free slots, local or not.
     public var mayWait = true
-    /// Whether this node sends it again after a failure, which its user then does not see. Set for batch lines.
+    /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
     public var isRetried: ((RoutingFailure) -> Bool)?
     /// Whether the request occupies one of its model's slots.
     var hasSlot = true
     /// Whether the request found a free slot and can be preempted by interactive requests. A request that queued for its slot keeps it, as its
     /// fair share.
-    var yields = false
+    var isPreemptible = false
     /// Set by `Mesh-Resume: continue`: if the stream breaks, another site continues it.
     public var resumes = false
     /// Whether the response is shared with repeats of this request at this node.
@@ -70,9 +70,9 @@ public final class InferenceRequest {
     /// The hedge of the current attempt, or nil if it is not hedged.
     var hedge: Hedge?
     /// The response that the client has received so far, if it can be continued elsewhere.
-    var answer: PartialResponse?
+    var partialResponse: PartialResponse?
     /// An SSE comment that names the serving site, if the response head was already sent.
-    var place: String?
+    var originComment: String?
     /// The request's trace context, or nil if tracing is off.
     public var trace: RequestTrace?
     /// The parameters for the record of a local run. Nil if there is no record or they cannot be recorded.
@@ -199,8 +199,8 @@ public struct ResponseOrigin: Sendable {
     }
 }
 
-/// The way of one attempt to its server or peer, and its state across the connections that it takes.
-struct Leg: ~Copyable {
+/// One attempt's call to a server or peer. Its state lasts across retries on new connections.
+struct UpstreamCall: ~Copyable {
     enum Destination {
         /// One of this node's own servers.
         case server(InferenceServer, LocalModel)
@@ -235,7 +235,7 @@ struct Leg: ~Copyable {
     var relaysLeft: Int8
     var needsFreshConnection = false
     /// Whether the request was already sent again after a server's error.
-    var isRepeated = false
+    var isRetry = false
     /// Whether the peer's response reported a load that includes this request.
     var isLoadReported = false
 

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Glibc
 import Gossip
 import Transport
@@ -28,25 +27,29 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     var loop: Loop { request.loop }
     var nextDeadline: UInt64 { min(loop.now &+ stall, deadline) }
 
-    /// Relays an answer whose head has been read.
+    /// Relays a response whose head has been read.
     ///
     /// - Parameter decorate: writes our own fields into the head.
     @inline(never)
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let isStream = source.status == 200 && source.isEventStream
-        if let answer = request.answer, answer.hasBegun { return await relayRest(of: answer, isStream: isStream) }
+        if let partial = request.partialResponse, partial.isHeadSent {
+            return await relayRest(of: partial, isStream: isStream)
+        }
         if request.sink.isHeadCommitted {
             guard isStream else { return await relayErrorAsEvent() }
         } else {
             startResponse(isStream: isStream, decorate)
             guard isStream else {
-                guard let body = source.takeWholeBody(limit: RelayLimits.heldAnswerBytes) else { return await relayBody() }
+                guard let body = source.takeWholeBody(limit: RelayLimits.maxBufferedBodyBytes) else {
+                    return await relayBody()
+                }
                 if let failure = endHead(before: body) { return failure }
                 let progress = request.sink.finishNow(body: body)
                 return progress == .done ? .answered : await finish(after: progress == .declined ? body : nil)
             }
         }
-        if let answer = request.answer { return await relayEvents(of: answer, decorate) }
+        if let partial = request.partialResponse { return await relayEvents(of: partial, decorate) }
         return await relayEvents(decorate)
     }
 
@@ -78,11 +81,11 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     private func relayBody() async -> Attempt {
         let announced = source.announcedLength
         request.inFlight.scratch.removeAll()
-        var isWhole = false
+        var isComplete = false
         do throws(TransportError) {
-            while request.inFlight.scratch.count <= RelayLimits.heldAnswerBytes {
+            while request.inFlight.scratch.count <= RelayLimits.maxBufferedBodyBytes {
                 guard let part = try await source.nextBodyPart(deadline: nextDeadline) else {
-                    isWhole = true
+                    isComplete = true
                     break
                 }
                 request.inFlight.scratch.append(part)
@@ -91,9 +94,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             request.sink.retractResponse()
             return failed(error)
         }
-        if isWhole {
+        if isComplete {
             // Without a declared length, a truncated response ends like a complete one.
-            if announced == nil, source.status == 200, !isWholeAnswer(request.inFlight.scratch.readable) {
+            if announced == nil, source.status == 200, !isCompleteBody(request.inFlight.scratch.readable) {
                 request.inFlight.scratch.removeAll()
                 request.sink.retractResponse()
                 return failed(TransportError(.endOfStream, "the response was truncated"))
@@ -110,7 +113,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             request.inFlight.scratch.removeAll()
             request.inFlight.scratch.releaseBlock()
         } catch { return .clientGone }
-        return isWhole ? await finish() : await relayRest()
+        return isComplete ? await finish() : await relayRest()
     }
 
     /// Ends the head of a response whose whole body has arrived, or retracts it and returns why another site should be tried.
@@ -121,7 +124,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             request.sink.retractResponse()
             return .failed(ContextLengthError.failure(status: source.status, body, site: site))
         }
-        if request.lengths != 0, source.status == 200, let tokens = request.inFlight.notes.reportedUsage.outputTokens {
+        if request.lengths != 0, source.status == 200, let tokens = request.inFlight.tap.reportedUsage.outputTokens {
             router.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
         }
         request.sink.endFields(.length(body.count))
@@ -129,11 +132,11 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     }
 
     /// False if the body is empty or an incomplete JSON object.
-    private func isWholeAnswer(_ body: UnsafeRawBufferPointer) -> Bool {
+    private func isCompleteBody(_ body: UnsafeRawBufferPointer) -> Bool {
         guard let first = body.first(where: { $0 != 32 && $0 != 10 && $0 != 13 && $0 != 9 }) else { return false }
         guard first == UInt8(ascii: "{") else { return true }
-        var nothing = NoFields()
-        return (try? JSONScanner.object(body, visitor: &nothing)) != nil
+        var visitor = NoFields()
+        return (try? JSONScanner.object(body, visitor: &visitor)) != nil
     }
 
     private struct NoFields: JSONFieldVisitor {
@@ -155,7 +158,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     }
 
     /// Records the token count of a completed stream.
-    func wrote(_ tokens: Int) {
+    func recordTokenCount(_ tokens: Int) {
         source.ended(tokens: tokens)
         if request.lengths != 0, tokens > 0 { router.lengths.add(tokens, to: request.lengths) }
     }
@@ -170,12 +173,14 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         return .answered
     }
 
-    func ended(_ error: TransportError) -> RoutingFailure? { router.ended(error, request.inFlight, site: site) }
+    func interruptionFailure(_ error: TransportError) -> RoutingFailure? {
+        router.interruptionFailure(error, request.inFlight, site: site)
+    }
 
     @inline(never)
     func failed(_ error: TransportError) -> Attempt {
         if request.isAbandoned { return .clientGone }
-        if let failure = ended(error) { return .failed(failure) }
+        if let failure = interruptionFailure(error) { return .failed(failure) }
         return .failed(RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(error.message)"))
     }
 
@@ -186,21 +191,21 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         let stream = EventCutter(request.inFlight, StreamValidator(server?.rules ?? .openAI))
         if let early = await begin(stream, decorate) { return early }
-        defer { request.inFlight.notes.pieces = stream.observer.tokens }
-        let forwarder = stream.watch == nil ? makeForwarder(stream) : nil
-        var isHeld = stream.holdsBytes
+        defer { request.inFlight.tap.textEvents = stream.observer.tokens }
+        let forwarder = stream.validator == nil ? makeForwarder(stream) : nil
+        var hasBufferedBytes = stream.holdsBytes
         while true {
             if let forwarder, stream.isBetweenEvents {
                 do throws(TransportError) { try await forwarder.run(source) } catch { return .clientGone }
             }
             var part: UnsafeRawBufferPointer?
-            if !isHeld {
+            if !hasBufferedBytes {
                 do throws(TransportError) { part = try await source.nextBodyPart(deadline: nextDeadline) } catch {
                     return await interrupt(stream, after: error)
                 }
                 if part == nil { return await endEvents(stream) }
             }
-            isHeld = false
+            hasBufferedBytes = false
             if let end = await relay(part, of: stream) { return end }
         }
     }
@@ -209,7 +214,8 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     @inline(never)
     private func begin(_ stream: EventCutter, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
         request.inFlight.scratch.removeAll()
-        let early = if let watch = stream.watch { await holdFirstEvent(watch, decorate) } else { await holdFirstPart() }
+        let early =
+            if let validator = stream.validator { await holdFirstEvent(validator, decorate) } else { await holdFirstPart() }
         if let early { return early }
         do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
         return nil
@@ -224,14 +230,14 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             if stream.cut(part) {
                 if stream.observer.finished { source.didReceiveLastChunk() }
                 try await write(events: stream.events, haveText: stream.haveText)
-                if stream.watch?.hasFault == true { return await interrupt(stream, after: nil) }
+                if stream.validator?.hasFault == true { return await interrupt(stream, after: nil) }
                 stream.didSend()
             } else if !stream.hasSent {
                 // Flush the head, so that the client sees that the response has started.
                 try await request.sink.flush()
             }
         } catch { return .clientGone }
-        return request.inFlight.scratch.count > request.route.eventBytes ? await interruptAtLargeEvent(stream) : nil
+        return request.inFlight.scratch.count > request.route.maxEventBytes ? await interruptAtLargeEvent(stream) : nil
     }
 
     /// Ends a stream whose upstream has ended it.
@@ -239,18 +245,18 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     private func endEvents(_ stream: EventCutter) async -> Attempt {
         let observer = stream.observer
         // The server or another node may already have reported an error in the stream.
-        let saidError =
+        let hasReportedError =
             switch dialect {
             case .anthropic: observer.hadErrorEvent
             // Clients wait for `response.failed`.
             case .responses: false
             case .openAI, .first: observer.hadErrorObject
             }
-        guard observer.finished || saidError else {
-            let code = stream.watch != nil ? "upstream_truncated" : "upstream_incomplete"
+        guard observer.finished || hasReportedError else {
+            let code = stream.validator != nil ? "upstream_truncated" : "upstream_incomplete"
             return await interrupt("the stream ended without its last event", code: code, observer)
         }
-        if !saidError { wrote(observer.tokens) }
+        if !hasReportedError { recordTokenCount(observer.tokens) }
         return await finish()
     }
 
@@ -261,17 +267,17 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         // The request stays in this buffer until the stream ends, and nothing points into it now.
         client.stream.input.shrinkToFit()
         return EventForwarder(
-            stream, to: client, notes: request.inFlight.notes, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
+            stream, to: client, tap: request.inFlight.tap, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
     }
 }
 
 enum RelayLimits {
     /// Maximum size of a buffered incomplete event.
-    static let heldEventBytes = 1 << 20
+    static let maxEventBytes = 1 << 20
     /// The same limit for image events, which contain whole images.
-    static let heldImageEventBytes = 64 << 20
+    static let maxImageEventBytes = 64 << 20
     /// Responses up to this size are buffered, so that a truncated one can be retried elsewhere.
-    static let heldAnswerBytes = 65_536
+    static let maxBufferedBodyBytes = 65_536
 }
 
 extension Relay {
@@ -299,7 +305,7 @@ extension Relay {
         var part: UnsafeRawBufferPointer?
         do throws(TransportError) { part = try await source.nextBodyPart(deadline: wait.deadline) } catch {
             if router.shouldGiveUp(error, wait, now: loop.now) { throw error }
-            part = try await source.nextBodyPart(deadline: wait.last)
+            part = try await source.nextBodyPart(deadline: wait.finalDeadline)
         }
         wait.ended(now: loop.now)
         return part
@@ -312,7 +318,7 @@ extension Relay {
             request.sink.respondsWithEvents = true
             return
         }
-        if let place = request.place { try await request.sink.write(place) }
+        if let originComment = request.originComment { try await request.sink.write(originComment) }
     }
 
     /// Discards the response head if it was not sent yet.
@@ -323,7 +329,7 @@ extension Relay {
 
 /// Cuts the parts of a stream into whole events, and checks and counts them. An incomplete event waits in the request's scratch buffer.
 final class EventCutter {
-    let watch: StreamValidator?
+    let validator: StreamValidator?
     fileprivate(set) var observer = StreamObserver()
     /// The valid events of the last `cut`, and whether each of them carries text.
     private(set) var events = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -334,9 +340,9 @@ final class EventCutter {
     /// How many bytes of the scratch buffer the last `cut` covers.
     private var cutBytes = 0
 
-    init(_ inFlight: InFlightRequest, _ watch: StreamValidator?) {
+    init(_ inFlight: InFlightRequest, _ validator: StreamValidator?) {
         self.inFlight = inFlight
-        self.watch = watch
+        self.validator = validator
     }
 
     var holdsBytes: Bool { !inFlight.scratch.isEmpty }
@@ -359,7 +365,7 @@ final class EventCutter {
             guard cutBytes > 0 else { return false }
             events = UnsafeRawBufferPointer(rebasing: inFlight.scratch.readable[..<cutBytes])
         }
-        if let valid = watch?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
+        if let valid = validator?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
         let others = observer.otherData
         observer.observe(events)
         haveText = observer.otherData == others
@@ -382,7 +388,7 @@ final class EventForwarder: BodyForwarder {
     var nextDeadline: UInt64 { min(client.stream.now &+ stall, deadline) }
     private let stream: EventCutter
     private let client: HTTPExchange
-    private let notes: ResponseTap
+    private let tap: ResponseTap
     private let stall: UInt64
     private let deadline: UInt64
     private let dropsUsage: Bool
@@ -391,11 +397,11 @@ final class EventForwarder: BodyForwarder {
     ///   - stall: maximum time between two chunks, in nanoseconds.
     ///   - deadline: the deadline for the whole stream, in monotonic nanoseconds.
     init(
-        _ stream: EventCutter, to client: HTTPExchange, notes: ResponseTap, stall: UInt64, deadline: UInt64, dropsUsage: Bool
+        _ stream: EventCutter, to client: HTTPExchange, tap: ResponseTap, stall: UInt64, deadline: UInt64, dropsUsage: Bool
     ) {
         self.stream = stream
         self.client = client
-        self.notes = notes
+        self.tap = tap
         self.stall = stall
         self.deadline = deadline
         self.dropsUsage = dropsUsage
@@ -418,7 +424,7 @@ final class EventForwarder: BodyForwarder {
         let isText = after.otherData == observer.otherData && after.tokens > observer.tokens
         guard !after.finished, !dropsUsage || after.otherData == observer.otherData else { return .declined }
         stream.observer = after
-        if isText { notes.observe(text: part, now: client.stream.now) } else { notes.observe(part, now: client.stream.now) }
+        if isText { tap.observe(text: part, now: client.stream.now) } else { tap.observe(part, now: client.stream.now) }
         return client.writeNow(part) ? .done : .blocked
     }
 }

@@ -3,7 +3,7 @@ import Transport
 /// The input of a `Relay`: a response whose head is known and whose body arrives in chunks.
 protocol ResponseSource {
     var status: Int { get }
-    /// The answer's content type begins with `text/event-stream`.
+    /// Whether the content type begins with `text/event-stream`.
     var isEventStream: Bool { get }
     /// The body's length where it is known.
     var announcedLength: Int? { get }
@@ -102,7 +102,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
         let part = try await source.nextBodyPart(deadline: deadline)
         if let clock, part != nil, source.status < 300 { clock.firstToken(now: loop.now) }
-        if let part, source.status < 300 { inFlight.notes.observe(part, now: loop.now) }
+        if let part, source.status < 300 { inFlight.tap.observe(part, now: loop.now) }
         return part
     }
 
@@ -110,7 +110,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
         guard let body = source.takeWholeBody(limit: limit) else { return nil }
         if source.status < 300 {
             clock?.firstToken(now: loop.now)
-            inFlight.notes.observe(whole: body, now: loop.now)
+            inFlight.tap.observe(whole: body, now: loop.now)
         }
         return body
     }

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Gossip
 import Transport
 
@@ -49,7 +48,7 @@ extension Router {
                     RoutingFailure(
                         .overloaded, status: 503, "no slot for \(model.id) became free at site \(me.site) in time",
                         retryAfterSeconds: gate.retryAfterSeconds))
-            case .clientGone: return lost(inFlight)
+            case .clientGone: return cancelledAttempt(inFlight)
             }
         }
     }
@@ -66,7 +65,7 @@ extension Router {
         if let failure = beginRun(of: request, by: model, queues: queues) {
             attempt = .failed(failure)
         } else if request.hasSlot || request.original == nil {
-            attempt = await ask(model, slot, request, fields: fields)
+            attempt = await callBackend(model, slot, request, fields: fields)
         } else {
             attempt = await countByGenerating(request, model, fields: fields)
         }
@@ -78,7 +77,7 @@ extension Router {
     @inline(never)
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) -> RoutingFailure? {
         request.parameters = parameters(of: request)
-        request.yields = request.priority == .batch && !queues
+        request.isPreemptible = request.priority == .batch && !queues
         if isTracing { request.trace?.beginServerCall(now: request.loop.now) }
         do throws(RoutingFailure) { try request.adapt(to: model) } catch { return error }
         return nil
@@ -92,17 +91,17 @@ extension Router {
     }
 
     @inline(__always)
-    func ask(
+    func callBackend(
         _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         switch model.backend {
         case .server(let server):
             request.inFlight.holdSlot(with: slot)
-            let yielding = BatchPreemption.of(request, at: model.gate)
-            var leg = Leg(to: server.upstream, .server(server, model), clock: clock(request, model))
-            let attempt = await attempt(request, &leg, fields: fields)
+            let preemption = BatchPreemption.of(request, at: model.gate)
+            var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model))
+            let attempt = await attempt(request, &call, fields: fields)
             request.inFlight.releaseSlot()
-            return yielding?.end(attempt) ?? attempt
+            return preemption?.end(attempt) ?? attempt
         case .tasks(let backend): return await runTask(request, model, backend, slot, fields: fields)
         }
     }
@@ -123,55 +122,58 @@ extension Router {
     ) async -> Attempt {
         request.inFlight.setTarget(to: candidate.node)
         candidate.load.recordStart(now: request.loop.now)
-        var leg = Leg(to: upstream, .peer(candidate, queues: queues))
-        defer { candidate.load.ended(reported: leg.isLoadReported) }
-        return await attempt(request, &leg, fields: fields)
+        var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
+        defer { candidate.load.ended(reported: call.isLoadReported) }
+        return await attempt(request, &call, fields: fields)
     }
 
     /// Sends the request on one connection, and retries on a fresh one if a pooled connection turns out to be closed.
     @inline(never)
-    private func attempt(_ request: InferenceRequest, _ leg: inout Leg, fields: (any ResponseSink) -> Void) async -> Attempt
+    private func attempt(_ request: InferenceRequest, _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void) async
+        -> Attempt
     {
         while true {
-            if let credential = leg.destination.server?.credential, let failure = await prepare(credential, request) {
+            if let credential = call.destination.server?.credential, let failure = await prepare(credential, request) {
                 return failure
             }
             let connection: HTTPClientConnection
-            if !leg.needsFreshConnection, let idle = request.worker.pool.acquireIdle(leg.upstream, for: request.cancellation)
+            if !call.needsFreshConnection,
+                let idle = request.worker.pool.acquireIdle(call.upstream, for: request.cancellation)
             {
                 connection = idle
             } else {
-                switch await dial(request, &leg) {
+                switch await dial(request, &call) {
                 case .connected(let dialed): connection = dialed
                 case .ended(let attempt): return attempt
                 }
             }
             let wait = firstByteWait(
-                request, leg.destination.firstByte, queues: leg.destination.queues, now: request.loop.now)
+                request, call.destination.firstByte, queues: call.destination.queues, now: request.loop.now)
             let status: Int
             do throws(TransportError) {
-                let remainder = try write(request, to: connection, &leg)
+                let remainder = try write(request, to: connection, &call)
                 if request.hedge == nil, remainder == .nothing {
                     if !connection.stream.flushSoon() { try await connection.stream.flush() }
                     status = try await readHead(connection, stopAtContinue: false, wait)
                 } else {
-                    switch try await sendAndReadHead(request, remainder, connection, leg.destination, wait, fields: fields) {
+                    switch try await sendAndReadHead(request, remainder, connection, call.destination, wait, fields: fields)
+                    {
                     case .status(let received): status = received
                     case .ended(let attempt): return attempt
                     }
                 }
             } catch {
-                guard let attempt = closeFailedConnection(connection, error, request, &leg, wait) else { continue }
+                guard let attempt = closeFailedConnection(connection, error, request, &call, wait) else { continue }
                 return attempt
             }
-            if let server = leg.destination.server, status >= 400 || request.original != nil {
-                switch await inspect(status, connection, server, request, &leg, fields: fields) {
-                case .passOn: break
-                case .again: continue
-                case .settled(let attempt): return attempt
+            if let server = call.destination.server, status >= 400 || request.original != nil {
+                switch await inspect(status, connection, server, request, &call, fields: fields) {
+                case .relay: break
+                case .retry: continue
+                case .ended(let attempt): return attempt
                 }
             }
-            return await take(status, connection, request, &leg, wait, fields: fields)
+            return await handleResponse(status, connection, request, &call, wait, fields: fields)
         }
     }
 
@@ -181,21 +183,22 @@ extension Router {
     }
 
     @inline(never)
-    private func dial(_ request: InferenceRequest, _ leg: inout Leg) async -> Dialed {
+    private func dial(_ request: InferenceRequest, _ call: inout UpstreamCall) async -> Dialed {
         while true {
             do throws(TransportError) {
                 return .connected(
                     try await request.worker.pool.acquire(
-                        leg.upstream, fresh: leg.needsFreshConnection, for: request.cancellation, deadline: request.deadline)
+                        call.upstream, fresh: call.needsFreshConnection, for: request.cancellation,
+                        deadline: request.deadline)
                 )
             } catch {
                 request.cancellation.attempts.0 = nil
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
-                guard leg.relaysLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned else {
+                guard call.relaysLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned else {
                     return .ended(
-                        failed(error, site(of: leg), request, isUnreached: error.code != .tls && error.code != .cancelled))
+                        failed(error, site(of: call), request, isUnreached: error.code != .tls && error.code != .cancelled))
                 }
-                leg.relaysLeft -= 1
+                call.relaysLeft -= 1
                 counters.staleRetries.increment()
             }
         }
@@ -203,21 +206,22 @@ extension Router {
 
     /// Writes the request into the connection's output buffer, as far as it fits.
     @inline(never)
-    func write(_ request: InferenceRequest, to connection: HTTPClientConnection, _ leg: inout Leg) throws(TransportError)
+    func write(_ request: InferenceRequest, to connection: HTTPClientConnection, _ call: inout UpstreamCall)
+        throws(TransportError)
         -> RequestWriter.Remainder
     {
-        switch leg.destination {
+        switch call.destination {
         case .server(let server, _):
-            leg.authorization = server.authorization
-            RequestWriter.start(request, to: server, authorization: leg.authorization, connection)
-            return RequestWriter.finish(request, to: connection, leg.destination, server.party, policies.headers)
+            call.authorization = server.authorization
+            RequestWriter.start(request, to: server, authorization: call.authorization, connection)
+            return RequestWriter.finish(request, to: connection, call.destination, server.party, policies.headers)
         case .peer(let peer, let queues):
-            try checkPeer(connection.stream, is: peer.node)
+            try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(
                 request, to: peer, queues: queues, identity: assertion(of: request, for: peer, over: connection.stream),
                 connection)
             let party: HeaderForwarding.Party = peer.node.siteName == me.siteName ? .ownServer : .otherSite
-            return RequestWriter.finish(request, to: connection, leg.destination, party, policies.headers)
+            return RequestWriter.finish(request, to: connection, call.destination, party, policies.headers)
         }
     }
 
@@ -231,7 +235,7 @@ extension Router {
     @inline(never)
     private func sendAndReadHead(
         _ request: InferenceRequest, _ remainder: RequestWriter.Remainder, _ connection: HTTPClientConnection,
-        _ destination: Leg.Destination, _ wait: FirstByteWait, fields: (any ResponseSink) -> Void
+        _ destination: UpstreamCall.Destination, _ wait: FirstByteWait, fields: (any ResponseSink) -> Void
     ) async throws(TransportError) -> Head {
         try await RequestWriter.send(remainder, of: request, to: connection, destination)
         if let hedge = request.hedge {
@@ -248,33 +252,32 @@ extension Router {
 
     /// Handles a response whose head has arrived: relays it, or returns why another candidate should be tried.
     @inline(__always)
-    func take(
-        _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, _ leg: inout Leg,
-        _ wait: FirstByteWait,
-        fields: (any ResponseSink) -> Void
+    func handleResponse(
+        _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, _ call: inout UpstreamCall,
+        _ wait: FirstByteWait, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        noteHead(status, connection, &leg, wait)
-        let site = site(of: leg)
+        recordHead(status, connection, &call, wait)
+        let site = site(of: call)
         if status >= 400, let early = await interceptError(status, connection, site: site) {
             request.worker.pool.release(connection, for: request.cancellation)
             return early
         }
         let attempt = await relay(
-            TimedResponse(source: connection, clock: leg.clock, inFlight: request.inFlight),
-            request, site: site, own: leg.destination.server, wait: wait, fields: fields)
-        release(connection, after: attempt, request, leg.destination)
+            TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight),
+            request, site: site, server: call.destination.server, wait: wait, fields: fields)
+        release(connection, after: attempt, request, call.destination)
         return attempt
     }
 
     @inline(never)
-    private func noteHead(
-        _ status: Int, _ connection: HTTPClientConnection, _ leg: inout Leg, _ wait: borrowing FirstByteWait
+    private func recordHead(
+        _ status: Int, _ connection: HTTPClientConnection, _ call: inout UpstreamCall, _ wait: borrowing FirstByteWait
     ) {
         let now = connection.stream.now
-        if case .peer(let peer, _) = leg.destination, note(connection, peer.load, now: now) {
-            leg.isLoadReported = status < 300
+        if case .peer(let peer, _) = call.destination, applyLoadReport(connection, peer.load, now: now) {
+            call.isLoadReported = status < 300
         }
-        if status == 200 { wait.recordWholeResponse(now: now) }
+        if status == 200 { wait.recordNonStreamedResponse(now: now) }
         // A stream may last for minutes, so free the request's send buffer.
         if connection.isEventStream { connection.stream.output.shrinkToFit() }
     }
@@ -282,7 +285,7 @@ extension Router {
     @inline(never)
     private func release(
         _ connection: HTTPClientConnection, after attempt: Attempt, _ request: InferenceRequest,
-        _ destination: Leg.Destination
+        _ destination: UpstreamCall.Destination
     ) {
         guard case .answered = attempt else {
             request.cancellation.attempts.0 = nil
@@ -293,22 +296,22 @@ extension Router {
     }
 
     @inline(never)
-    func site(of leg: borrowing Leg) -> String {
-        if case .peer(let peer, _) = leg.destination { peer.node.siteName } else { me.site }
+    func site(of call: borrowing UpstreamCall) -> String {
+        if case .peer(let peer, _) = call.destination { peer.node.siteName } else { me.site }
     }
 
     /// Relays a response to the client, translated to the dialect of the client's route.
     @inline(__always)
     func relay(
         _ source: some ResponseSource, _ request: InferenceRequest, site: String,
-        own: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
+        server: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        request.inFlight.notes.begin()
-        let delivered = request.answer?.tokensDelivered ?? 0
-        let relay = Relay(request: request, source: source, site: site, router: self, server: own, wait: wait)
+        request.inFlight.tap.begin()
+        let delivered = request.partialResponse?.tokensDelivered ?? 0
+        let relay = Relay(request: request, source: source, site: site, router: self, server: server, wait: wait)
         let isUnchanged = source.status < 400 && request.upstreamForm.rewriters.isEmpty
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)
-        if let answer = request.answer { request.inFlight.notes.pieces = answer.tokensDelivered - delivered }
+        if let partial = request.partialResponse { request.inFlight.tap.textEvents = partial.tokensDelivered - delivered }
         if source.status < 300 { recordPart(in: request, attempt) }
         return attempt
     }
@@ -321,7 +324,7 @@ extension Router {
             return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.deadline)
         } catch {
             if shouldGiveUp(error, wait, now: connection.stream.now) { throw error }
-            return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.last)
+            return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.finalDeadline)
         }
     }
 }
@@ -369,19 +372,18 @@ enum RequestWriter {
 
     /// Ends the head, and copies a small body behind it.
     static func finish(
-        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: Leg.Destination,
-        _ receiver: HeaderForwarding.Party,
-        _ headers: HeaderForwarding
+        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: UpstreamCall.Destination,
+        _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding
     ) -> Remainder {
         let (body, name, changes) = (request.bodyBytes, request.upstreamForm.modelRange, request.changes)
         let model = destination.model
         let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
         copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
         connection.field("Content-Length", length)
-        let waits = destination.server == nil && length > expectAbove
-        if waits { connection.field("Expect", "100-continue") }
+        let expectsContinue = destination.server == nil && length > expectAbove
+        if expectsContinue { connection.field("Expect", "100-continue") }
         connection.endFields()
-        guard !waits else { return .bodyAfterContinue }
+        guard !expectsContinue else { return .bodyAfterContinue }
         guard body.count <= expectAbove else { return .body }
         var at = 0
         func copy(before range: Range<Int>) {
@@ -404,7 +406,7 @@ enum RequestWriter {
     /// Sends the output buffer and, unless it must wait for `100 Continue`, a body that is not in it.
     static func send(
         _ remainder: Remainder, of request: InferenceRequest, to connection: HTTPClientConnection,
-        _ destination: Leg.Destination
+        _ destination: UpstreamCall.Destination
     ) async throws(TransportError) {
         guard remainder == .body else { return try await connection.stream.flush() }
         let splices = request.changes.with(BodySplice(request.upstreamForm.modelRange, Array(destination.model.utf8)))

@@ -1,11 +1,10 @@
 import Base
-import CLinux
 import FoundationEssentials
 import Gossip
 import Transport
 
 extension Router {
-    /// How the last resort ended.
+    /// The outcome of `tryDirectly`.
     enum LastResort {
         /// No direct route was available.
         case none
@@ -28,12 +27,12 @@ extension Router {
         progress.receipt.site = direct.node.site
         progress.receipt.reason = .direct
         progress.receipt.recordDirectAttempt(to: direct.node)
-        request.trace?.tries(progress.receipt)
+        request.trace?.beginAttempt(progress.receipt)
         let origin = ResponseOrigin(
             candidate: direct.candidate, reason: .direct, tries: progress.receipt.tries,
             candidates: routes.candidates.count,
             ageSeconds: now > direct.lastContactAt ? Double(now - direct.lastContactAt) / 1e9 : 0)
-        if request.sink.isHeadCommitted { request.place = origin.comment }
+        if request.sink.isHeadCommitted { request.originComment = origin.comment }
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
         progress.receipt.ended(attempt, now: request.loop.now)
         switch attempt {
@@ -42,13 +41,13 @@ extension Router {
             counters.answered.increment()
             counters.ranDirectly.increment()
             return .ended(nil)
-        case .interrupted(let why):
-            progress.receipt.outcome = "interrupted: \(why)"
+        case .interrupted(let reason):
+            progress.receipt.outcome = "interrupted: \(reason)"
             counters.interrupted.increment()
             return .ended(nil)
         case .broken(let broken):
             return .ended(await resumeStream(request, routes, from: direct.candidate, broken, &progress))
-        case .clientGone: return .ended(RoutingFailure(.clientGone, status: 499, "the client went away"))
+        case .clientGone: return .ended(.clientGone)
         case .failed(let failure): return .ended(failure)
         case .refused(let seconds):
             return .ended(
@@ -88,10 +87,10 @@ extension Router {
         defer { request.endpointSite = nil }
         let attempt = await runLocally(request, direct.model, queues: true, fields: fields)
         if case .refused = attempt { return attempt }
-        directUses.note(
+        directUses.record(
             DirectUse(
                 requestID: request.requestID, user: request.user, model: direct.candidate.variant.id,
-                at: mesh_realtime_ns() / 1_000_000_000), of: direct.node.site)
+                at: Self.nowSeconds), of: direct.node.site)
         return attempt
     }
 }
@@ -103,13 +102,6 @@ public struct DirectUse: Codable, Sendable, Equatable {
     public var model: String
     /// Seconds since 1970.
     public var at: UInt64
-
-    public init(requestID: String, user: String, model: String, at: UInt64) {
-        self.requestID = requestID
-        self.user = user
-        self.model = model
-        self.at = at
-    }
 }
 
 extension DirectUse {
@@ -130,19 +122,19 @@ extension DirectUse {
 public final class DirectUses: Sendable {
     public static let maxPerSite = 1000
     private let pending = Locked<[String: [DirectUse]]>([:])
-    private let action: @Sendable (DirectUse, String) -> Void
+    private let onUse: @Sendable (DirectUse, String) -> Void
 
-    /// - Parameter noted: called with each use and its site, for this node's own log.
-    public init(noted: @escaping @Sendable (DirectUse, String) -> Void = { _, _ in }) { action = noted }
+    /// - Parameter onUse: called with each use and its site, for this node's own log.
+    public init(onUse: @escaping @Sendable (DirectUse, String) -> Void = { _, _ in }) { self.onUse = onUse }
 
-    func note(_ use: DirectUse, of site: String) {
+    func record(_ use: DirectUse, of site: String) {
         pending.withLock { pending in
             pending[site, default: []].append(use)
             if let count = pending[site]?.count, count > Self.maxPerSite {
                 pending[site]?.removeFirst(count - Self.maxPerSite)
             }
         }
-        action(use, site)
+        onUse(use, site)
     }
 
     /// The sites that have unreported uses.

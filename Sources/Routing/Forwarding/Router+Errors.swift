@@ -7,24 +7,24 @@ extension Router {
     /// Closes a connection that failed before the response head. Returns nil if the request should be sent again on a new one.
     @inline(never)
     func closeFailedConnection(
-        _ connection: HTTPClientConnection, _ error: TransportError, _ request: InferenceRequest, _ leg: inout Leg,
+        _ connection: HTTPClientConnection, _ error: TransportError, _ request: InferenceRequest, _ call: inout UpstreamCall,
         _ wait: FirstByteWait
     ) -> Attempt? {
         request.cancellation.attempts.0 = nil
         connection.stream.close()
-        let isStale = connection.isReused && !leg.needsFreshConnection
-        if isStale || leg.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
+        let isStale = connection.isReused && !call.needsFreshConnection
+        if isStale || call.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
             error.code == .endOfStream || error.code == .connectionLost
         {
-            if !isStale { leg.relaysLeft -= 1 }
-            leg.needsFreshConnection = true
+            if !isStale { call.relaysLeft -= 1 }
+            call.needsFreshConnection = true
             counters.staleRetries.increment()
             return nil
         }
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
-            return .failed(givenUp(wait, site: site(of: leg), now: request.loop.now))
+            return .failed(firstByteTimeoutFailure(wait, site: site(of: call), now: request.loop.now))
         }
-        return failed(error, site(of: leg), request)
+        return failed(error, site(of: call), request)
     }
 
     @inline(never)
@@ -32,7 +32,7 @@ extension Router {
         _ error: TransportError, _ site: String, _ request: InferenceRequest, isUnreached: Bool = false
     ) -> Attempt {
         if request.isAbandoned { return .clientGone }
-        if let failure = ended(error, request.inFlight, site: site) { return .failed(failure) }
+        if let failure = interruptionFailure(error, request.inFlight, site: site) { return .failed(failure) }
         var failure = RoutingFailure(.unreachable, status: 502, "site \(site) could not be reached: \(error.message)")
         failure.isUnreached = isUnreached
         return .failed(failure)
@@ -42,44 +42,43 @@ extension Router {
     @inline(never)
     func inspect(
         _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
-        _ leg: inout Leg,
-        fields: (any ResponseSink) -> Void
+        _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
         guard status >= 400 else {
             if let trial = request.original?.trial, !trial.isEmpty { request.model?.refused.learn(trial) }
-            return .passOn
+            return .relay
         }
-        let action = await settle(
-            status, connection, server, request, shown: leg.authorization, mayRepeat: !leg.isRepeated, fields: fields)
-        if case .passOn = action { return action }
+        let action = await handleServerError(
+            status, connection, server, request, authorization: call.authorization, mayRetry: !call.isRetry, fields: fields)
+        if case .relay = action { return action }
         request.worker.pool.release(connection, for: request.cancellation)
-        leg.isRepeated = true
+        call.isRetry = true
         return action
     }
 
     /// Intercepts responses that are not passed to the client yet: rejections, and failures that another site may recover from.
     @inline(never)
     func interceptError(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
-        if status == 503, let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
-            let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[why])
+        if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
+            let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
             let isStale = equalsFolded(reason, "not_running")
             let seconds = retryAfterSeconds(connection)
-            await discard(connection)
+            await drain(connection)
             return isStale
                 ? .failed(.stale("site \(site) does not run the model any more")) : .refused(retryAfterSeconds: seconds)
         }
         if status == 401 || status == 403,
-            let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes)
+            let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes)
         {
-            return .failed(await forbidden(connection, why, site: site))
+            return .failed(await forbidden(connection, reasonRange, site: site))
         }
         guard status >= 500 || status == 429 else { return nil }
         let contentType = connection.head.first(.contentType).map {
             String(decoding: connection.headBytes[$0], as: UTF8.self)
         }
         let seconds = status == 429 || status == 503 ? retryAfterSeconds(connection) : nil
-        let body = await discard(connection)
+        let body = await drain(connection)
         return .failed(
             RoutingFailure(
                 status: status, contentType: contentType ?? "application/json", body: body, retryAfterSeconds: seconds,
@@ -94,13 +93,16 @@ extension Router {
         return min(max(seconds, 1), maximum)
     }
 
-    /// Reads the rest of a response, up to 64 KiB.
+    /// Maximum size of a local server's error body that is read. A longer one is truncated and usually cannot be parsed.
+    static let maxErrorBytes = 256 << 10
+
+    /// Reads the rest of a response, and stops once it has `limit` bytes.
     @discardableResult
-    func discard(_ connection: HTTPClientConnection) async -> [UInt8] {
+    func drain(_ connection: HTTPClientConnection, limit: Int = 65_536) async -> [UInt8] {
         var body: [UInt8] = []
         do throws(TransportError) {
             let deadline = connection.stream.now &+ 5_000_000_000
-            while body.count < 65_536, let part = try await connection.nextBodyPart(deadline: deadline) {
+            while body.count < limit, let part = try await connection.nextBodyPart(deadline: deadline) {
                 body.append(contentsOf: part)
             }
         } catch {}
@@ -110,10 +112,10 @@ extension Router {
     /// How to handle an error response from a local server.
     enum LocalErrorAction {
         /// Relay it to the client unchanged.
-        case passOn
-        /// The server rejected the token. Retry with the renewed one.
-        case again
-        case settled(Attempt)
+        case relay
+        /// Retry at the same server, with a renewed token or an adapted request.
+        case retry
+        case ended(Attempt)
     }
 
     /// Obtains a token for a server that requires one.
@@ -129,58 +131,44 @@ extension Router {
     /// Inspects a local server's error before any of it is sent to the client.
     ///
     /// - Parameters:
-    ///   - shown: the `Authorization` value that was sent.
-    ///   - mayRepeat: whether the request has not been retried yet.
+    ///   - authorization: the `Authorization` value that was sent.
+    ///   - mayRetry: whether the request has not been retried yet.
     @inline(never)
-    func settle(
+    func handleServerError(
         _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
-        shown: String?,
-        mayRepeat: Bool, fields: (any ResponseSink) -> Void
+        authorization: String?, mayRetry: Bool, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
-        if let answer = await applyFallback(after: status, connection, server, request, fields: fields) { return answer }
-        guard server.credential != nil || server.isGateway else { return .passOn }
+        if let action = await applyFallback(after: status, connection, server, request, fields: fields) { return action }
+        guard server.credential != nil || server.isGateway else { return .relay }
         if status == 401, let credential = server.credential {
-            let body = await readError(connection)
-            if mayRepeat, await credential.renew(refused: shown) { return .again }
+            let body = await drain(connection, limit: Self.maxErrorBytes)
+            if mayRetry, await credential.renew(refused: authorization) { return .retry }
             if !server.isGateway {
-                let why = "the server of site \(me.site) refuses the site's own key"
-                server.report("\(why): \(FirstError(status: 401, body: body).message.prefix(300))")
-                return .settled(.failed(RoutingFailure(.unreachable, status: 502, why)))
+                let message = "the server of site \(me.site) refuses the site's own key"
+                server.report("\(message): \(FirstError(status: 401, body: body).message.prefix(300))")
+                return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
             }
-            return await settle(FirstError(status: status, body: body), nil, server, request, fields: fields)
+            return await handleGatewayError(FirstError(status: status, body: body), nil, server, request, fields: fields)
         }
-        guard server.isGateway else { return .passOn }
+        guard server.isGateway else { return .relay }
         let seconds = connection.head.first(.retryAfter).flatMap {
             Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
         }
-        let body = await readError(connection)
-        return await settle(FirstError(status: status, body: body), seconds, server, request, fields: fields)
+        let body = await drain(connection, limit: Self.maxErrorBytes)
+        return await handleGatewayError(FirstError(status: status, body: body), seconds, server, request, fields: fields)
     }
 
-    private func settle(
+    private func handleGatewayError(
         _ error: FirstError, _ retryAfterSeconds: Int?, _ server: InferenceServer, _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
-        let verdict = FirstVerdict(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
-        return .settled(await verdict.perform(server, request, site: me.site, fields: fields))
+        let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
+        return .ended(await action.perform(server, request, site: me.site, fields: fields))
     }
 
-    /// Maximum size of an error body that is read. A longer one is truncated and usually cannot be parsed.
-    private static let errorBytes = 256 << 10
-
-    func readError(_ connection: HTTPClientConnection) async -> [UInt8] {
-        var body: [UInt8] = []
-        do throws(TransportError) {
-            let deadline = connection.stream.now &+ 5_000_000_000
-            while body.count < Self.errorBytes, let part = try await connection.nextBodyPart(deadline: deadline) {
-                body.append(contentsOf: part)
-            }
-        } catch {}
-        return body
-    }
 }
 
-extension FirstVerdict {
+extension GatewayErrorAction {
     /// Sends the final error to the client, or returns why another site should be tried.
     ///
     /// - Parameter site: this node's site.
@@ -192,7 +180,7 @@ extension FirstVerdict {
         case .failure(let failure, let operatorMessage):
             if let operatorMessage { server.report(operatorMessage) }
             return .failed(failure)
-        case .answer(let status, let body):
+        case .respond(let status, let body):
             if request.isAbandoned { return .clientGone }
             if request.sink.isHeadCommitted {
                 let refusal = LateFailure(status: status, body: Array(body.utf8), site: site)

@@ -9,19 +9,19 @@ extension Router {
     /// Candidates that rejected this request do not count, because they would do so again.
     @inline(never)
     func refreshedRoutes(
-        after spent: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
+        after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
     ) -> ModelRoutes? {
         guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
-            let routes = view.routes[spent.id]
+            let routes = view.routes[exhausted.id]
         else { return nil }
-        let isAny = routes.candidates.contains { candidate in
+        let hasUsableCandidate = routes.candidates.contains { candidate in
             !progress.rejectedBy.contains(candidate.node)
                 && choice.exclusion(of: candidate, for: request.needs, now: now) == nil
         }
-        guard isAny else { return nil }
+        guard hasUsableCandidate else { return nil }
         var unreached: UInt64 = 0
         for (index, candidate) in routes.candidates.enumerated() {
-            let before = spent.candidates.firstIndex { $0.node == candidate.node }
+            let before = exhausted.candidates.firstIndex { $0.node == candidate.node }
             if let before, progress.unreached & (1 << UInt64(before)) != 0 { unreached |= 1 << UInt64(index) }
         }
         progress.unreached = unreached
@@ -32,7 +32,7 @@ extension Router {
 
     /// The most informative failure when no candidate is eligible.
     @inline(never)
-    func explainNone(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
+    func noCandidateFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
         let needs = request.needs
         let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
         let serving = zip(routes.candidates, exclusions).map { "\($0.node.siteName): \($1)" }.joined(separator: "; ")
@@ -53,19 +53,15 @@ extension Router {
             return RoutingFailure(
                 .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
         }
-        if !exclusions.contains(where: \.isTransient) {
-            for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
+        if exclusions.contains(where: \.isTransient) {
+            return RoutingFailure(
+                .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
         }
-        for exclusion in exclusions {
-            if case .contextTooShort = exclusion, !exclusions.contains(where: \.isTransient) {
-                return RoutingFailure(.contextTooShort, status: 400, "the request is too long for \(routes.id): \(serving)")
-            }
+        for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
+        for case .contextTooShort in exclusions {
+            return RoutingFailure(.contextTooShort, status: 400, "the request is too long for \(routes.id): \(serving)")
         }
-        if !exclusions.contains(where: \.isTransient) {
-            return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
-        }
-        return RoutingFailure(
-            .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
+        return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
     }
 
     private func lacks(_ routes: ModelRoutes, _ needs: RequestNeeds) -> String {
@@ -80,7 +76,7 @@ extension Exclusion {
     /// True when waiting may help.
     var isTransient: Bool {
         switch self {
-        case .unreachable, .draining, .notRunning, .failedLately, .alreadyTried, .endsTooSoon: true
+        case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
         case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
             .otherRevision, .otherDtype, .otherVariant, .notPinned:
             false

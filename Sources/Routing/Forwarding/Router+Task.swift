@@ -1,4 +1,3 @@
-import CLinux
 import Gossip
 import Transport
 
@@ -85,24 +84,24 @@ extension Router {
             head = try await self.head(of: task, request, model, wait: &wait)
         } catch {
             if request.isAbandoned { return .clientGone }
-            if let failure = ended(error, request.inFlight, site: me.site) { return .failed(failure) }
+            if let failure = interruptionFailure(error, request.inFlight, site: me.site) { return .failed(failure) }
             if let reason = task.stallReason(at: me.site) { return .failed(.stale(reason)) }
             if request.loop.now >= request.deadline { return .failed(.deadline) }
             let isLate = error.code == .timedOut
-            if isLate, let wait { return .failed(givenUp(wait, site: me.site, now: request.loop.now)) }
+            if isLate, let wait { return .failed(firstByteTimeoutFailure(wait, site: me.site, now: request.loop.now)) }
             let reason = isLate ? "the task did not answer in time" : error.message
             return .failed(
                 RoutingFailure(
                     .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(task.logFields))"))
         }
-        if head.status == 200 { wait?.recordWholeResponse(now: request.loop.now) }
+        if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
         if head.status >= 500 || head.status == 429 {
             return .failed(await failure(head, source, now: request.loop.now))
         }
         return await self.relay(
             TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
-            site: me.site, own: nil, wait: wait, fields: fields)
+            site: me.site, server: nil, wait: wait, fields: fields)
     }
 
     /// Converts a task's error response to a failure that another site may recover from.

@@ -25,11 +25,10 @@ public final class Router: Sendable {
     let signsRecords: Bool
     /// Nil if tracing is off.
     let tracer: Tracer?
-    let promises = StartEstimates()
+    let startEstimates = StartEstimates()
     public let recent = RecentRequests()
     /// Receives the record of each finished request. Nil if nothing consumes them.
     public let journal: RequestJournal?
-    /// The retry budget.
     public let retries = SharedRetryBudget()
     /// Hedged attempts, which run alongside the first.
     public let hedges = HedgeBudget()
@@ -74,7 +73,7 @@ public final class Router: Sendable {
     }
 
     public func setView(_ view: RoutingView) {
-        promises.update(view.routes, now: mesh_monotonic_ns())
+        startEstimates.update(view.routes, now: mesh_monotonic_ns())
         current.withLock { $0 = view }
     }
 
@@ -100,8 +99,8 @@ extension Router {
         var progress = begin(request, at: routes)
         defer { request.inFlight.end() }
         var failure = await tryCandidates(request, routes, &progress, fields)
-        if let none = failure, none.kind == .noneRunning {
-            failure = await tryOnceStarted(request, routes.id, none, &progress, fields)
+        if let firstFailure = failure, firstFailure.kind == .noneRunning {
+            failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
         }
         let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
         record(request, routes, failure, &progress)
@@ -128,7 +127,7 @@ extension Router {
             at: mesh_realtime_ns(), now: request.loop.now)
         progress.receipt.isShared = request.isShared
         request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
-        request.answer = partialResponse(of: request)
+        request.partialResponse = partialResponse(of: request)
         retries.recordStart()
         return progress
     }
@@ -150,7 +149,7 @@ extension Router {
         /// The shortest retry delay among the rejections.
         var retryAfterSeconds: Int?
         /// Whether the client disconnected from a task that cannot be cancelled.
-        var runsOn = false
+        var taskKeepsRunning = false
 
         init(_ slot: TrailSlot) { self.slot = slot }
 
@@ -194,12 +193,12 @@ extension Router {
         while true {
             if let failure = reasonToStop(to: request, progress) { return failure }
             guard let plan = plan(request, routes, &progress) else {
-                if let now = refreshedRoutes(after: routes, request, &progress, now: request.loop.now) {
-                    routes = now
+                if let refreshed = refreshedRoutes(after: routes, request, &progress, now: request.loop.now) {
+                    routes = refreshed
                     continue
                 }
                 if case .ended(let failure) = await tryDirectly(request, routes, &progress, fields) { return failure }
-                return progress.lastFailure ?? explainNone(routes, request)
+                return progress.lastFailure ?? noCandidateFailure(routes, request)
             }
             func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
             let attempt =
@@ -220,7 +219,7 @@ extension Router {
     /// The reason to make no further attempt, or nil if one is allowed.
     @inline(never)
     private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
-        if request.isAbandoned { return RoutingFailure(.clientGone, status: 499, "the client went away") }
+        if request.isAbandoned { return .clientGone }
         if let failure = checkBlocks(request) { return failure }
         return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
     }
@@ -232,7 +231,7 @@ extension Router {
         let step = progress.slot.trail.next(
             &progress.attemptPlan, choice, for: request.needs, now: now, random: &random.generator)
         guard let step else { return nil }
-        if isTracing { request.trace?.tries(progress.receipt) }
+        if isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
@@ -249,9 +248,9 @@ extension Router {
         request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.attemptPlan, now: now)
         request.canRetryWithLongerContext =
             !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
-        if request.sink.isHeadCommitted { request.place = origin.comment }
+        if request.sink.isHeadCommitted { request.originComment = origin.comment }
         let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
-        hedge?.exchange(&progress.receipt)
+        hedge?.swapReceipt(&progress.receipt)
         request.hedge = hedge
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
@@ -268,7 +267,7 @@ extension Router {
         var attempt = attempt
         let now = request.loop.now
         request.hedge = nil
-        let index = plan.hedge?.settle(&progress, &attempt, now: now) ?? plan.index
+        let index = plan.hedge?.finish(&progress, &attempt, now: now) ?? plan.index
         let candidate = routes.candidates[index]
         progress.receipt.ended(attempt, now: now)
         switch attempt {
@@ -278,10 +277,10 @@ extension Router {
             counters.answered.increment()
             if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
             return .end(nil)
-        case .interrupted(let why):
-            progress.receipt.outcome = "interrupted: \(why)"
+        case .interrupted(let reason):
+            progress.receipt.outcome = "interrupted: \(reason)"
             // A block by our own operator is not the candidate's fault.
-            if !request.inFlight.isBlocked { recordCandidateFailure(candidate, why, now: now, startedAt: plan.startedAt) }
+            if !request.inFlight.isBlocked { recordCandidateFailure(candidate, reason, now: now, startedAt: plan.startedAt) }
             counters.interrupted.increment()
             return .end(nil)
         case .broken(let broken):
@@ -290,8 +289,8 @@ extension Router {
             }
             return .resume(candidate, broken)
         case .clientGone:
-            if case .local(let model) = routes.targets[index] { progress.runsOn = model.outlivesClients }
-            return .end(RoutingFailure(.clientGone, status: 499, "the client went away"))
+            if case .local(let model) = routes.targets[index] { progress.taskKeepsRunning = model.outlivesClients }
+            return .end(.clientGone)
         case .refused(let seconds):
             progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
             if plan.choiceQueues {
@@ -342,7 +341,7 @@ extension Router {
             // The candidate is healthy. Retry once at one with a longer context.
             progress.retriedWithLongerContext = true
             progress.rejectedBy.append(candidate.node)
-            request.needs.isTooLong(for: candidate)
+            request.needs.requireLongerContext(than: candidate)
             return .tryAnother
         }
         // The request would fail the same way everywhere.
@@ -373,7 +372,7 @@ extension Router {
         request.needs.nowSeconds = Self.nowSeconds
         request.inFlight.setTarget(to: nil)
         guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
-            let block = request.inFlight.ending
+            let block = request.inFlight.endingBlock
         else {
             return nil
         }

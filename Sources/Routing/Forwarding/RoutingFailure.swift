@@ -133,7 +133,7 @@ enum ServerFailure: Equatable {
         case 429, 503: self = .busy
         case 501: self = .badRequest
         case 500 where ContextLengthError.matches(status: status, body): self = .promptTooLong
-        case 500 where ContextLengthError.contains(body, anyOf: Self.faults): self = .badRequest
+        case 500 where Self.faults.contains(where: body.contains(text:)): self = .badRequest
         default: self = .broken
         }
     }
@@ -164,10 +164,11 @@ extension RoutingFailure {
             // Show operators the message only if it comes from a node. A server's message could quote the prompt.
             let general = "the server at site \(site) answered \(status)"
             let upstreamError = FirstError(status: status, body: body, otherwise: general)
-            let isOfNode = upstreamError.code == Kind.overloaded.rawValue || upstreamError.code == Kind.noneRunning.rawValue
+            let isFromNode =
+                upstreamError.code == Kind.overloaded.rawValue || upstreamError.code == Kind.noneRunning.rawValue
             self.init(
                 fault == .busy ? .overloaded : .unreachable, status: status,
-                isOfNode ? String(upstreamError.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
+                isFromNode ? String(upstreamError.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
             self.answer = (status, contentType, body)
         }
     }
@@ -191,11 +192,7 @@ enum ContextLengthError {
     /// Whether a response is such an error.
     static func matches(status: Int, _ body: UnsafeRawBufferPointer) -> Bool {
         guard status == 400 || status == 413 || status == 422 || status == 500 else { return false }
-        return contains(body, anyOf: words)
-    }
-
-    static func contains(_ body: UnsafeRawBufferPointer, anyOf words: [StaticString]) -> Bool {
-        words.contains { memmem(body.baseAddress, body.count, $0.utf8Start, $0.utf8CodeUnitCount) != nil }
+        return words.contains(where: body.contains(text:))
     }
 
     /// A failure that another candidate may recover from. It carries the response, which is returned if none can.
@@ -240,7 +237,7 @@ extension ModelRoutes {
 
 extension RequestNeeds {
     /// Requires a longer context than this candidate's, after its server rejected the prompt as too long.
-    mutating func isTooLong(for candidate: Candidate) {
+    mutating func requireLongerContext(than candidate: Candidate) {
         let maximum = 1 << 40
         contextTokens = max(contextTokens, min(candidate.variant.contextTokens.value ?? 0, maximum) + 1)
     }

@@ -10,7 +10,7 @@ extension Relay {
     ///
     /// - Returns: nil if the stream is valid so far. The bytes read are in `scratch`.
     @inline(never)
-    func holdFirstEvent(_ watch: StreamValidator, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
+    func holdFirstEvent(_ validator: StreamValidator, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
         var boundaries = EventBoundaryScanner()
         while true {
             do throws(TransportError) {
@@ -23,10 +23,10 @@ extension Relay {
                 retract()
                 return failed(error)
             }
-            let whole = boundaries.wholeEvents(request.inFlight.scratch.readable)
-            if whole == 0, request.inFlight.scratch.count <= RelayLimits.heldEventBytes { continue }
-            guard let first = StreamValidator(watch.rules) else { return nil }
-            _ = first.validate(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<whole]))
+            let completeBytes = boundaries.wholeEvents(request.inFlight.scratch.readable)
+            if completeBytes == 0, request.inFlight.scratch.count <= RelayLimits.maxEventBytes { continue }
+            guard let first = StreamValidator(validator.rules) else { return nil }
+            _ = first.validate(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<completeBytes]))
             // Events without data, such as comments, are no reason to keep the client waiting.
             guard !first.sawData, let fault = first.fault else { return nil }
             request.inFlight.scratch.removeAll()
@@ -34,7 +34,7 @@ extension Relay {
             guard let error = fault.error, let server else {
                 return failed(TransportError(.endOfStream, fault.message))
             }
-            return await FirstVerdict(error, retryAfterSeconds: nil, site: site)
+            return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
                 .perform(server, request, site: site, fields: decorate)
         }
     }
@@ -42,7 +42,7 @@ extension Relay {
     /// The outcome of a stream that fails before its first chunk.
     func failedWaiting(_ error: TransportError) -> Attempt {
         guard error.code == .timedOut, let wait, !request.isAbandoned, loop.now < deadline else { return failed(error) }
-        return .failed(router.givenUp(wait, site: site, now: loop.now))
+        return .failed(router.firstByteTimeoutFailure(wait, site: site, now: loop.now))
     }
 
     /// Handles a non-streamed response after a stream's head was sent. A client error is reported as an event, unless another site has a longer
@@ -51,15 +51,16 @@ extension Relay {
     func relayErrorAsEvent() async -> Attempt {
         var body: [UInt8] = []
         do throws(TransportError) {
-            while body.count <= RelayLimits.heldAnswerBytes, let part = try await source.nextBodyPart(deadline: nextDeadline)
+            while body.count <= RelayLimits.maxBufferedBodyBytes,
+                let part = try await source.nextBodyPart(deadline: nextDeadline)
             {
                 body.append(contentsOf: part)
             }
         } catch { return failed(error) }
-        let goesLonger = body.withUnsafeBytes {
+        let retriesWithLongerContext = body.withUnsafeBytes {
             request.canRetryWithLongerContext && ContextLengthError.matches(status: source.status, $0)
         }
-        if goesLonger {
+        if retriesWithLongerContext {
             return .failed(body.withUnsafeBytes { ContextLengthError.failure(status: source.status, $0, site: site) })
         }
         guard (400..<500).contains(source.status) else {
@@ -75,17 +76,20 @@ extension Relay {
     /// - Parameter error: nil if the stream's validator found the fault.
     @inline(never)
     func interrupt(_ stream: EventCutter, after error: TransportError?) async -> Attempt {
-        let (observer, fault) = (stream.observer, stream.watch?.fault)
+        let (observer, fault) = (stream.observer, stream.validator?.fault)
         guard let error else { return await interrupt(fault?.message ?? "", code: fault?.code ?? "", observer) }
         if request.isAbandoned { return .clientGone }
-        if let failure = ended(error) { return await interrupt(failure.message, code: failure.kind.rawValue, observer) }
+        if let failure = interruptionFailure(error) {
+            return await interrupt(failure.message, code: failure.kind.rawValue, observer)
+        }
         return await interrupt(error.message, code: code(of: error), observer)
     }
 
     @inline(never)
     func interruptAtLargeEvent(_ stream: EventCutter) async -> Attempt {
         await interrupt(
-            "an event is larger than \(request.route.eventBytes) bytes", code: "upstream_event_too_large", stream.observer)
+            "an event is larger than \(request.route.maxEventBytes) bytes", code: "upstream_event_too_large", stream.observer
+        )
     }
 
     /// The error code for the last event of a broken stream.
@@ -180,7 +184,7 @@ final class StreamValidator {
             return StreamFault(
                 code: "upstream_truncated", message: "the server ended the stream before the answer was finished")
         }
-        if rules.hasErrorEvents, contains(data, "\"error\""),
+        if rules.hasErrorEvents, data.contains(text: "\"error\""),
             let error = (try? WireJSON.parse(Array(data))).flatMap({ FirstError(event: $0) })
         {
             return StreamFault(code: "upstream_error", message: error.message, error: error)
@@ -202,14 +206,14 @@ final class StreamValidator {
         return false
     }
 
-    private func contains(_ data: UnsafeRawBufferPointer, _ word: StaticString) -> Bool {
-        memmem(data.baseAddress, data.count, word.utf8Start, word.utf8CodeUnitCount) != nil
-    }
-
     private func index(of word: StaticString, in data: UnsafeRawBufferPointer) -> Int? {
         guard let base = data.baseAddress,
             let found = memmem(base, data.count, word.utf8Start, word.utf8CodeUnitCount)
         else { return nil }
         return UnsafeRawPointer(found) - base
     }
+}
+
+extension UnsafeRawBufferPointer {
+    func contains(text: StaticString) -> Bool { memmem(baseAddress, count, text.utf8Start, text.utf8CodeUnitCount) != nil }
 }

@@ -20,53 +20,53 @@ final class Hedge {
     let routes: ModelRoutes
     let step: AttemptPlan.Step
     /// Nanoseconds after which the first byte is late.
-    let after: UInt64
+    let delay: UInt64
     private var attemptPlan: AttemptPlan
     /// The request's receipt, borrowed for the duration of the attempt.
     private(set) var receipt = ReceiptTrail()
     /// Whether a second attempt was made or ruled out.
-    private(set) var isSpent = false
+    private(set) var isSecondDecided = false
     /// The candidate that took over after the first attempt lost.
-    private(set) var taken: Int?
+    private(set) var winnerIndex: Int?
     /// The receipt mark of the first attempt, once there is a second.
     private var firstMark: Int?
     /// How the second attempt ended, if that reflects on its candidate.
     private var secondEnd: ReceiptTrail.End?
 
-    init(rule: HedgeRule, routes: ModelRoutes, step: AttemptPlan.Step, after: UInt64, attemptPlan: AttemptPlan) {
+    init(rule: HedgeRule, routes: ModelRoutes, step: AttemptPlan.Step, delay: UInt64, attemptPlan: AttemptPlan) {
         self.rule = rule
         self.routes = routes
         self.step = step
-        self.after = after
+        self.delay = delay
         self.attemptPlan = attemptPlan
     }
 
     /// Borrows or returns the receipt.
-    func exchange(_ receipt: inout ReceiptTrail) { swap(&receipt, &self.receipt) }
+    func swapReceipt(_ receipt: inout ReceiptTrail) { swap(&receipt, &self.receipt) }
 
     /// Picks the next-best candidate, at most once; nil unless it is another node with a free slot.
     func pick(
         _ choice: Choice, _ needs: RequestNeeds, now: UInt64, random: inout SplitMix64
     ) -> (index: Int, candidate: Candidate, upstream: Upstream)? {
-        guard !isSpent else { return nil }
-        isSpent = true
+        guard !isSecondDecided else { return nil }
+        isSecondDecided = true
         var branch = attemptPlan
         branch.failed(step.index)
         let marks = receipt.markCount
         guard let next = receipt.next(&branch, choice, for: needs, now: now, random: &random), receipt.markCount > marks
         else {
-            receipt.takeBack(to: marks)
+            receipt.dropMarks(to: marks)
             return nil
         }
         guard !next.queues, next.index != step.index, case .peer(let upstream) = routes.targets[next.index] else {
-            receipt.takeBack(to: marks)
+            receipt.dropMarks(to: marks)
             return nil
         }
         return (next.index, routes.candidates[next.index], upstream)
     }
 
     /// Withdraws the choice when the second attempt is not made after all.
-    func cancelSecondAttempt() { receipt.takeBack(to: receipt.markCount - 1) }
+    func cancelSecondAttempt() { receipt.dropMarks(to: receipt.markCount - 1) }
 
     /// Records that the second attempt is being sent.
     func recordSecondAttempt() {
@@ -76,14 +76,14 @@ final class Hedge {
     }
 
     /// Records that the second attempt has ended and the first continues.
-    func lost(_ end: ReceiptTrail.End, now: UInt64) {
+    func secondEnded(_ end: ReceiptTrail.End, now: UInt64) {
         secondEnd = end
         receipt.ended(end, mark: receipt.markCount - 1, now: now)
     }
 
     /// Records that the first attempt has ended and the second continues.
-    func takesOver(_ index: Int, _ end: ReceiptTrail.End, now: UInt64) {
-        taken = index
+    func secondTookOver(_ index: Int, _ end: ReceiptTrail.End, now: UInt64) {
+        winnerIndex = index
         if let firstMark { receipt.ended(end, mark: firstMark, now: now) }
         receipt.site = routes.candidates[index].node.siteName
         receipt.reason = .hedged
@@ -92,12 +92,12 @@ final class Hedge {
     /// Returns the receipt and updates the attempt plan with the outcomes.
     ///
     /// - Returns: The index of the candidate that `attempt` belongs to.
-    func settle(_ progress: inout Router.Progress, _ attempt: inout Attempt, now: UInt64) -> Int {
-        exchange(&progress.receipt)
+    func finish(_ progress: inout Router.Progress, _ attempt: inout Attempt, now: UInt64) -> Int {
+        swapReceipt(&progress.receipt)
         guard let firstMark else { return step.index }
-        if let taken {
+        if let winnerIndex {
             progress.attemptPlan.failed(step.index)
-            return taken
+            return winnerIndex
         }
         // The second candidate was chosen as if the first had failed, so keep it marked as failed.
         if case .refused(let seconds) = attempt {
@@ -116,8 +116,8 @@ final class Hedge {
 
     /// The origin for the response's header fields, adjusted if the second attempt won.
     func origin(_ first: ResponseOrigin, now: UInt64) -> ResponseOrigin {
-        guard let taken else { return first }
-        let candidate = routes.candidates[taken]
+        guard let winnerIndex else { return first }
+        let candidate = routes.candidates[winnerIndex]
         return ResponseOrigin(
             candidate: candidate, reason: .hedged, tries: receipt.tries,
             candidates: first.candidates, ageSeconds: candidate.load.sample().ageSeconds(now: now))
@@ -137,7 +137,7 @@ public struct HedgeRule: Sendable, Equatable {
     /// The second attempt is sent after this quantile of the time to first byte.
     static let quantile = 0.95
     /// Minimum delay before a second attempt, in nanoseconds.
-    static let soonest: UInt64 = 10_000_000
+    static let minDelay: UInt64 = 10_000_000
 
     public init(promptTokens: Int = 1024, share: Double = HedgeRule.maxShare) {
         self.promptTokens = promptTokens
@@ -155,8 +155,6 @@ public final class HedgeBudget: Sendable {
     public let won = Atomic<Int>(0)
     /// Second attempts denied by the budget.
     public let denied = Atomic<Int>(0)
-
-    init() {}
 
     /// - Parameter requests: The number of requests since this node started.
     func take(_ rule: HedgeRule, requests: Int, now: UInt64) -> Bool {
@@ -177,7 +175,7 @@ extension ReceiptTrail {
     mutating func hedged() { marks[marks.count - 1].isHedge = true }
 
     /// Drops choices that were not acted on.
-    mutating func takeBack(to count: Int) {
+    mutating func dropMarks(to count: Int) {
         guard count >= 0, marks.count > count else { return }
         samples.removeLast(samples.count - marks[count].firstSample)
         marks.removeLast(marks.count - count)

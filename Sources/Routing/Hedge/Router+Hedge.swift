@@ -24,8 +24,8 @@ extension Router {
         }
         let typical = time.quantile(HedgeRule.quantile, isStream: request.isStream, promptTokens: rule.promptTokens)
         guard let typical else { return nil }
-        let after = max(UInt64(min(typical, 3600) * 1e9), HedgeRule.soonest)
-        return Hedge(rule: rule, routes: routes, step: step, after: after, attemptPlan: attemptPlan)
+        let delay = max(UInt64(min(typical, 3600) * 1e9), HedgeRule.minDelay)
+        return Hedge(rule: rule, routes: routes, step: step, delay: delay, attemptPlan: attemptPlan)
     }
 
     /// Which attempt won.
@@ -45,7 +45,7 @@ extension Router {
         _ wait: FirstByteWait, _ hedge: Hedge
     ) async throws(TransportError) -> Race {
         let loop = request.loop
-        let due = wait.startedAt &+ hedge.after
+        let due = wait.startedAt &+ hedge.delay
         var limit = wait.deadline
         var second: Hedge.Flight?
         while true {
@@ -60,7 +60,9 @@ extension Router {
                     }
                     return .first(status)
                 }
-                if loop.now >= limit, second != nil || limit == wait.last || shouldGiveUp(.timedOut, wait, now: loop.now) {
+                if loop.now >= limit,
+                    second != nil || limit == wait.finalDeadline || shouldGiveUp(.timedOut, wait, now: loop.now)
+                {
                     throw TransportError.timedOut
                 }
             } catch {
@@ -72,7 +74,7 @@ extension Router {
                 abandonFirstAttempt(connection, wait, .failed(error.message), to: second, request, hedge)
                 return .second(second)
             }
-            if loop.now >= limit { limit = wait.last }
+            if loop.now >= limit { limit = wait.finalDeadline }
             if let flight = second {
                 do throws(TransportError) {
                     if let status = try flight.connection.firstByteNow() {
@@ -87,11 +89,11 @@ extension Router {
                     drop(flight, .failed(error.message), request, hedge)
                     second = nil
                 }
-            } else if !hedge.isSpent, loop.now >= due {
+            } else if !hedge.isSecondDecided, loop.now >= due {
                 second = await launch(request, beside: connection, hedge)
                 continue
             }
-            let until = second == nil && !hedge.isSpent ? min(due, limit) : limit
+            let until = second == nil && !hedge.isSecondDecided ? min(due, limit) : limit
             await connection.stream.waitForActivity(or: second?.connection.stream, until: until)
         }
     }
@@ -113,7 +115,7 @@ extension Router {
         // Restore the first attempt's trace afterwards.
         let trace = request.trace
         defer { request.trace = trace }
-        request.trace?.tries(hedge.receipt)
+        request.trace?.beginAttempt(hedge.receipt)
         candidate.load.recordStart(now: now)
         request.cancellation.attempts.1 = first.stream
         var opened: HTTPClientConnection?
@@ -122,15 +124,15 @@ extension Router {
             let connection = try await worker.pool.acquire(
                 upstream, for: request.cancellation, deadline: min(now &+ Self.connectTimeout, request.deadline))
             opened = connection
-            var leg = Leg(to: upstream, .peer(candidate, queues: false))
-            let remainder = try write(request, to: connection, &leg)
+            var call = UpstreamCall(to: upstream, .peer(candidate, queues: false))
+            let remainder = try write(request, to: connection, &call)
             var wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
             wait.extendToFinalDeadline()
-            try await RequestWriter.send(remainder, of: request, to: connection, leg.destination)
+            try await RequestWriter.send(remainder, of: request, to: connection, call.destination)
             return Hedge.Flight(connection: connection, candidate: candidate, index: index, wait: wait)
         } catch {
             opened?.stream.close()
-            settle(candidate, request.isAbandoned ? .clientGone : .failed(error.message), hedge, now: now)
+            endSecondAttempt(candidate, request.isAbandoned ? .clientGone : .failed(error.message), hedge, now: now)
             request.cancellation.attempts = (first.stream, nil)
             return nil
         }
@@ -147,20 +149,20 @@ extension Router {
         request.inFlight.setTarget(to: flight.candidate.node)
         // A block that was set while this was the second attempt has not been applied to it yet.
         if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: Self.nowSeconds) }
-        var leg = Leg(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
-        defer { flight.candidate.load.ended(reported: leg.isLoadReported) }
+        var call = UpstreamCall(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
+        defer { flight.candidate.load.ended(reported: call.isLoadReported) }
         let site = flight.candidate.node.siteName
         do throws(TransportError) {
             let status = try await readHead(flight.connection, stopAtContinue: false, flight.wait)
-            let attempt = await take(
-                status, flight.connection, request, &leg, flight.wait, fields: fields)
+            let attempt = await handleResponse(
+                status, flight.connection, request, &call, flight.wait, fields: fields)
             if case .answered = attempt { hedges.won.increment() }
             return attempt
         } catch {
             request.cancellation.attempts = (nil, nil)
             flight.connection.stream.close()
             if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
-                return .failed(givenUp(flight.wait, site: site, now: request.loop.now))
+                return .failed(firstByteTimeoutFailure(flight.wait, site: site, now: request.loop.now))
             }
             return failed(error, site, request)
         }
@@ -174,12 +176,12 @@ extension Router {
         let now = request.loop.now
         let first = hedge.routes.candidates[hedge.step.index]
         // Record the elapsed time as a lower bound.
-        wait.givenUp(now: now)
-        if case .failed(let why) = end {
+        wait.recordTimeout(now: now)
+        if case .failed(let reason) = end {
             counters.failovers.increment()
-            if !request.inFlight.isBlocked { recordCandidateFailure(first, why, now: now, startedAt: wait.startedAt) }
+            if !request.inFlight.isBlocked { recordCandidateFailure(first, reason, now: now, startedAt: wait.startedAt) }
         }
-        hedge.takesOver(flight.index, end, now: now)
+        hedge.secondTookOver(flight.index, end, now: now)
         connection.stream.close()
         request.cancellation.attempts = (flight.connection.stream, nil)
     }
@@ -191,19 +193,19 @@ extension Router {
         // Keep only the first attempt's stream.
         request.cancellation.attempts = (request.cancellation.attempts.1, nil)
         flight.connection.stream.close()
-        settle(flight.candidate, end, hedge, now: request.loop.now, startedAt: flight.wait.startedAt)
+        endSecondAttempt(flight.candidate, end, hedge, now: request.loop.now, startedAt: flight.wait.startedAt)
     }
 
-    private func settle(
+    private func endSecondAttempt(
         _ candidate: Candidate, _ end: ReceiptTrail.End, _ hedge: Hedge, now: UInt64, startedAt: UInt64? = nil
     ) {
         candidate.load.ended(reported: false)
         switch end {
-        case .failed(let why): recordCandidateFailure(candidate, why, now: now, startedAt: startedAt)
+        case .failed(let reason): recordCandidateFailure(candidate, reason, now: now, startedAt: startedAt)
         case .refused: candidate.load.refused(now: now)
         default: break
         }
-        hedge.lost(end, now: now)
+        hedge.secondEnded(end, now: now)
     }
 
     /// Why a response counts as a failed attempt; nil if it is usable. Client errors are usable responses from any candidate.
@@ -211,7 +213,7 @@ extension Router {
         _ status: Int, _ connection: HTTPClientConnection, _ candidate: Candidate
     ) -> ReceiptTrail.End? {
         if connection.head.first(named: "meshnode-refused", in: connection.headBytes) != nil {
-            _ = note(connection, candidate.load, now: connection.stream.now)
+            _ = applyLoadReport(connection, candidate.load, now: connection.stream.now)
             return status == 503 ? .refused : .failed("refused with \(status)")
         }
         return status >= 500 || status == 429 ? .failed("answered \(status)") : nil

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import FoundationEssentials
 import Gossip
 import Synchronization
@@ -205,7 +204,7 @@ extension Router {
         guard let asserter, let user = request.needs.user else { return nil }
         return asserter.assertion(
             of: user.identity, for: candidate.node.siteName, rules: candidate.variant.access, project: request.project,
-            nowSeconds: mesh_realtime_ns() / 1_000_000_000, link: stream.contextName)
+            nowSeconds: Self.nowSeconds, link: stream.contextName)
     }
 
     /// The failure for a response that says the site's operator has blocked this node, the user or the model.
@@ -227,10 +226,10 @@ extension Router {
 
     /// The failure for a response in which a site rejects the user or our identity assertion.
     @inline(never)
-    func forbidden(_ connection: HTTPClientConnection, _ why: Range<Int>, site: String) async -> RoutingFailure {
-        let reason = String(decoding: connection.headBytes[why].prefix(64), as: UTF8.self)
+    func forbidden(_ connection: HTTPClientConnection, _ reasonRange: Range<Int>, site: String) async -> RoutingFailure {
+        let reason = String(decoding: connection.headBytes[reasonRange].prefix(64), as: UTF8.self)
         let status = connection.head.status
-        let body = await discard(connection)
+        let body = await drain(connection)
         if let failure = blocked(by: site, reason, status, body) { return failure }
         counters.forbidden.increment()
         guard let kind = RoutingFailure.Kind(rawValue: reason), kind.isPolicy else {

@@ -71,11 +71,11 @@ public final class IdentityVerifier: Sendable {
             try Self.checkTime(issuedAt: known.issuedAt, expiresAt: known.expiresAt, nowSeconds)
             if known.vouching == vouching { return try Self.user(known.userResult) }
             // The site's vouching rights have changed since the last evaluation.
-            let judged = VerifiedAssertion(
+            let reevaluated = VerifiedAssertion(
                 peer: peer, issuedAt: known.issuedAt, expiresAt: known.expiresAt, asserted: known.asserted,
                 project: known.project, vouching: vouching)
-            cache.withLock { if $0[digest] != nil { $0[digest] = judged } }
-            return try Self.user(judged.userResult)
+            cache.withLock { if $0[digest] != nil { $0[digest] = reevaluated } }
+            return try Self.user(reevaluated.userResult)
         }
         let claims = try open(Array(token), from: peer)
         // An assertion for a site with our name in another federation is not for us.
@@ -201,7 +201,7 @@ public enum IdentityRefusal: Error, Hashable, Sendable {
         case .expired: "the identity assertion has expired: compare the clocks"
         case .notYetValid: "the identity assertion is not valid yet: compare the clocks"
         case .notVouched(let refusal): refusal.description
-        case .highAssurance(let api): Exclusion.ownNodeOnly(api)
+        case .highAssurance(let api): Exclusion.highAssuranceMessage(api)
         }
     }
 }

@@ -15,7 +15,7 @@ public struct LinkWarmer: Sendable {
     /// Timeout for the maintenance of one link.
     private static let maintenanceNanoseconds: UInt64 = 15_000_000_000
     /// Maximum backoff of a failing link, in nanoseconds.
-    private static let longestPause: UInt64 = 30_000_000_000
+    private static let maxBackoff: UInt64 = 30_000_000_000
 
     public init(router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, log: @escaping @Sendable (String) -> Void) {
         self.router = router
@@ -91,8 +91,8 @@ public struct LinkWarmer: Sendable {
         } catch {
             if error.code == .timedOut || error.code == .handshakeCut { state.window = max(state.window / 2, 2) }
             (entry.failures, entry.isUp) = (entry.failures + 1, false)
-            let pause = UInt64(1_000_000_000) << UInt64(min(entry.failures - 1, 5))
-            entry.notBefore = context.loop.now &+ min(pause, Self.longestPause) / 100 * .random(in: 50...100)
+            let backoff = UInt64(1_000_000_000) << UInt64(min(entry.failures - 1, 5))
+            entry.notBefore = context.loop.now &+ min(backoff, Self.maxBackoff) / 100 * .random(in: 50...100)
             log("no link to \(link.node): \(error.message)")
         }
     }
@@ -101,9 +101,7 @@ public struct LinkWarmer: Sendable {
     private static func ping(
         _ connection: HTTPClientConnection, _ node: NodeID, deadline: UInt64
     ) async throws(TransportError) {
-        guard connection.stream.peerIdentity as? NodeID == node else {
-            throw TransportError(.tls, "another node answers where \(node) was expected")
-        }
+        try connection.stream.checkPeer(is: node)
         connection.startRequest("POST", MeshPort.pingPath.description)
         connection.field("Content-Length", 0)
         connection.endFields()
@@ -153,8 +151,10 @@ extension MeshView {
         guard let via = identity.via else { return MeshLocation(node: node.id, address: identity.mesh) }
         let known = via.prefix(Identity.maximumRelays).compactMap { id -> (node: NodeView, mesh: String)? in
             // A relay that itself needs a relay could form a loop.
-            guard id != node.id, let carrier = self[id], let own = carrier.identity, own.via == nil else { return nil }
-            return (carrier, own.mesh)
+            guard id != node.id, let relay = self[id], let relayIdentity = relay.identity, relayIdentity.via == nil else {
+                return nil
+            }
+            return (relay, relayIdentity.mesh)
         }
         let liveLinks = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
         return MeshLocation(

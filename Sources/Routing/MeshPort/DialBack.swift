@@ -32,7 +32,7 @@ public final class DialBack: Sendable {
     private let secured: TLSSource
     private let dialPath: @Sendable (String) -> DialPath
     private let limits: Limits
-    private let spent = Locked(DialCounts())
+    private let counts = Locked(DialCounts())
 
     private struct DialCounts {
         /// When the counts reset, in monotonic nanoseconds.
@@ -55,11 +55,11 @@ public final class DialBack: Sendable {
 
     /// Whether the rate limits allow another dial for a node now. If so, counts it.
     func admits(_ node: NodeID, now: UInt64) -> Bool {
-        spent.withLock { spent in
-            if now >= spent.until { spent = DialCounts(until: now &+ 60_000_000_000) }
-            guard spent.total < limits.perMinute, spent.byNode[node, default: 0] < limits.perNode else { return false }
-            spent.total += 1
-            spent.byNode[node, default: 0] += 1
+        counts.withLock { counts in
+            if now >= counts.until { counts = DialCounts(until: now &+ 60_000_000_000) }
+            guard counts.total < limits.perMinute, counts.byNode[node, default: 0] < limits.perNode else { return false }
+            counts.total += 1
+            counts.byNode[node, default: 0] += 1
             return true
         }
     }
@@ -81,10 +81,10 @@ public final class DialBack: Sendable {
 
     /// Performs a TLS handshake with `target` and checks the peer's identity.
     func dial(_ target: HostPort, expecting node: NodeID, _ worker: WorkerContext) async -> Result {
-        let answerAt = mesh_monotonic_ns() &+ limits.timeout &+ Self.reserve
+        let respondAt = mesh_monotonic_ns() &+ limits.timeout &+ Self.reserve
         if await reaches(node, at: target, worker.pool) { return .reached }
         let now = mesh_monotonic_ns()
-        if now < answerAt { await Alarm(loop: worker.loop).sleep(nanoseconds: answerAt - now) }
+        if now < respondAt { await Alarm(loop: worker.loop).sleep(nanoseconds: respondAt - now) }
         return .refused
     }
 
@@ -116,41 +116,34 @@ extension MeshPort {
         public var dialled: String
         public var at: UInt64
         public var software: String?
-
-        public init(result: DialBack.Result, dialled: String, at: UInt64, software: String? = nil) {
-            self.result = result
-            self.dialled = dialled
-            self.at = at
-            self.software = software
-        }
     }
 
-    func answerDialBack(_ exchange: HTTPExchange, _ peer: NodeID) async {
+    func serveDialBack(_ exchange: HTTPExchange, _ peer: NodeID) async {
         guard let dialBack else {
-            return await answer(exchange, 404, "unknown_route", "this node does not support dial-back")
+            return await sendError(exchange, 404, "unknown_route", "this node does not support dial-back")
         }
         let request: DialBackRequest
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: 256)
             guard let body = try? JSONDecoder().decode(DialBackRequest.self, from: Data(Array(exchange.headBytes[range])))
             else {
-                return await answer(exchange, 400, "bad_body", "invalid body: expected a JSON object with a port")
+                return await sendError(exchange, 400, "bad_body", "invalid body: expected a JSON object with a port")
             }
             request = body
-        } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+        } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
         let known = router.view.mesh[peer].flatMap { $0.state == .left ? nil : $0.identity?.mesh }
         guard let target = DialBack.target(record: known, source: exchange.stream.remoteAddress, port: request.port) else {
-            return await answer(exchange, 400, "bad_body", "no port to dial in your node record or in the request")
+            return await sendError(exchange, 400, "bad_body", "no port to dial in your node record or in the request")
         }
         guard dialBack.admits(peer, now: mesh_monotonic_ns()) else {
-            return await answer(exchange, 429, "too_many", "too many dial-back requests: try again in a minute")
+            return await sendError(exchange, 429, "too_many", "too many dial-back requests: try again in a minute")
         }
         let result = await dialBack.dial(target, expecting: peer, exchange.worker)
         let response = DialBackResponse(
             result: result, dialled: target.description, at: mesh_realtime_ns() / 1_000_000,
             software: router.view.mesh[router.me]?.identity?.software)
         guard let body = try? JSONEncoder().encode(response) else {
-            return await answer(exchange, 500, "internal", "cannot encode the response")
+            return await sendError(exchange, 500, "internal", "cannot encode the response")
         }
         await exchange.respond(status: 200, contentType: "application/json", body: Array(body))
     }

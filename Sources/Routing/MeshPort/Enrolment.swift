@@ -85,16 +85,16 @@ final class EnrolmentLimiter: Sendable {
     init(_ settings: Settings = Settings()) { self.settings = settings }
 
     /// Number of addresses currently tracked.
-    var addressesHeld: Int { state.withLock { $0.byAddress.count } }
+    var addressCount: Int { state.withLock { $0.byAddress.count } }
 
     /// - Parameters:
     ///   - address: the client's address.
     ///   - now: monotonic nanoseconds.
     /// - Returns: nil if the request is allowed, otherwise the retry delay in seconds.
-    func refuses(_ address: String, now: UInt64) -> Int? {
+    func retryDelay(_ address: String, now: UInt64) -> Int? {
         state.withLock { state in
-            var own = state.byAddress[address] ?? Bucket(level: settings.burst, at: now)
-            var wait = own.take(burst: settings.burst, perSecond: settings.perSecond, now: now)
+            var bucket = state.byAddress[address] ?? Bucket(level: settings.burst, at: now)
+            var wait = bucket.take(burst: settings.burst, perSecond: settings.perSecond, now: now)
             // An address over its own limit does not use up the shared bucket.
             if wait == 0 {
                 var all = state.all ?? Bucket(level: settings.totalBurst, at: now)
@@ -102,7 +102,7 @@ final class EnrolmentLimiter: Sendable {
                 state.all = all
             }
             if state.byAddress.count >= settings.addresses, state.byAddress[address] == nil { state.byAddress.removeAll() }
-            state.byAddress[address] = own
+            state.byAddress[address] = bucket
             return wait == 0 ? nil : max(1, Int(wait.rounded(.up)))
         }
     }
@@ -113,7 +113,7 @@ extension MeshPort {
     @inline(never)
     func enrol(_ exchange: HTTPExchange, _ enrolment: any Enrolment) async {
         let address = exchange.stream.remoteAddress
-        if let seconds = enrolmentLimiter.refuses(address?.host ?? "", now: exchange.worker.loop.now) {
+        if let seconds = enrolmentLimiter.retryDelay(address?.host ?? "", now: exchange.worker.loop.now) {
             exchange.closesAfter = true
             let refusal = EnrolmentResponse.refusal(
                 429, "too_many_requests", "too many requests to join; try again in \(seconds) s")
@@ -140,7 +140,7 @@ extension MeshPort {
         }
     }
 
-    private func send(_ answer: EnrolmentResponse, _ exchange: HTTPExchange) async {
-        await exchange.respond(status: answer.status, contentType: "application/json", body: answer.body)
+    private func send(_ response: EnrolmentResponse, _ exchange: HTTPExchange) async {
+        await exchange.respond(status: response.status, contentType: "application/json", body: response.body)
     }
 }

@@ -7,7 +7,7 @@ extension MeshPort {
         /// Carries the user, if the entry node asserted one.
         case admitted(RequestUser?)
         /// Rejected, and the error response was sent.
-        case answered
+        case rejected
     }
 
     /// Verifies the user and applies this node's own access and data policies, whatever the entry node allowed.
@@ -18,7 +18,7 @@ extension MeshPort {
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
     ) async -> Admission {
         let served = model.served
-        let nowSeconds = mesh_realtime_ns() / 1_000_000_000
+        let nowSeconds = Router.nowSeconds
         let user: RequestUser?
         do throws(IdentityRefusal) {
             if served.variant.highAssurance {
@@ -29,25 +29,25 @@ extension MeshPort {
             router.counters.identitiesRefused.increment()
             refusals(peer, "\(error.code) for the model \(model.id): \(error.message)")
             await forbid(exchange, error.status, type: error.type, code: error.code, "\(model.id): \(error.message)")
-            return .answered
+            return .rejected
         }
         let rules = link?.rule.map { served.variant.access + [$0] } ?? served.variant.access
         if !rules.isEmpty, let refusal = rules.refusal(of: user?.identity, nowSeconds: nowSeconds) {
             refusals(peer, "a user of the model \(model.id): \(refusal)")
             await forbid(exchange, .forbidden, "\(model.id) is not available to you: \(refusal)")
-            return .answered
+            return .rejected
         }
         if let refusal = dataRefusal(exchange, served, from: peer) {
             refusals(peer, "data for the model \(model.id): \(refusal)")
             await forbid(exchange, .dataPolicy, "\(model.id) at site \(router.me.site): \(refusal)")
-            return .answered
+            return .rejected
         }
         return .admitted(user)
     }
 
     /// Verifies the user of a peer's request that is not for a model.
     func admitUser(_ exchange: HTTPExchange, from peer: NodeID) async -> Admission {
-        let nowSeconds = mesh_realtime_ns() / 1_000_000_000
+        let nowSeconds = Router.nowSeconds
         do throws(IdentityRefusal) {
             guard let user = try identify(exchange, peer, nowSeconds) else { throw .missing }
             let block = router.blocks.current?.matchingBlock(
@@ -59,7 +59,7 @@ extension MeshPort {
             refusals(peer, "\(error.code) for a query: \(error.message)")
             await forbid(exchange, error.status, type: error.type, code: error.code, error.message)
         }
-        return .answered
+        return .rejected
     }
 
     /// Every request must carry an identity assertion. Without a verifier, none is trusted and only unrestricted models are accessible.
@@ -119,7 +119,7 @@ extension MeshPort {
         let body = errorBody(failure.message, type: "permission_error", code: code)
         await exchange.respond(status: 403, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)
-            if let model { $0.field("Meshnode-Load", Self.report(model).text) }
+            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
         }
     }
 
@@ -129,7 +129,7 @@ extension MeshPort {
 
     /// Reserves a peer's request against this site's peer quotas. Nodes of this site are exempt.
     @inline(never)
-    func takeQuotas(
+    func reserveQuotas(
         _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
     ) async throws(QuotaRefusal) -> QuotaReservation? {
         guard let quotas = router.quotas, peer.siteName != router.me.site else { return nil }
@@ -151,7 +151,7 @@ extension MeshPort {
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", Self.overQuota)
             if let seconds = refusal.retryAfterSeconds { $0.field("Retry-After", seconds) }
-            $0.field("Meshnode-Load", Self.report(model).text)
+            $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
     }
 }
@@ -162,7 +162,7 @@ extension Router {
         // No `Retry-After` means that a retry cannot succeed.
         let seconds = connection.head.first(.retryAfter) == nil ? nil : retryAfterSeconds(connection, maximum: 86_400)
         let upstreamError = FirstError(
-            status: 429, body: await discard(connection),
+            status: 429, body: await drain(connection),
             otherwise: "a quota of site \(site) would be exceeded by this request")
         let kind: RoutingFailure.Kind =
             upstreamError.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
@@ -176,18 +176,18 @@ extension MeshPort {
     func handleLinked(_ exchange: HTTPExchange, _ peer: NodeID, of federation: String) async {
         guard let link = linked.first(where: { $0.federation == federation }) else {
             exchange.closesAfter = true
-            return await answer(exchange, 403, "not_linked", "this node is not linked with the federation \(federation)")
+            return await sendError(exchange, 403, "not_linked", "this node is not linked with the federation \(federation)")
         }
         if exchange.withPath({ Self.equal($0, LinkList.path) }) {
             do throws(HTTPSyntaxError) {
                 _ = try await exchange.readBody(limit: 1024)
-            } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+            } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
             let list = link.list(of: router.view.mesh, as: self.federation)
             return await exchange.respond(status: 200, contentType: "application/json", body: list.encode())
         }
         for route in InferenceRoute.allCases where exchange.withPath({ Self.equal($0, route.path) }) {
             return await serve(exchange, route, peer, link: link)
         }
-        await answer(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")
+        await sendError(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")
     }
 }

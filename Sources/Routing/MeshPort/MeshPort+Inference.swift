@@ -60,7 +60,7 @@ extension MeshPort {
     @inline(never)
     private func refuse(_ exchange: HTTPExchange, _ peer: NodeID, _ error: PeerFieldError) async {
         refusals(peer, "a request: \(error.reason)")
-        await answer(exchange, 400, "bad_mesh_field", error.reason)
+        await sendError(exchange, 400, "bad_mesh_field", error.reason)
     }
 
     /// The model of this name. One that is not offered to the peer's federation is reported as nonexistent.
@@ -89,7 +89,7 @@ extension MeshPort {
                 now: exchange.worker.loop.now)
             guard router.quotas?.isEmpty == false else { return (request, nil) }
             do throws(QuotaRefusal) {
-                return (request, try await takeQuotas(request, of: user, from: peer, exchange))
+                return (request, try await reserveQuotas(request, of: user, from: peer, exchange))
             } catch { await refuse(exchange, model, error) }
         }
         return nil
@@ -112,7 +112,7 @@ extension MeshPort {
         let slot = Slot(of: request.hasSlot ? model.gate : nil)
         guard await read(exchange, model, into: request) else { return false }
         let attempt = await router.run(request, model, slot, queues: queues) {
-            $0.field("Meshnode-Load", Self.report(model).text)
+            $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
         switch attempt {
         case .failed(let failure) where !failure.isStale:
@@ -147,7 +147,7 @@ extension MeshPort {
         do throws(HTTPSyntaxError) {
             try scan(try await exchange.readBody(limit: bodyLimit), exchange, model, into: request)
         } catch {
-            await answer(exchange, error.status, RoutingFailure.Kind.unsupported.rawValue, error.reason, model)
+            await sendError(exchange, error.status, RoutingFailure.Kind.unsupported.rawValue, error.reason, model)
             return false
         }
         guard request.inFlight.isEndedByBlock else { return true }
@@ -182,7 +182,7 @@ extension MeshPort {
 
     @inline(never)
     private func refuseBlocked(_ exchange: HTTPExchange, _ model: LocalModel) async {
-        if let block = exchange.inFlight.ending { await refuse(exchange, block, model) }
+        if let block = exchange.inFlight.endingBlock { await refuse(exchange, block, model) }
     }
 
     @inline(never)
@@ -191,7 +191,7 @@ extension MeshPort {
         case .clientGone: return
         case .failed where exchange.inFlight.isEndedByBlock: await refuseBlocked(exchange, model)
         case .failed(let failure) where !failure.isStale:
-            await answer(
+            await sendError(
                 exchange, failure.status, failure.kind.rawValue, failure.message, model,
                 retryAfterSeconds: failure.retryAfterSeconds)
         default: await refuse(exchange, model, toRetry: attempt)
@@ -212,12 +212,12 @@ extension MeshPort {
     @inline(never)
     private func report(_ failure: RoutingFailure, _ exchange: HTTPExchange, _ model: LocalModel) async {
         if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
-        guard let theirs = failure.answer else {
-            return await answer(exchange, failure.status, failure.kind.rawValue, failure.message, model)
+        guard let upstream = failure.answer else {
+            return await sendError(exchange, failure.status, failure.kind.rawValue, failure.message, model)
         }
-        await exchange.respond(status: theirs.status, contentType: "application/json", body: theirs.body) {
+        await exchange.respond(status: upstream.status, contentType: "application/json", body: upstream.body) {
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
-            $0.field("Meshnode-Load", Self.report(model).text)
+            $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
     }
 }

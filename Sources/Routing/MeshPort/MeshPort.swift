@@ -10,7 +10,7 @@ public final class MeshPort: HTTPHandler {
     let identities: IdentityVerifier?
     let dialBack: DialBack?
     /// This node's relay state, or nil if it is not a relay.
-    let carrier: RelayBroker?
+    let broker: RelayBroker?
     /// Keep-alive interval while a response is pending, in nanoseconds.
     let keepAlive: UInt64
     /// This site's data policy.
@@ -71,7 +71,7 @@ public final class MeshPort: HTTPHandler {
         self.federation = federation
         self.linked = linked
         self.routes = routes
-        self.carrier = carrier
+        self.broker = carrier
         self.keepAlive = keepAlive
         self.router = router
         self.identities = identities
@@ -105,7 +105,7 @@ public final class MeshPort: HTTPHandler {
                 return await enrol(exchange, enrolment)
             }
             exchange.closesAfter = true
-            return await answer(exchange, 403, "unknown_peer", "this port is for nodes of the federation")
+            return await sendError(exchange, 403, "unknown_peer", "this port is for nodes of the federation")
         }
         if let blocks = router.blocks.current, await refuse(exchange, peer, ifAmong: blocks) { return }
         // A connection can outlive the trust that its handshake was checked against. The peer may have been revoked since, or its root removed.
@@ -115,7 +115,7 @@ public final class MeshPort: HTTPHandler {
             return await refuse(exchange, nil, "not_proven")
         }
         guard exchange.request.head.method == .post else {
-            return await answer(exchange, 405, "method_not_allowed", "the mesh port accepts only POST")
+            return await sendError(exchange, 405, "method_not_allowed", "the mesh port accepts only POST")
         }
         if let other = peer.federation { return await handleLinked(exchange, peer, of: other) }
         if let route = exchange.withPath(Self.inferenceRoute) { return await serve(exchange, route, peer) }
@@ -142,19 +142,19 @@ public final class MeshPort: HTTPHandler {
         if exchange.withPath({ Self.equal($0, Self.shortGossipPath) || Self.equal($0, Self.gossipPath) }) {
             return await exchangeGossip(exchange, peer)
         }
-        if exchange.withPath({ Self.equal($0, Self.directUsesPath) }) { return await takeDirectUses(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.dialBackPath) }) { return await answerDialBack(exchange, peer) }
+        if exchange.withPath({ Self.equal($0, Self.directUsesPath) }) { return await serveDirectUses(exchange, peer) }
+        if exchange.withPath({ Self.equal($0, Self.dialBackPath) }) { return await serveDialBack(exchange, peer) }
         if exchange.withPath({ Self.equal($0, Self.pingPath) }) {
             return await exchange.respond(status: 204, contentType: "text/plain", body: "")
         }
-        if exchange.withPath({ Self.equal($0, Self.loadPath) }) { return await answerProbe(exchange) }
+        if exchange.withPath({ Self.equal($0, Self.loadPath) }) { return await serveLoadProbe(exchange) }
         if exchange.withPath({ Self.equal($0, Self.startPath) }) { return await start(exchange, peer) }
         if exchange.withPath({ Self.equal($0, Self.reverseConnectionPath) }) { return await register(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.carryPath) }) { return await carry(exchange, peer) }
+        if exchange.withPath({ Self.equal($0, Self.relayPath) }) { return await relay(exchange, peer) }
         for route in routes where exchange.withPath({ Self.equal($0, route.path) }) {
-            return await answer(exchange, by: route, peer)
+            return await serve(exchange, by: route, peer)
         }
-        await answer(exchange, 404, "unknown_route", "the mesh port has no such route")
+        await sendError(exchange, 404, "unknown_route", "the mesh port has no such route")
     }
 
     static func equal(_ path: UnsafeRawBufferPointer, _ text: StaticString) -> Bool {
@@ -162,11 +162,11 @@ public final class MeshPort: HTTPHandler {
         return memcmp(bytes, text.utf8Start, path.count) == 0
     }
 
-    private func takeDirectUses(_ exchange: HTTPExchange, _ peer: NodeID) async {
+    private func serveDirectUses(_ exchange: HTTPExchange, _ peer: NodeID) async {
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: 1 << 20)
             guard let uses = DirectUse.decode(Array(exchange.headBytes[range])) else {
-                return await answer(exchange, 400, "bad_body", "invalid body: expected a list of direct uses")
+                return await sendError(exchange, 400, "bad_body", "invalid body: expected a list of direct uses")
             }
             // Ignore uses of models that were not offered to that site.
             let models = models.current
@@ -174,10 +174,10 @@ public final class MeshPort: HTTPHandler {
                 audit(peer, use)
             }
             await exchange.respond(status: 200, contentType: "application/json", body: #"{"status":"ok"}"#)
-        } catch { await answer(exchange, error.status, "bad_body", error.reason) }
+        } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 
-    private func answer(_ exchange: HTTPExchange, by route: MeshRoute, _ peer: NodeID) async {
+    private func serve(_ exchange: HTTPExchange, by route: MeshRoute, _ peer: NodeID) async {
         var user: RequestUser?
         if route.isForUsers {
             guard case .admitted(let found?) = await admitUser(exchange, from: peer) else { return }
@@ -185,27 +185,27 @@ public final class MeshPort: HTTPHandler {
         }
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: route.bodyLimit)
-            let answered = await route.answer(
+            let response = await route.answer(
                 MeshCall(
                     peer: peer, certificate: exchange.stream.peerCertificate ?? [], body: Array(exchange.headBytes[range]),
                     user: user))
-            await exchange.respond(status: answered.status, contentType: answered.contentType, body: answered.body)
-        } catch { await answer(exchange, error.status, "bad_body", error.reason) }
+            await exchange.respond(status: response.status, contentType: response.contentType, body: response.body)
+        } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 
     @inline(never)
-    func refuse(_ exchange: HTTPExchange, _ model: LocalModel?, _ why: String, retryAfterSeconds: Int? = nil) async {
+    func refuse(_ exchange: HTTPExchange, _ model: LocalModel?, _ code: String, retryAfterSeconds: Int? = nil) async {
         router.counters.refusals.increment()
-        let body = #"{"error":{"message":"refused before queueing","type":"server_error","param":null,"code":"\#(why)"}}"#
+        let body = #"{"error":{"message":"refused before queueing","type":"server_error","param":null,"code":"\#(code)"}}"#
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
-            $0.field("Meshnode-Refused", why)
+            $0.field("Meshnode-Refused", code)
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
-            if let model { $0.field("Meshnode-Load", Self.report(model).text) }
+            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
         }
     }
 
     @inline(never)
-    func answer(
+    func sendError(
         _ exchange: HTTPExchange, _ status: Int, _ code: String, _ message: String, _ model: LocalModel? = nil,
         retryAfterSeconds: Int? = nil
     ) async {
@@ -213,11 +213,11 @@ public final class MeshPort: HTTPHandler {
         let body = errorBody(message, type: type, code: code)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
-            if let model { $0.field("Meshnode-Load", Self.report(model).text) }
+            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
         }
     }
 
-    static func report(_ model: LocalModel) -> LoadReport {
+    static func loadReport(_ model: LocalModel) -> LoadReport {
         let counts = model.gate.counts
         return LoadReport(slots: counts.slots, running: counts.running, waiting: counts.waiting)
     }

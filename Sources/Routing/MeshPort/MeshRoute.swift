@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Gossip
 import Transport
 
@@ -85,14 +84,14 @@ extension Router {
         return try await worker.pool.request(
             upstream, method: "POST", target: path.description, fields: [("Content-Type", "application/json")], body: body,
             limit: limit, deadline: deadline,
-            checkPeer: { (stream) throws(TransportError) in try checkPeer(stream, is: node) },
+            checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: node) },
             identify: { stream -> [(StaticString, String)] in
                 guard
-                    let word = asserter?.assertion(
+                    let token = asserter?.assertion(
                         of: user.identity, for: node.siteName, rules: [], nowSeconds: Self.nowSeconds,
                         link: stream.contextName)
                 else { return [] }
-                return [("Meshnode-Identity", String(decoding: word, as: UTF8.self))]
+                return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
             })
     }
 }
@@ -101,15 +100,15 @@ extension MeshPort {
     /// The path for load probes. The request body is the model ID, and the response body is a `LoadReport`.
     static let loadPath: StaticString = "/meshnode/v1/load"
 
-    func answerProbe(_ exchange: HTTPExchange) async {
+    func serveLoadProbe(_ exchange: HTTPExchange) async {
         do throws(HTTPSyntaxError) {
             let id = try await exchange.readBody(limit: 1024)
             guard let model = models.current[String(decoding: exchange.headBytes[id], as: UTF8.self)] else {
-                return await answer(exchange, 404, "no_such_model", "this node does not have that model")
+                return await sendError(exchange, 404, "no_such_model", "this node does not have that model")
             }
             await exchange.respond(
-                status: 200, contentType: "text/plain", body: Self.report(model).text.description)
-        } catch { await answer(exchange, error.status, "bad_body", error.reason) }
+                status: 200, contentType: "text/plain", body: Self.loadReport(model).text.description)
+        } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 }
 
@@ -120,15 +119,15 @@ extension Router {
     ///
     /// - Parameter claimed: the bit mask from `Choice.claimProbes`.
     func probe(_ claimed: UInt64, of routes: ModelRoutes, from context: WorkerContext) {
-        Field.forEach(in: claimed) { index in
+        Shortlist.forEach(in: claimed) { index in
             guard case .peer(let upstream) = routes.targets[index] else { return }
             let candidate = routes.candidates[index]
             context.spawn { context in
-                let answer = try? await context.pool.request(
+                let response = try? await context.pool.request(
                     upstream, method: "POST", target: MeshPort.loadPath.description, body: Array(candidate.variant.id.utf8),
                     limit: 1024, deadline: context.loop.now &+ Self.probeTimeoutNanoseconds,
-                    checkPeer: { (stream) throws(TransportError) in try self.checkPeer(stream, is: candidate.node) })
-                guard let report = answer?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
+                    checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) })
+                guard let report = response?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
                 candidate.load.probeAnswered(
                     slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)
                 self.counters.probes.increment()
@@ -153,7 +152,7 @@ extension MeshPort {
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: WireLimits.messageBytes)
             message = Array(exchange.headBytes[range])
-        } catch { return await answer(exchange, error.status, "bad_body", error.reason) }
+        } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
         let isShort = exchange.withPath { Self.equal($0, Self.shortGossipPath) }
         switch await gossip(peer, message, isShort) {
         case .reply(let bytes): await exchange.respondTersely(bytes)
@@ -192,8 +191,8 @@ extension Choice {
             }
             due.append((roundTrip(candidate.load.sample()), index))
         }
-        return due.sorted(by: <).prefix(Self.probesPerAttempt).reduce(0) { claimed, place in
-            candidates[place.index].load.beginProbe(now: now) ? claimed | 1 << UInt64(place.index) : claimed
+        return due.sorted(by: <).prefix(Self.probesPerAttempt).reduce(0) { claimed, entry in
+            candidates[entry.index].load.beginProbe(now: now) ? claimed | 1 << UInt64(entry.index) : claimed
         }
     }
 }

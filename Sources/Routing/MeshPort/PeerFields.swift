@@ -90,18 +90,18 @@ struct PeerFields: Equatable {
             if MeshPort.equal(value, "queue") {
                 mayQueue = true
             } else if !MeshPort.equal(value, "refuse") {
-                throw wrong(name, "queue or refuse")
+                throw invalid(name, "queue or refuse")
             }
         case .priority:
             guard let found = Priority.allCases.first(where: { value.elementsEqual($0.rawValue.utf8) }) else {
-                throw wrong(name, "interactive or batch")
+                throw invalid(name, "interactive or batch")
             }
             priority = found
         case .tokens:
             var reader = Digits(value)
             guard reader.skip("prompt="), let prompt = reader.number(upTo: Self.maxTokens), reader.skip("; answer="),
                 let answer = reader.number(upTo: Self.maxTokens), reader.isAtEnd
-            else { throw wrong(name, "prompt=N; answer=M, up to \(Self.maxTokens) each") }
+            else { throw invalid(name, "prompt=N; answer=M, up to \(Self.maxTokens) each") }
             promptTokens = prompt
             answerTokens = answer
         case .deadline:
@@ -113,11 +113,11 @@ struct PeerFields: Equatable {
                 milliseconds = whole * 1000 + rest
             }
             guard let milliseconds, milliseconds > 0, milliseconds <= Self.maxSeconds * 1000 else {
-                throw wrong(name, "seconds above 0 and up to \(Self.maxSeconds), with three decimals")
+                throw invalid(name, "seconds above 0 and up to \(Self.maxSeconds), with three decimals")
             }
             nanosecondsLeft = UInt64(milliseconds) * 1_000_000
         case .continues:
-            guard value.elementsEqual("1".utf8) else { throw wrong(name, "1") }
+            guard value.elementsEqual("1".utf8) else { throw invalid(name, "1") }
             continues = true
         }
     }
@@ -127,11 +127,11 @@ struct PeerFields: Equatable {
     }
 
     private func bounded(_ value: UnsafeRawBufferPointer, _ name: Name) throws(PeerFieldError) -> UnsafeRawBufferPointer {
-        guard value.count <= Self.maxTextBytes else { throw wrong(name, "at most \(Self.maxTextBytes) bytes") }
+        guard value.count <= Self.maxTextBytes else { throw invalid(name, "at most \(Self.maxTextBytes) bytes") }
         return value
     }
 
-    private func wrong(_ name: Name, _ allowed: String) -> PeerFieldError {
+    private func invalid(_ name: Name, _ allowed: String) -> PeerFieldError {
         PeerFieldError(reason: "\(name.text) takes \(allowed)")
     }
 
@@ -237,7 +237,6 @@ struct LoadReport: Equatable {
 
     /// Returns nil unless the text has exactly this format, with numbers below one million.
     init?(_ bytes: UnsafeRawBufferPointer) {
-        var values = (0, 0, 0)
         var position = 0
         func number(after name: StaticString) -> Int? {
             guard bytes.count - position > name.utf8CodeUnitCount else { return nil }
@@ -254,8 +253,7 @@ struct LoadReport: Equatable {
         guard let slots = number(after: "slots="), let running = number(after: "; running="),
             let waiting = number(after: "; waiting="), position == bytes.count
         else { return nil }
-        values = (slots, running, waiting)
-        self.init(slots: values.0, running: values.1, waiting: values.2)
+        self.init(slots: slots, running: running, waiting: waiting)
     }
 
     var text: ShortText {
@@ -270,18 +268,20 @@ struct LoadReport: Equatable {
     }
 }
 
-extension Router {
+extension Stream {
     /// Checks that the peer's certificate is that of the expected node.
     @inline(never)
-    func checkPeer(_ stream: Stream, is expected: NodeID) throws(TransportError) {
-        guard let found = stream.peerIdentity as? NodeID, found == expected else {
+    func checkPeer(is expected: NodeID) throws(TransportError) {
+        guard let found = peerIdentity as? NodeID, found == expected else {
             throw TransportError(.tls, "another node answers where \(expected) was expected")
         }
     }
+}
 
+extension Router {
     /// Applies the load report in a peer's response. Returns false if there is none.
     @inline(never)
-    func note(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
+    func applyLoadReport(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
         guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
             let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
         else { return false }

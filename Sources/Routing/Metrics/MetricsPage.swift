@@ -66,7 +66,7 @@ public struct MetricSeries {
 
     public typealias Labels = KeyValuePairs<String, String>
 
-    static let allowed = 1000
+    static let maxSeries = 1000
 
     private let name: String
     private let beyond: Beyond
@@ -91,12 +91,12 @@ public struct MetricSeries {
 
     /// Adds a histogram. The series limit does not apply, so the caller must bound their number.
     public mutating func add(_ labels: Labels, _ histogram: HistogramCounts) {
-        let own = labels.map { "\($0.key)=\"\(prometheusEscaped($0.value))\"," }.joined()
+        let prefix = labels.map { "\($0.key)=\"\(prometheusEscaped($0.value))\"," }.joined()
         var total = 0
         for (index, count) in histogram.counts.enumerated() {
             total += count
             let bound = index < histogram.bounds.count ? Self.number(histogram.bounds[index]) : "+Inf"
-            text += "\(name)_bucket{\(own)le=\"\(bound)\"} \(total)\n"
+            text += "\(name)_bucket{\(prefix)le=\"\(bound)\"} \(total)\n"
         }
         let labels = Self.braces(labels)
         text += "\(name)_sum\(labels) \(Self.number(histogram.sum))\n\(name)_count\(labels) \(total)\n"
@@ -104,7 +104,7 @@ public struct MetricSeries {
 
     private mutating func hasRoom(_ labels: Labels, _ value: Double) -> Bool {
         count += 1
-        guard count >= Self.allowed else { return true }
+        guard count >= Self.maxSeries else { return true }
         let all = "{" + labels.map { "\($0.key)=\"other\"" }.joined(separator: ",") + "}"
         guard let index = others.firstIndex(where: { $0.labels == all }) else {
             others.append((all, value))

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Sums over all workers since the start.
+/// Routing counters, summed over all workers since the node started.
 public final class RoutingCounters: Sendable {
     public let answered = Atomic<Int>(0)
     public let failed = Atomic<Int>(0)

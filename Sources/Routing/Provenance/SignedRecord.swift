@@ -78,7 +78,7 @@ public enum RecordFault: Error, Sendable, Equatable {
 extension VerifiedRecord {
     /// Seconds by which clocks may differ.
     static let leewaySeconds: UInt64 = 300
-    private static let earlierAllowed = 16
+    private static let maxEarlierRecords = 16
 
     /// Verifies a file of signed records offline. Returns them with the earliest part of the response first.
     ///
@@ -92,7 +92,7 @@ extension VerifiedRecord {
             throw .noRecord("expected JSON of at most \(SignedRecord.fileBytes) bytes")
         }
         let earlier = document["earlier"]?.items ?? []
-        guard earlier.count <= earlierAllowed else { throw .noRecord("more than \(earlierAllowed) earlier records") }
+        guard earlier.count <= maxEarlierRecords else { throw .noRecord("more than \(maxEarlierRecords) earlier records") }
         var verifiedRecords: [VerifiedRecord] = []
         for part in earlier + [document] { verifiedRecords.append(try check(part, roots, now)) }
         guard verifiedRecords.allSatisfy({ $0.requestID == verifiedRecords[0].requestID }) else {

@@ -66,7 +66,7 @@ public final class QuotaLedger: Sendable {
             table.formIndex(after: &index)
         }
         idle.sort { $0.fullness < $1.fullness }
-        for (place, entry) in idle.enumerated() where place < count || entry.fullness == 0 { table[entry.key] = nil }
+        for (rank, entry) in idle.enumerated() where rank < count || entry.fullness == 0 { table[entry.key] = nil }
     }
 
     // MARK: - Reports
@@ -81,19 +81,19 @@ public final class QuotaLedger: Sendable {
 
     private func reports() -> [QuotaReport] {
         let wall = Self.wall
-        return locals.compactMap { $0.report(wall: wall) } + shared.look { $0.reports(wall: wall) }
+        return locals.compactMap { $0.report(wall: wall) } + shared.read { $0.reports(wall: wall) }
     }
 
     private var locals: [LocalCount] { counters.withLock { $0.values.filter { !$0.isShared }.map(\.local) } }
 
-    public var statistics: QuotaCounters { shared.look(\.counters) }
+    public var statistics: QuotaCounters { shared.read(\.counters) }
 
     /// The state to save across a restart.
     ///
     /// - Parameter isComplete: whether nothing will be taken after this call.
     public func memory(isComplete: Bool = false) -> QuotaSnapshot {
         let wall = Self.wall
-        var memory = shared.look { $0.memory(isComplete: isComplete, wall: wall) }
+        var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall) }
         memory.counts += locals.compactMap { $0.report(wall: wall)?.count }.filter {
             isComplete || $0.quota.key.window == .day
         }
@@ -113,8 +113,8 @@ extension QuotaLedger {
     /// The route that serves other nodes' quota requests.
     public var route: MeshRoute {
         MeshRoute(Self.path, bodyLimit: Self.messageBytes) { call in
-            guard let question = try? JSONDecoder().decode(QuotaLoanRequest.self, from: Data(call.body)),
-                let reply = self.shared.answer(question, from: call.peer, wall: Self.wall),
+            guard let request = try? JSONDecoder().decode(QuotaLoanRequest.self, from: Data(call.body)),
+                let reply = self.shared.answer(request, from: call.peer, wall: Self.wall),
                 let body = try? JSONEncoder().encode(reply)
             else { return .refusal(400, "bad_body", "invalid quota request") }
             return MeshResponse(200, "application/json", Array(body))
@@ -125,14 +125,14 @@ extension QuotaLedger {
     ///
     /// - Parameter post: sends a body to `path` on a node's mesh port. Returns the authenticated node's status and body, or nil after any error.
     public func connect(_ post: @escaping @Sendable (NodeID, [UInt8]) async -> (status: Int, body: [UInt8])?) {
-        shared.connect { node, question in
-            guard let body = try? JSONEncoder().encode(question), let answer = await post(node, Array(body)) else {
+        shared.connect { node, request in
+            guard let body = try? JSONEncoder().encode(request), let response = await post(node, Array(body)) else {
                 return nil
             }
             // A node of an earlier version has no such route, and no shared limits.
-            if answer.status == 404 { return .unsupportedReply(of: question) }
-            guard answer.status == 200 else { return nil }
-            return try? JSONDecoder().decode(QuotaReply.self, from: Data(answer.body))
+            if response.status == 404 { return .unsupportedReply(of: request) }
+            guard response.status == 200 else { return nil }
+            return try? JSONDecoder().decode(QuotaReply.self, from: Data(response.body))
         }
     }
 
@@ -147,7 +147,7 @@ extension QuotaLedger {
 
     /// Call this several times per second. Rejects waiting requests whose deadline has passed.
     public func onDeadlines() {
-        guard shared.look({ $0.waitingCount > 0 }) else { return }
+        guard shared.read({ $0.waitingCount > 0 }) else { return }
         shared.update { $0.onDeadlines(now: Self.now, wall: Self.wall) }
     }
 }
@@ -185,7 +185,7 @@ public final class QuotaCounter: Sendable {
     ///
     /// - Parameter deadline: monotonic nanoseconds, accurate to about 250 ms. Only what other nodes have lent by then is available.
     public func take(_ amount: Int, nowMilliseconds: UInt64, deadline: UInt64) async -> QuotaDecision {
-        if let answer = tryTake(amount, nowMilliseconds: nowMilliseconds) { return answer }
+        if let decision = tryTake(amount, nowMilliseconds: nowMilliseconds) { return decision }
         return await shared.wait(for: amount, of: key, limit: limit, wall: nowMilliseconds, deadline: deadline)
     }
 
@@ -258,11 +258,11 @@ final class SharedQuotas: Sendable {
         state.withLock { $0.machine.status(of: key, limit: limit, wall: wall) }
     }
 
-    func answer(_ question: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
-        state.withLock { $0.machine.onQuery(question, from: peer, wall: wall) }
+    func answer(_ request: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
+        state.withLock { $0.machine.onQuery(request, from: peer, wall: wall) }
     }
 
-    func look<Result: Sendable>(_ body: (QuotaMachine) -> Result) -> Result { state.withLock { body($0.machine) } }
+    func read<Result: Sendable>(_ body: (QuotaMachine) -> Result) -> Result { state.withLock { body($0.machine) } }
 
     func wait(for amount: Int, of key: QuotaKey, limit: Int, wall: UInt64, deadline: UInt64) async -> QuotaDecision {
         await withUnsafeContinuation { continuation in
@@ -283,22 +283,22 @@ final class SharedQuotas: Sendable {
 
     /// Applies an event to the state machine, and executes its directives after releasing the lock.
     func update(_ event: (inout QuotaMachine) -> [QuotaDirective]) {
-        let (answers, questions, ask) = state.withLock { state in
-            var answers: [(UnsafeContinuation<QuotaDecision, Never>, QuotaDecision)] = []
-            var questions: [(NodeID, QuotaLoanRequest)] = []
+        let (decisions, requests, ask) = state.withLock { state in
+            var decisions: [(UnsafeContinuation<QuotaDecision, Never>, QuotaDecision)] = []
+            var requests: [(NodeID, QuotaLoanRequest)] = []
             for directive in event(&state.machine) {
                 switch directive {
-                case .ask(let node, let question): questions.append((node, question))
-                case .answer(let ticket, let answer):
-                    if let waiting = state.waiting.removeValue(forKey: ticket) { answers.append((waiting, answer)) }
+                case .ask(let node, let request): requests.append((node, request))
+                case .answer(let ticket, let decision):
+                    if let waiting = state.waiting.removeValue(forKey: ticket) { decisions.append((waiting, decision)) }
                 }
             }
-            return (answers, questions, state.ask)
+            return (decisions, requests, state.ask)
         }
-        for (waiting, answer) in answers { waiting.resume(returning: answer) }
-        for (node, question) in questions {
+        for (waiting, decision) in decisions { waiting.resume(returning: decision) }
+        for (node, request) in requests {
             Task {
-                let reply = await ask?(node, question)
+                let reply = await ask?(node, request)
                 self.update { machine in
                     guard let reply else { return machine.onFailure(from: node, wall: QuotaLedger.wall) }
                     return machine.onReply(reply, from: node, wall: QuotaLedger.wall)

@@ -22,7 +22,7 @@ public final class QuotaRules: Sendable {
     /// The rules, and a cache of meters for the requests seen since the rules were set.
     private struct RuleTable {
         var rules: [QuotaRule]
-        var round = 0
+        var generation = 0
         var meters: [QuotaRequest: [QuotaMeter]] = [:]
     }
 
@@ -34,7 +34,7 @@ public final class QuotaRules: Sendable {
     private let running = Locked<[Subject: Running]>([:])
     private let refused = Locked<[String: Int]>([:])
     /// The meters of work whose tokens are known only after it ends, by its ID.
-    private let later = Locked<[String: [QuotaMeter]]>([:])
+    private let deferredMeters = Locked<[String: [QuotaMeter]]>([:])
 
     /// - Parameter site: this node's site.
     public init(_ rules: [QuotaRule], site: String, ledger: QuotaLedger) {
@@ -49,7 +49,7 @@ public final class QuotaRules: Sendable {
 
     /// Replaces the rules. A rule that keeps its name keeps its counts, and in-flight requests settle against their original meters.
     public func replace(with rules: [QuotaRule]) {
-        ruleTable.withLock { $0 = RuleTable(rules: rules, round: $0.round + 1) }
+        ruleTable.withLock { $0 = RuleTable(rules: rules, generation: $0.generation + 1) }
         hasRules.store(!rules.isEmpty, ordering: .relaxed)
     }
 
@@ -69,13 +69,13 @@ public final class QuotaRules: Sendable {
         var appliedQuotas = AppliedQuotas(at: now)
         for (index, meter) in meters.enumerated() {
             let amount = meter.amount(tokens)
-            var answer = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
-            if answer == nil { answer = meter.tryTake(amount, now: now) }
-            if answer == nil, case .counted(let counter, _, _) = meter.count {
-                answer = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
+            var decision = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
+            if decision == nil { decision = meter.tryTake(amount, now: now) }
+            if decision == nil, case .counted(let counter, _, _) = meter.count {
+                decision = await counter.take(amount, nowMilliseconds: now, deadline: deadline)
             }
-            switch answer {
-            case .taken(let status)?: appliedQuotas.note(status, of: meter)
+            switch decision {
+            case .taken(let status)?: appliedQuotas.record(status, of: meter)
             case .refused(let status)?:
                 for taken in meters[..<index] { taken.settle(nil, tokens, takenAt: now) }
                 count(refusalBy: meter)
@@ -90,9 +90,9 @@ public final class QuotaRules: Sendable {
     /// Remembers the meters of work whose tokens are known only after it ends.
     public func remember(_ reservation: QuotaReservation?, for id: String) {
         guard let reservation else { return }
-        later.withLock { later in
-            if later.count >= Self.maxEntries { later.removeAll() }
-            later[id] = reservation.meters
+        deferredMeters.withLock { deferredMeters in
+            if deferredMeters.count >= Self.maxEntries { deferredMeters.removeAll() }
+            deferredMeters[id] = reservation.meters
         }
     }
 
@@ -100,7 +100,7 @@ public final class QuotaRules: Sendable {
     ///
     /// - Parameter request: used to find the meters if they are not remembered, as after a restart.
     public func charge(_ tokens: Int, for id: String, otherwise request: @autoclosure () -> QuotaRequest, now: UInt64) {
-        let appliedQuotas = later.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
+        let appliedQuotas = deferredMeters.withLock { $0.removeValue(forKey: id) } ?? meters(of: request())
         for case .counted(let counter, .tokens, _) in appliedQuotas.map(\.count) {
             // Advance the counter to the current window, because settlements for another window are ignored.
             _ = counter.status(nowMilliseconds: now)
@@ -117,9 +117,9 @@ public final class QuotaRules: Sendable {
     }
 
     private func meters(of request: QuotaRequest) -> [QuotaMeter] {
-        let (found, rules, round) = ruleTable.withLock { ruleTable -> ([QuotaMeter]?, [QuotaRule], Int) in
+        let (found, rules, generation) = ruleTable.withLock { ruleTable -> ([QuotaMeter]?, [QuotaRule], Int) in
             if let found = Self.find(request, in: &ruleTable.meters) { return (found, [], 0) }
-            return (nil, ruleTable.rules, ruleTable.round)
+            return (nil, ruleTable.rules, ruleTable.generation)
         }
         if let found { return found }
         var created = rules.flatMap { rule in rule.subject(of: request, at: site).map { meters(of: rule, $0, request) } ?? []
@@ -127,7 +127,7 @@ public final class QuotaRules: Sendable {
         if let key = request.key, let limit = request.keyTokensPerDay { created.append(meter(ofKey: key, limit)) }
         ruleTable.withLock {
             // Do not cache meters of rules that were replaced in the meantime.
-            guard $0.round == round else { return }
+            guard $0.generation == generation else { return }
             if $0.meters.count >= Self.maxEntries { $0.meters.removeAll() }
             $0.meters[request] = created
         }
@@ -298,11 +298,11 @@ public struct AppliedQuotas: Sendable {
     init(_ meters: [QuotaMeter], at: UInt64) {
         self.init(at: at)
         for meter in meters {
-            if case .counted(let counter, _, _) = meter.count { note(counter.status(nowMilliseconds: at), of: meter) }
+            if case .counted(let counter, _, _) = meter.count { record(counter.status(nowMilliseconds: at), of: meter) }
         }
     }
 
-    mutating func note(_ status: QuotaStatus, of meter: QuotaMeter) {
+    mutating func record(_ status: QuotaStatus, of meter: QuotaMeter) {
         guard case .counted(_, let unit, _) = meter.count else { return }
         switch unit {
         case .requests: requests = nearest(requests, status)

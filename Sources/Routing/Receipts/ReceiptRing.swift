@@ -61,10 +61,10 @@ public final class ReceiptRing: Sendable {
     /// - Returns: the cleared slot of an evicted trail, for reuse.
     func add(_ slot: TrailSlot) -> TrailSlot? {
         let isNoteworthy = slot.trail.finish()
-        let (evicted, toKeep) = state.withLock { state -> (TrailSlot?, TrailSlot?) in
+        let (evicted, toPersist) = state.withLock { state -> (TrailSlot?, TrailSlot?) in
             let id = state.next
             slot.trail.id = id
-            let toKeep = onPersist != nil && (isNoteworthy || isSampled(id)) ? slot.copy() : nil
+            let toPersist = onPersist != nil && (isNoteworthy || isSampled(id)) ? slot.copy() : nil
             let evicted = id - state.oldest == UInt64(state.slots.count) ? state.removeOldest() : nil
             // Requests for one model share their candidate list until the view changes, so count it only once.
             if id > state.oldest, let newest = state.slots[state.index(id - 1)],
@@ -77,10 +77,10 @@ public final class ReceiptRing: Sendable {
             state.slots[state.index(id)] = slot
             state.next += 1
             while state.bytes > limits.bytes, state.next - state.oldest > 1 { _ = state.removeOldest() }
-            return (evicted, toKeep)
+            return (evicted, toPersist)
         }
         evicted?.trail.clear()
-        if let toKeep { persist(toKeep) }
+        if let toPersist { persist(toPersist) }
         return evicted
     }
 
@@ -171,7 +171,7 @@ extension ReceiptTrail {
     private var textBytes: Int {
         marks.indices.reduce(outcome.utf8.count) { sum, index in
             switch marks[index].ended {
-            case .failed(let why), .interrupted(let why): sum + why.utf8.count
+            case .failed(let reason), .interrupted(let reason): sum + reason.utf8.count
             default: sum
             }
         }

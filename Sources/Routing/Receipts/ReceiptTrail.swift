@@ -11,7 +11,7 @@ public struct ReceiptTrail: Sendable {
         /// The needs at that time. Blocks can be set and lifted while a request is in flight.
         var needs: RequestNeeds
         /// Which candidate list was used, and where its load samples start in `samples`.
-        var leg: Int
+        var listIndex: Int
         var firstSample: Int
         var picked: AttemptPlan.Step?
         /// The value of `AttemptPlan.unreached` at that time.
@@ -38,8 +38,8 @@ public struct ReceiptTrail: Sendable {
             case .refused: "refused"
             case .clientGone: "clientGone"
             case .outrun: "outrun"
-            case .failed(let why): "failed: \(why)"
-            case .interrupted(let why): "interrupted: \(why)"
+            case .failed(let reason): "failed: \(reason)"
+            case .interrupted(let reason): "interrupted: \(reason)"
             }
         }
     }
@@ -60,7 +60,7 @@ public struct ReceiptTrail: Sendable {
     var candidates: [Candidate] = []
     /// Later candidate lists, from a changed view or for continuing a broken response.
     var laterCandidates: [[Candidate]] = []
-    private var hasBegun = false
+    private var hasStarted = false
     var limits = AttemptPlan.Limits()
     /// The same fields as in `Receipt`.
     public var site: String?
@@ -86,8 +86,8 @@ public struct ReceiptTrail: Sendable {
         requestID: RequestID, user: String, entry: NodeID, needs: RequestNeeds, candidates: [Candidate], at: UInt64,
         now: UInt64
     ) {
-        guard !hasBegun else { return startPlan(among: candidates) }
-        hasBegun = true
+        guard !hasStarted else { return startPlan(among: candidates) }
+        hasStarted = true
         request = requestID
         self.at = at
         startedAt = now
@@ -101,13 +101,16 @@ public struct ReceiptTrail: Sendable {
     /// Starts a new attempt plan with other candidates.
     mutating func startPlan(among candidates: [Candidate]) { laterCandidates.append(candidates) }
 
-    /// The candidates of one leg of the request.
-    func among(_ leg: Int) -> [Candidate] { leg == 0 ? candidates : laterCandidates[leg - 1] }
+    /// The node that a selection's attempt went to, or nil if nothing was left to try.
+    func node(of mark: Mark) -> NodeID? { mark.direct ?? mark.picked.map { candidateList(mark.listIndex)[$0.index].node } }
+
+    /// The candidates of one attempt plan of the request; the first has index 0.
+    func candidateList(_ listIndex: Int) -> [Candidate] { listIndex == 0 ? candidates : laterCandidates[listIndex - 1] }
 
     /// Resets the trail but keeps its storage. This runs for every request, so it writes only what a request has changed.
     package mutating func clear() {
-        guard hasBegun || id != 0 else { return }
-        hasBegun = false
+        guard hasStarted || id != 0 else { return }
+        hasStarted = false
         id = 0
         request = .empty
         at = 0
@@ -141,18 +144,18 @@ public struct ReceiptTrail: Sendable {
         _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
     ) -> AttemptPlan.Step? {
         let before = random.state
-        let leg = laterCandidates.count
-        let candidates = among(leg)
+        let listIndex = laterCandidates.count
+        let candidates = candidateList(listIndex)
         limits = attemptPlan.limits
-        let isKept = marks.count < Self.maxMarks
+        let isRecorded = marks.count < Self.maxMarks
         let first = samples.count
         candidates.appendLoads(to: &samples)
         let picked = attemptPlan.next(
             choice, candidates, samples.span.extracting(first..<samples.count), for: needs, now: now, random: &random)
-        if isKept {
+        if isRecorded {
             marks.append(
                 Mark(
-                    now: now, random: before, needs: needs, leg: leg, firstSample: first, picked: picked,
+                    now: now, random: before, needs: needs, listIndex: listIndex, firstSample: first, picked: picked,
                     unreached: attemptPlan.unreached))
         } else {
             samples.removeLast(samples.count - first)
@@ -193,7 +196,7 @@ extension ReceiptTrail.End {
         case .refused: self = .refused
         case .clientGone: self = .clientGone
         case .failed(let failure): self = .failed(failure.message)
-        case .interrupted(let why): self = .interrupted(why)
+        case .interrupted(let reason): self = .interrupted(reason)
         case .broken(let broken): self = .interrupted(broken.message)
         }
     }
@@ -208,7 +211,7 @@ extension ReceiptTrail {
     public func receipt(_ choice: Choice, whole: Bool = true) -> Receipt {
         Receipt(
             id: id, requestID: requestID, at: at / 1_000_000, model: model, user: user, entry: "\(entry)", site: site,
-            reason: reason, tries: tries, bounces: bounces, outcome: outcome, candidates: seen(choice),
+            reason: reason, tries: tries, bounces: bounces, outcome: outcome, candidates: candidateSnapshots(choice),
             idempotency: isShared ? "node" : nil, decision: whole ? decision(choice) : nil)
     }
 
@@ -216,17 +219,13 @@ extension ReceiptTrail {
     public var triedSites: [String] {
         var sites: [String] = []
         for mark in marks {
-            guard let site = mark.direct?.siteName ?? mark.picked.map({ among(mark.leg)[$0.index].node.siteName })
-            else {
-                continue
-            }
-            if !sites.contains(site) { sites.append(site) }
+            if let site = node(of: mark)?.siteName, !sites.contains(site) { sites.append(site) }
         }
         return sites
     }
 
     /// The candidates at the first selection, or in their current state if there was none.
-    func seen(_ choice: Choice) -> [Receipt.Seen] {
+    func candidateSnapshots(_ choice: Choice) -> [Receipt.Seen] {
         guard let mark = marks.first else {
             return candidates.map { candidate in
                 let load = candidate.load.sample()
@@ -235,22 +234,22 @@ extension ReceiptTrail {
             }
         }
         let rules = rules(0, choice)
-        let passedOver = passedOver(0, rules, choice)
-        let candidates = among(mark.leg)
+        let skipReasons = skipReasons(0, rules, choice)
+        let candidates = candidateList(mark.listIndex)
         return candidates.indices.map { index in
             Receipt.Seen(
-                candidates[index], samples[mark.firstSample + index], choice, excluded: rules[index] ?? passedOver[index],
+                candidates[index], samples[mark.firstSample + index], choice, excluded: rules[index] ?? skipReasons[index],
                 now: mark.now)
         }
     }
 
     /// The hard constraints that excluded candidates at a selection. Their inputs have not changed since.
     private func rules(_ number: Int, _ choice: Choice) -> [Exclusion?] {
-        among(marks[number].leg).map { choice.exclusion(of: $0, for: marks[number].needs) }
+        candidateList(marks[number].listIndex).map { choice.exclusion(of: $0, for: marks[number].needs) }
     }
 
     /// Why eligible candidates were skipped at a selection. All nil if the pick was itself such a candidate.
-    private func passedOver(_ number: Int, _ rules: [Exclusion?], _ choice: Choice) -> [Exclusion?] {
+    private func skipReasons(_ number: Int, _ rules: [Exclusion?], _ choice: Choice) -> [Exclusion?] {
         let mark = marks[number]
         let reasons = rules.indices.map { index in
             rules[index] == nil
@@ -264,28 +263,28 @@ extension ReceiptTrail {
         let request = Decision.Request(marks.first?.needs ?? needs)
         return Decision(
             version: Decision.currentVersion, request: request, settings: choice.settings, limits: limits,
-            places: places(marks.first?.leg ?? 0), steps: marks.indices.map { step($0, request, choice) })
+            places: places(marks.first?.listIndex ?? 0), steps: marks.indices.map { step($0, request, choice) })
     }
 
     private func step(_ number: Int, _ request: Decision.Request, _ choice: Choice) -> Decision.Step {
         let mark = marks[number]
         let rules = rules(number, choice)
-        let passedOver = passedOver(number, rules, choice)
-        let asked = Decision.Request(mark.needs)
-        let isNew = number > 0 && mark.leg != marks[number - 1].leg
+        let skipReasons = skipReasons(number, rules, choice)
+        let stepRequest = Decision.Request(mark.needs)
+        let isNew = number > 0 && mark.listIndex != marks[number - 1].listIndex
         return Decision.Step(
             afterSeconds: Self.seconds(mark.now, since: startedAt), now: mark.now, random: mark.random,
-            request: asked == request ? nil : asked, places: isNew ? places(mark.leg) : nil,
+            request: stepRequest == request ? nil : stepRequest, places: isNew ? places(mark.listIndex) : nil,
             loads: rules.indices.map { rules[$0] == nil ? samples[mark.firstSample + $0] : nil },
-            excluded: rules.indices.map { (rules[$0] ?? passedOver[$0])?.description },
+            excluded: rules.indices.map { (rules[$0] ?? skipReasons[$0])?.description },
             picked: mark.picked, direct: mark.direct?.description, ended: mark.ended?.text ?? "",
             tookSeconds: mark.ended == nil ? 0 : Self.seconds(mark.endedAt, since: mark.now),
             consequence: isHedged(number) ? .failed : mark.consequence,
             hedge: mark.isHedge ? true : nil, unreached: mark.unreached > 0 ? UInt8(mark.unreached) : nil)
     }
 
-    private func places(_ leg: Int) -> [Decision.Place] {
-        among(leg).map {
+    private func places(_ listIndex: Int) -> [Decision.Place] {
+        candidateList(listIndex).map {
             Decision.Place(site: $0.node.site, node: $0.node.node, federation: $0.node.federation, isLocal: $0.isLocal)
         }
     }
@@ -321,6 +320,6 @@ extension Router {
         // Use a new random draw for each call, as for each request.
         var random = SplitMix64(seed: seed ^ now)
         let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
-        return (step, trail.seen(choice))
+        return (step, trail.candidateSnapshots(choice))
     }
 }

@@ -7,41 +7,43 @@ import Transport
 public final class EventRelay {
     /// The number of data events delivered to the client.
     public private(set) var events = 0
-    private let answer: PartialResponse?
+    private let partial: PartialResponse?
     private let dialect: Dialect
-    private var held: [UInt8] = []
+    private var buffer: [UInt8] = []
     private var boundaries = EventBoundaryScanner()
     private var hasFailed = false
 
     /// - Parameter resumable: The body of a chat request that has `Mesh-Resume: continue`.
     public init(_ dialect: Dialect, resumable: UnsafeRawBufferPointer?) {
         self.dialect = dialect
-        answer = resumable.flatMap { PartialResponse(of: $0) }
+        partial = resumable.flatMap { PartialResponse(of: $0) }
     }
 
     /// Whether the client is known to have the last event.
-    public var isOver: Bool { hasFailed || answer?.isFinished == true }
-    public var canResume: Bool { !hasFailed && answer?.canResume == true }
+    public var isOver: Bool { hasFailed || partial?.isFinished == true }
+    public var canResume: Bool { !hasFailed && partial?.canResume == true }
 
     /// Discards a partial event from the previous node.
-    public func begin() { (held, boundaries) = ([], EventBoundaryScanner()) }
+    public func begin() { (buffer, boundaries) = ([], EventBoundaryScanner()) }
 
     /// - Returns: The bytes to send to the client.
     public func take(_ part: UnsafeRawBufferPointer) throws(TransportError) -> [UInt8] {
         guard !hasFailed else { return [] }
-        held += part
-        let whole = Array(held.prefix(held.withUnsafeBytes { boundaries.wholeEvents($0) }))
-        held.removeFirst(whole.count)
-        boundaries.consumed(whole.count)
-        guard held.count <= RelayLimits.heldEventBytes else { throw TransportError(.limitExceeded, "an event is too large") }
-        let fault = whole.withUnsafeBytes { bytes in
+        buffer += part
+        let complete = Array(buffer.prefix(buffer.withUnsafeBytes { boundaries.wholeEvents($0) }))
+        buffer.removeFirst(complete.count)
+        boundaries.consumed(complete.count)
+        guard buffer.count <= RelayLimits.maxEventBytes else {
+            throw TransportError(.limitExceeded, "an event is too large")
+        }
+        let fault = complete.withUnsafeBytes { bytes in
             var all = EventData(bytes)
             while let event = all.next() { if event.data != nil { events += 1 } }
-            return answer?.take(bytes)
+            return partial?.take(bytes)
         }
-        guard let answer else { return whole }
-        let output = answer.output
-        answer.sent()
+        guard let partial else { return complete }
+        let output = partial.output
+        partial.sent()
         return output + (fault.map { lastEvent(code: $0.code, $0.message) } ?? [])
     }
 
@@ -49,9 +51,9 @@ public final class EventRelay {
     ///
     /// - Parameter style: The `continuation` of `site` in `GET /v1/models/ID?continues=…`.
     public func continuation(of body: UnsafeRawBufferPointer, style: String, site: String) -> [UInt8]? {
-        guard let answer, let style = PrefixStyle(rawValue: style) else { return nil }
-        defer { answer.switchSite(at: site) }
-        return answer.splices(style).applied(in: body)
+        guard let partial, let style = PrefixStyle(rawValue: style) else { return nil }
+        defer { partial.switchSite(at: site) }
+        return partial.splices(style).applied(in: body)
     }
 
     /// The final event of a stream that cannot continue.

@@ -20,7 +20,7 @@ final class PartialResponse {
     /// Whether `data: [DONE]` has been added to the output.
     private(set) var isFinished = false
     /// Whether the response head has been sent to the client.
-    var hasBegun = false
+    var isHeadSent = false
     /// How many sites have continued the response.
     private(set) var continuations = 0
 
@@ -34,14 +34,14 @@ final class PartialResponse {
     private var hasUsage = false
     private var identity: (id: [UInt8], created: [UInt8], model: [UInt8])?
 
-    // The comment that announces the continuing site to the client; nil once it is sent.
+    /// The comment that announces the continuing site to the client; nil once it is sent.
     private var announcement: String?
     /// Tokens of the prefix that the continuing site was given.
     private var prefixTokens = 0
     /// Whether the continuing site is asked only for the end of the response.
     private var sendsEndOnly = false
     /// Trailing whitespace that the continuing site was not given and may generate again.
-    private var seam = Seam([])
+    private var overlap = WhitespaceOverlap([])
 
     init(_ plan: ResumePlan) { self.plan = plan }
 
@@ -54,32 +54,33 @@ final class PartialResponse {
     var canResume: Bool { !isUnresumable && !isFinished && continuations < Self.maxContinuations }
 
     /// Whether all text has arrived and only the end is missing.
-    private var lacksEndOnly: Bool { hasFinishReason || plan.limit.map { tokens >= $0 } ?? false }
+    private var isOnlyEndMissing: Bool { hasFinishReason || plan.limit.map { tokens >= $0 } ?? false }
 
     /// Whether only the final `[DONE]` event is missing.
-    var lacksDoneOnly: Bool { hasFinishReason && (hasUsage || !plan.wantsUsage) && !isFinished }
+    var isOnlyDoneMissing: Bool { hasFinishReason && (hasUsage || !plan.wantsUsage) && !isFinished }
 
     /// Whether there is any text to continue from.
-    var hasText: Bool { text.count > Seam.trailingSpace(text).bytes }
+    var hasText: Bool { text.count > WhitespaceOverlap.trailingSpace(text).bytes }
 
     /// The edits to the request body that make a site continue from what the client has.
     func splices(_ style: PrefixStyle) -> [BodySplice] {
-        let kept = text.count - Seam.trailingSpace(text).bytes
+        let prefixBytes = text.count - WhitespaceOverlap.trailingSpace(text).bytes
         return plan.splices(
-            text: Array(text[..<kept]), tokens: tokens - blankTokens, style: style, tokenCap: lacksEndOnly ? 1 : nil)
+            text: Array(text[..<prefixBytes]), tokens: tokens - blankTokens, style: style,
+            tokenCap: isOnlyEndMissing ? 1 : nil)
     }
 
     /// Switches to a site that continues the response.
     func switchSite(at site: String) {
         let printable = String(site.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 })
         announcement = ": continued at site \(printable)\n\n"
-        seam = Seam(Seam.trailingSpace(text).space)
+        overlap = WhitespaceOverlap(WhitespaceOverlap.trailingSpace(text).space)
         prefixTokens = tokens - blankTokens
-        sendsEndOnly = lacksEndOnly
+        sendsEndOnly = isOnlyEndMissing
     }
 
     /// Whether the client has received anything from the current site.
-    var hasOutputFromCurrentSite: Bool { isContinuing ? announcement == nil : hasBegun }
+    var hasOutputFromCurrentSite: Bool { isContinuing ? announcement == nil : isHeadSent }
 
     /// Announces the continuing site before its first event, and counts the continuation.
     private func announce() {
@@ -126,16 +127,18 @@ final class PartialResponse {
                 continue
             }
             if let error = chunk.error { return ReportedStreamFault(data, error: error) }
-            if let fault = isContinuing ? takeLater(chunk, data) : takeFirst(chunk, data, event.bytes) { return fault }
+            if let fault = isContinuing ? takeContinuation(chunk, data) : takeFirst(chunk, data, event.bytes) {
+                return fault
+            }
         }
         return nil
     }
 
     private var isContinuing: Bool { announcement != nil || continuations > 0 }
 
-    private func markUnresumable(_ why: String) -> ReportedStreamFault {
+    private func markUnresumable(_ message: String) -> ReportedStreamFault {
         isUnresumable = true
-        return ReportedStreamFault(code: "continuation_unfit", message: why)
+        return ReportedStreamFault(code: "continuation_unfit", message: message)
     }
 
     private func takeFirst(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer, _ bytes: UnsafeRawBufferPointer)
@@ -163,15 +166,15 @@ final class PartialResponse {
             return
         }
         text.append(contentsOf: content)
-        blankTokens = Seam.isSpace(content) ? blankTokens + 1 : 0
+        blankTokens = WhitespaceOverlap.isSpace(content) ? blankTokens + 1 : 0
     }
 
-    private func takeLater(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> ReportedStreamFault? {
+    private func takeContinuation(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> ReportedStreamFault? {
         guard chunk.isPlain else { return markUnresumable("the server continued with something other than text") }
         if !plan.wantsUsage, UsageEvent.isUsageChunk(chunk) { return nil }
         var content = chunk.content.map { Array(data[$0]) } ?? []
         let isFinalChunk = chunk.finishReason != nil && !hasFinishReason
-        if lacksEndOnly { content = [] } else { content = seam.join(content) }
+        if isOnlyEndMissing { content = [] } else { content = overlap.join(content) }
         // Drop events with nothing new for the client: a repeated role, whitespace or end.
         guard !content.isEmpty || isFinalChunk || chunk.usage.isPresent || (chunk.choices == 0 && chunk.delta == nil) else {
             return nil
@@ -228,7 +231,7 @@ final class PartialResponse {
 ///
 /// Trailing whitespace of the delivered text is not given to the next site: many chat templates strip it, and a token is seldom split before a
 /// space. The site generates it again, and the duplicate is dropped. All text is JSON-escaped, without quotes.
-struct Seam {
+struct WhitespaceOverlap {
     /// The whitespace that is still expected again: spaces, tabs and line ends.
     private var space: ArraySlice<UInt8>
 
@@ -312,8 +315,8 @@ struct ReportedStreamFault: Error, Equatable {
         var fields = ErrorFields(bytes: data)
         // A server's error may be just a string.
         try? JSONScanner.object(data, in: error, visitor: &fields)
-        let isOurs = fields.type == "mesh_stream_interrupted"
-        code = isOurs ? fields.code ?? "upstream_lost" : "upstream_error"
+        let isFromNode = fields.type == "mesh_stream_interrupted"
+        code = isFromNode ? fields.code ?? "upstream_lost" : "upstream_error"
         message = fields.message ?? "the server reported an error"
     }
 }
@@ -323,8 +326,6 @@ private struct ErrorFields: JSONFieldVisitor {
     var message: String?
     var type: String?
     var code: String?
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .string, key.count <= 64 else { return }

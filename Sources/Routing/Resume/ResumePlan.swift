@@ -25,7 +25,7 @@ struct ResumePlan {
         "audio", "modalities", "best_of", "use_beam_search", "min_tokens", "n_predict", "echo", "prediction",
     ]
     /// Fields that a continuation adds, and that the request must therefore not contain at all.
-    static let own: Set<String> = ["continue_final_message", "add_generation_prompt"]
+    static let addedFields: Set<String> = ["continue_final_message", "add_generation_prompt"]
 
     /// Fails if the response could not be continued elsewhere: more than one choice, or an unsupported field.
     init?(_ body: UnsafeRawBufferPointer) {
@@ -89,16 +89,14 @@ private struct Fields: JSONFieldVisitor {
     var wantsUsage = false
     /// The longest name has 26 letters, each at most six bytes as an escape.
     static let longestKey = 26 * 6
-    static let nothing: Set<String> = ["false", "[]", "{}"]
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+    static let emptyValues: Set<String> = ["false", "[]", "{}"]
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         // Decode only short keys; longer ones cannot be fields of interest.
         guard key.count <= Self.longestKey else { return }
         let name = JSONScanner.text(bytes, in: key)
         // The added field would be a duplicate.
-        if ResumePlan.own.contains(name) { isResumable = false }
+        if ResumePlan.addedFields.contains(name) { isResumable = false }
         if kind == .null {
             if name == "max_tokens" || name == "max_completion_tokens" { noLimit = value }
             return
@@ -121,7 +119,8 @@ private struct Fields: JSONFieldVisitor {
             var options = Options(bytes: bytes)
             if kind == .object { try JSONScanner.object(bytes, in: value, visitor: &options) }
             wantsUsage = options.wantsUsage
-        default: if ResumePlan.unresumableFields.contains(name), !Self.nothing.contains(text(value)) { isResumable = false }
+        default:
+            if ResumePlan.unresumableFields.contains(name), !Self.emptyValues.contains(text(value)) { isResumable = false }
         }
     }
 
@@ -144,8 +143,6 @@ private struct Role: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var isAssistant = false
 
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
-
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .string, key.count <= 32, value.count <= 128, JSONScanner.text(bytes, in: key) == "role" else {
             return
@@ -157,8 +154,6 @@ private struct Role: JSONFieldVisitor {
 private struct Options: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var wantsUsage = false
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .bool, key.count <= 128, JSONScanner.text(bytes, in: key) == "include_usage" else { return }
@@ -191,15 +186,15 @@ extension [BodySplice] {
 
     /// The body with all splices applied.
     func applied(in body: UnsafeRawBufferPointer) -> [UInt8] {
-        var made: [UInt8] = []
+        var result: [UInt8] = []
         var at = 0
         for splice in self {
-            made.append(contentsOf: body[at..<splice.range.lowerBound])
-            made.append(contentsOf: splice.bytes)
+            result.append(contentsOf: body[at..<splice.range.lowerBound])
+            result.append(contentsOf: splice.bytes)
             at = splice.range.upperBound
         }
-        made.append(contentsOf: body[at...])
-        return made
+        result.append(contentsOf: body[at...])
+        return result
     }
 }
 

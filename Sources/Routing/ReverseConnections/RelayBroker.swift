@@ -20,7 +20,7 @@ public final class RelayBroker: Sendable {
 
     /// Registers a reverse connection. Returns false if a limit is reached.
     func register(_ link: ReverseConnection) -> Bool {
-        let isTaken = idleConnections.withLock { table in
+        let isAccepted = idleConnections.withLock { table in
             let all = table.values.reduce(0) { $0 + $1.count }
             guard all < settings.maxIdleConnections, table[link.node]?.count ?? 0 < settings.parkedPerNode else {
                 return false
@@ -28,8 +28,8 @@ public final class RelayBroker: Sendable {
             table[link.node, default: []].append(link)
             return true
         }
-        if !isTaken { refusals.increment() }
-        return isTaken
+        if !isAccepted { refusals.increment() }
+        return isAccepted
     }
 
     func remove(_ link: ReverseConnection) {
@@ -89,14 +89,14 @@ public final class RelayBroker: Sendable {
 
     /// Registers a splice. Returns false if a limit is reached.
     func beginSplice(for caller: NodeID) -> Bool {
-        let isTaken = splices.withLock { table in
-            let own = table[caller] ?? 0
-            guard own < settings.splicesPerCaller, table.values.reduce(0, +) < settings.splices else { return false }
-            table[caller] = own + 1
+        let isAccepted = splices.withLock { table in
+            let count = table[caller] ?? 0
+            guard count < settings.splicesPerCaller, table.values.reduce(0, +) < settings.splices else { return false }
+            table[caller] = count + 1
             return true
         }
-        if isTaken { totalSplices.increment() } else { refusals.increment() }
-        return isTaken
+        if isAccepted { totalSplices.increment() } else { refusals.increment() }
+        return isAccepted
     }
 
     func endSplice(for caller: NodeID) {
@@ -106,7 +106,7 @@ public final class RelayBroker: Sendable {
         }
     }
 
-    func carried(_ count: Int) { bytes.add(count, ordering: .relaxed) }
+    func recordRelayed(_ count: Int) { bytes.add(count, ordering: .relaxed) }
     func refuse() { refusals.increment() }
 
     /// Current and cumulative counts, for metrics and `doctor`.
@@ -162,14 +162,14 @@ public struct RelayNodeSettings: Sendable, Equatable {
 /// An idle connection that an outbound-only node holds open to this relay until a caller claims it.
 final class ReverseConnection: Sendable {
     let node: NodeID
-    private let state: Locked<State> = Locked(.resting)
+    private let state: Locked<State> = Locked(.idle)
 
     private enum State {
         /// The owning task is between two waits.
-        case resting
+        case idle
         case waiting(OneShotWaiter)
         case claimed(UnsafeContinuation<OwnedSocket?, Never>)
-        case over
+        case closed
     }
 
     init(node: NodeID) { self.node = node }
@@ -191,7 +191,7 @@ final class ReverseConnection: Sendable {
     func stopWaiting() -> Bool {
         state.withLock {
             guard case .claimed = $0 else {
-                $0 = .resting
+                $0 = .idle
                 return true
             }
             return false
@@ -201,7 +201,7 @@ final class ReverseConnection: Sendable {
     /// Finishes the connection and hands the socket, or nil, to the caller that claimed it.
     func end(_ socket: OwnedSocket?) {
         let waiter: UnsafeContinuation<OwnedSocket?, Never>? = state.withLock { state in
-            defer { state = .over }
+            defer { state = .closed }
             if case .claimed(let waiter) = state { return waiter }
             return nil
         }
@@ -213,22 +213,22 @@ final class ReverseConnection: Sendable {
     /// Claims the connection and returns its raw socket, or nil if it is gone.
     func claim() async -> OwnedSocket? {
         await withUnsafeContinuation { waiter in
-            let (isTaken, wakeUp) = begin(waiter)
+            let (isAccepted, wakeUp) = begin(waiter)
             wakeUp?.grant()
-            if !isTaken { waiter.resume(returning: nil) }
+            if !isAccepted { waiter.resume(returning: nil) }
         }
     }
 
     private func begin(_ waiter: UnsafeContinuation<OwnedSocket?, Never>) -> (Bool, OneShotWaiter?) {
         state.withLock {
             switch $0 {
-            case .resting:
+            case .idle:
                 $0 = .claimed(waiter)
                 return (true, nil)
             case .waiting(let wakeUp):
                 $0 = .claimed(waiter)
                 return (true, wakeUp)
-            case .claimed, .over: return (false, nil)
+            case .claimed, .closed: return (false, nil)
             }
         }
     }
@@ -238,19 +238,19 @@ final class ReverseConnection: Sendable {
 /// sides shut down TLS with the relay cleanly and handshake with each other, so the relay cannot read their traffic.
 extension MeshPort {
     public static let reverseConnectionPath: StaticString = "/meshnode/v1/park"
-    public static let carryPath: StaticString = "/meshnode/v1/carry"
+    public static let relayPath: StaticString = "/meshnode/v1/carry"
     /// The header that names the caller's target as `site/node`.
     public static let targetField: StaticString = "Meshnode-Target"
 
     /// Holds a peer's reverse connection until a caller claims it.
     func register(_ exchange: HTTPExchange, _ peer: NodeID) async {
-        guard let carrier else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }
+        guard let broker else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }
         let link = ReverseConnection(node: peer)
-        guard carrier.register(link) else { return await rejectRelayRequest(exchange, 429, "too_many_parked") }
+        guard broker.register(link) else { return await rejectRelayRequest(exchange, 429, "too_many_parked") }
         exchange.prepareToSwitch()
         exchange.stream.setTCPUserTimeout(milliseconds: Self.silenceMilliseconds)
-        defer { carrier.remove(link) }
-        guard await waitForClaim(link, exchange, carrier.settings.keepAlive) else {
+        defer { broker.remove(link) }
+        guard await waitForClaim(link, exchange, broker.settings.keepAlive) else {
             // Nothing is lost, because the peer reconnects.
             link.end(nil)
             return exchange.stream.close()
@@ -281,30 +281,30 @@ extension MeshPort {
     private static let silenceMilliseconds: Int32 = 30_000
 
     /// Splices a caller's connection to its target node.
-    func carry(_ exchange: HTTPExchange, _ peer: NodeID) async {
-        guard let carrier else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }
+    func relay(_ exchange: HTTPExchange, _ peer: NodeID) async {
+        guard let broker else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }
         guard let target = exchange.text(named: "meshnode-target").flatMap(NodeID.init(text:)) else {
             return await rejectRelayRequest(exchange, 400, "no_target")
         }
-        guard carrier.beginSplice(for: peer) else { return await rejectRelayRequest(exchange, 503, "too_many_splices") }
-        defer { carrier.endSplice(for: peer) }
+        guard broker.beginSplice(for: peer) else { return await rejectRelayRequest(exchange, 503, "too_many_splices") }
+        defer { broker.endSplice(for: peer) }
         exchange.prepareToSwitch()
         let loop = exchange.worker.loop
-        guard let other = await carrier.takeOrWait(target, on: loop, isWanted: { !exchange.clientIsGone }) else {
-            carrier.refuse()
+        guard let other = await broker.takeOrWait(target, on: loop, isWanted: { !exchange.clientIsGone }) else {
+            broker.refuse()
             return await rejectRelayRequest(exchange, 503, "not_parked_here")
         }
         do throws(TransportError) {
-            let own = try await exchange.switchToRaw(deadline: loop.now &+ Dialer.tlsShutdownNanoseconds)
-            let splice = Splice(own, other, on: loop, idleLimit: carrier.settings.idle) { carrier.carried($0) }
+            let callerSocket = try await exchange.switchToRaw(deadline: loop.now &+ Dialer.tlsShutdownNanoseconds)
+            let splice = Splice(callerSocket, other, on: loop, idleLimit: broker.settings.idle) { broker.recordRelayed($0) }
             _ = await splice?.run()
         } catch {}
     }
 
-    private func rejectRelayRequest(_ exchange: HTTPExchange, _ status: Int, _ why: String) async {
-        let body = #"{"error":{"message":"\#(why)","type":"server_error","param":null,"code":"\#(why)"}}"#
+    private func rejectRelayRequest(_ exchange: HTTPExchange, _ status: Int, _ code: String) async {
+        let body = #"{"error":{"message":"\#(code)","type":"server_error","param":null,"code":"\#(code)"}}"#
         await exchange.respond(status: status, contentType: "application/json", body: body) {
-            $0.field("Meshnode-Refused", why)
+            $0.field("Meshnode-Refused", code)
         }
     }
 }

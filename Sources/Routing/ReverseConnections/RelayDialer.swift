@@ -38,7 +38,7 @@ public final class RelayDialer: StreamDialer {
     /// Updates the relays to those that the target last announced. Existing connections are not affected.
     public func setCarriers(_ carriers: [Carrier]) { self.carriers.withLock { $0 = carriers } }
 
-    private func rotatedCarriers() -> [Carrier] {
+    private func rotatedRelays() -> [Carrier] {
         let all = carriers.withLock { $0 }
         guard !all.isEmpty else { return [] }
         let first = Int(truncatingIfNeeded: UInt(bitPattern: turn.add(1, ordering: .relaxed).oldValue) % UInt(all.count))
@@ -49,13 +49,13 @@ public final class RelayDialer: StreamDialer {
         with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
     ) async throws(TransportError) -> Stream {
         var reasons: [String] = []
-        for carrier in rotatedCarriers() {
+        for relay in rotatedRelays() {
             let limit = min(deadline, dialer.loop.now &+ Self.tryNanoseconds)
             do throws(TransportError) {
-                return try await dial(over: carrier, dialer, for: client, deadline: limit)
+                return try await dial(over: relay, dialer, for: client, deadline: limit)
             } catch {
                 if error.code == .cancelled || dialer.loop.now >= deadline { throw error }
-                reasons.append("\(carrier.node): \(error.message)")
+                reasons.append("\(relay.node): \(error.message)")
             }
         }
         guard !reasons.isEmpty else {
@@ -65,9 +65,9 @@ public final class RelayDialer: StreamDialer {
     }
 
     private func dial(
-        over carrier: Carrier, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
+        over relay: Carrier, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
     ) async throws(TransportError) -> Stream {
-        if carrier.node == me {
+        if relay.node == me {
             guard let broker,
                 let stream = await broker.takeOrWait(target, on: dialer.loop, isWanted: { client?.receiverIsGone != true })?
                     .stream(on: dialer.loop)
@@ -78,12 +78,8 @@ public final class RelayDialer: StreamDialer {
             return stream
         }
         return try await dialer.switched(
-            over: carrier.upstream, target: MeshPort.carryPath.description,
+            over: relay.upstream, target: MeshPort.relayPath.description,
             fields: [(MeshPort.targetField, target.description)], for: client, deadline: deadline,
-            checkPeer: { (stream) throws(TransportError) in
-                guard stream.peerIdentity as? NodeID == carrier.node else {
-                    throw TransportError(.tls, "another node answers where \(carrier.node) was expected")
-                }
-            })
+            checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: relay.node) })
     }
 }

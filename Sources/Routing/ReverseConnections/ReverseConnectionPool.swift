@@ -22,7 +22,6 @@ public final class ReverseConnectionPool: Sendable {
     private let log: @Sendable (String) -> Void
     private let relayStates: Locked<[RelayState]>
 
-    /// The state of one relay.
     private struct RelayState {
         var node: NodeID?
         var idleConnections = 0
@@ -32,8 +31,8 @@ public final class ReverseConnectionPool: Sendable {
 
     /// A relay is no longer announced after this long without a reverse connection. All of them may be claimed for a moment.
     private static let graceNanoseconds: UInt64 = 3_000_000_000
-    private static let firstPause: UInt64 = 250_000_000
-    private static let longestPause: UInt64 = 15_000_000_000
+    private static let initialBackoff: UInt64 = 250_000_000
+    private static let maxBackoff: UInt64 = 15_000_000_000
     private static let connectNanoseconds: UInt64 = 10_000_000_000
 
     /// - Parameters:
@@ -56,10 +55,10 @@ public final class ReverseConnectionPool: Sendable {
     }
 
     public func start() {
-        for carrier in carriers.indices {
+        for relay in carriers.indices {
             for slot in 0..<settings.perCarrier {
-                let worker = workers[(carrier + slot) % workers.count]
-                worker.spawn { context in await self.maintainConnection(carrier, context, worker) }
+                let worker = workers[(relay + slot) % workers.count]
+                worker.spawn { context in await self.maintainConnection(relay, context, worker) }
             }
         }
         workers[0].spawn { context in await self.announceRelays(context) }
@@ -67,28 +66,28 @@ public final class ReverseConnectionPool: Sendable {
 
     // MARK: Maintaining reverse connections
 
-    private func maintainConnection(_ carrier: Int, _ context: WorkerContext, _ worker: Worker) async {
+    private func maintainConnection(_ relay: Int, _ context: WorkerContext, _ worker: Worker) async {
         let alarm = Alarm(loop: context.loop)
-        var pause = Self.firstPause
+        var backoff = Self.initialBackoff
         var quickCalls = 0
         while true {
             let isRegistered = Flag()
             let startedAt = context.loop.now
             do throws(TransportError) {
-                let stream = try await register(at: carrier, context, isRegistered)
-                recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
-                pause = Self.firstPause
+                let stream = try await register(at: relay, context, isRegistered)
+                recordState(relay, isRegistered, isIdle: false, now: context.loop.now)
+                backoff = Self.initialBackoff
                 if let socket = stream.release() { worker.serve(over: socket, service) } else { stream.close() }
                 // Throttle, because a relay that hands out bogus calls would cause endless handshakes.
                 quickCalls = context.loop.now &- startedAt < Self.quickNanoseconds ? quickCalls + 1 : 0
-                if quickCalls >= Self.maxConsecutiveQuickCalls { await alarm.sleep(nanoseconds: Self.firstPause) }
+                if quickCalls >= Self.maxConsecutiveQuickCalls { await alarm.sleep(nanoseconds: Self.initialBackoff) }
             } catch {
                 let wasRegistered = isRegistered.isUp
-                recordState(carrier, isRegistered, isIdle: false, now: context.loop.now)
-                if wasRegistered { pause = Self.firstPause }
-                log("carrier \(carriers[carrier].target): \(error.message)")
-                await alarm.sleep(nanoseconds: UInt64(Double(pause) * Double.random(in: 0.5...1.5)))
-                pause = min(pause * 2, Self.longestPause)
+                recordState(relay, isRegistered, isIdle: false, now: context.loop.now)
+                if wasRegistered { backoff = Self.initialBackoff }
+                log("carrier \(carriers[relay].target): \(error.message)")
+                await alarm.sleep(nanoseconds: UInt64(Double(backoff) * Double.random(in: 0.5...1.5)))
+                backoff = min(backoff * 2, Self.maxBackoff)
             }
         }
     }
@@ -102,12 +101,12 @@ public final class ReverseConnectionPool: Sendable {
 
     /// Opens a reverse connection and waits until a caller claims it.
     private func register(
-        at carrier: Int, _ context: WorkerContext, _ flag: Flag
+        at relay: Int, _ context: WorkerContext, _ flag: Flag
     ) async throws(TransportError) -> Stream {
         let me = me
         var node: NodeID?
         return try await context.pool.dialer.switched(
-            over: carriers[carrier], target: MeshPort.reverseConnectionPath.description,
+            over: carriers[relay], target: MeshPort.reverseConnectionPath.description,
             interimTimeout: settings.keepAlive * 3,
             deadline: context.loop.now &+ Self.connectNanoseconds,
             checkPeer: { (stream) throws(TransportError) in
@@ -117,17 +116,17 @@ public final class ReverseConnectionPool: Sendable {
                 }
             },
             interim: { stream in
-                if let node, !flag.isUp { self.recordState(carrier, flag, isIdle: true, node: node, now: stream.now) }
+                if let node, !flag.isUp { self.recordState(relay, flag, isIdle: true, node: node, now: stream.now) }
             })
     }
 
-    private func recordState(_ carrier: Int, _ flag: Flag, isIdle: Bool, node: NodeID? = nil, now: UInt64) {
+    private func recordState(_ relay: Int, _ flag: Flag, isIdle: Bool, node: NodeID? = nil, now: UInt64) {
         guard flag.isUp != isIdle else { return }
         flag.isUp = isIdle
         relayStates.withLock {
-            $0[carrier].idleConnections += isIdle ? 1 : -1
-            if let node { $0[carrier].node = node }
-            if $0[carrier].idleConnections == 0 { $0[carrier].emptySince = now }
+            $0[relay].idleConnections += isIdle ? 1 : -1
+            if let node { $0[relay].node = node }
+            if $0[relay].idleConnections == 0 { $0[relay].emptySince = now }
         }
     }
 
@@ -148,10 +147,10 @@ public final class ReverseConnectionPool: Sendable {
 
     private func current(now: UInt64) -> [NodeID] {
         let known = relayStates.withLock { relayStates in
-            relayStates.compactMap { place in
-                let counts =
-                    place.idleConnections > 0 || (place.emptySince > 0 && now &- place.emptySince < Self.graceNanoseconds)
-                return counts ? place.node : nil
+            relayStates.compactMap { state in
+                let isUsable =
+                    state.idleConnections > 0 || (state.emptySince > 0 && now &- state.emptySince < Self.graceNanoseconds)
+                return isUsable ? state.node : nil
             }
         }
         return Array(Set(known).sorted().prefix(Identity.maximumRelays))

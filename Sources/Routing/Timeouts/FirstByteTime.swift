@@ -8,18 +8,16 @@ public final class FirstByteTime: Sendable {
     private struct State {
         var estimate = FirstByteEstimate()
         /// The estimate for non-streamed responses, by their possible token count.
-        var wholeEstimate = FirstByteEstimate()
+        var nonStreamedEstimate = FirstByteEstimate()
         /// Recent samples of streamed and of non-streamed responses.
         var streams = RecentTimes()
-        var wholeResponses = RecentTimes()
+        var nonStreamed = RecentTimes()
     }
 
     /// Storage for `lateness`: the bits of a double, and monotonic nanoseconds. Declared first, because every routing choice reads them.
     private let lateBits = Atomic<UInt64>(0)
     private let measuredAt = Atomic<UInt64>(0)
     private let state = Locked(State())
-
-    init() {}
 
     /// Seconds beyond the expected prompt processing time, and when that was measured (monotonic nanoseconds; 0: never). It exposes a site that
     /// accepts requests and then makes them wait, whatever load it reports. A peak value, as in `FirstByteEstimate`.
@@ -44,19 +42,19 @@ public final class FirstByteTime: Sendable {
     }
 
     /// The estimate for non-streamed responses.
-    var measuredWhole: FirstByteEstimate { state.withLock { $0.wholeEstimate } }
+    var measuredNonStreamed: FirstByteEstimate { state.withLock { $0.nonStreamedEstimate } }
 
     /// Records a non-streamed response, whose first byte comes with its last token.
-    func addWhole(seconds: Double, promptTokens: Int, answerTokens: Int, now: UInt64) {
+    func addNonStreamed(seconds: Double, promptTokens: Int, answerTokens: Int, now: UInt64) {
         state.withLock { state in
-            state.wholeResponses.add(seconds: seconds, promptTokens: promptTokens)
-            state.wholeEstimate.add(seconds: seconds, promptTokens: answerTokens, now: now)
+            state.nonStreamed.add(seconds: seconds, promptTokens: promptTokens)
+            state.nonStreamedEstimate.add(seconds: seconds, promptTokens: answerTokens, now: now)
         }
     }
 
     /// The quantile of the time to first byte for prompts of at most `promptTokens`, in seconds; nil if there are too few samples.
     func quantile(_ part: Double, isStream: Bool, promptTokens: Int) -> Double? {
-        let times = state.withLock { isStream ? $0.streams : $0.wholeResponses }
+        let times = state.withLock { isStream ? $0.streams : $0.nonStreamed }
         return times.quantile(part, promptTokens: promptTokens)
     }
 }
@@ -66,28 +64,30 @@ struct FirstByteWait {
     /// Records the duration for a streamed response; nil if the sample would not be meaningful.
     let time: FirstByteTime?
     /// Records the duration for a non-streamed response; nil if it is not needed.
-    var whole: FirstByteTime?
+    var nonStreamed: FirstByteTime?
     let promptTokens: Int
     let answerTokens: Int
     /// In monotonic nanoseconds: when the request was sent, the deadline while there is another candidate, and the final deadline.
     let startedAt: UInt64
     private(set) var deadline: UInt64
-    let last: UInt64
+    let finalDeadline: UInt64
 
     /// Extends the wait to the final deadline, because there is no other candidate.
-    mutating func extendToFinalDeadline() { deadline = last }
+    mutating func extendToFinalDeadline() { deadline = finalDeadline }
 
     /// Records the arrival of a non-streamed response.
-    func recordWholeResponse(now: UInt64) {
-        whole?.addWhole(seconds: seconds(now), promptTokens: promptTokens, answerTokens: answerTokens, now: now)
+    func recordNonStreamedResponse(now: UInt64) {
+        nonStreamed?.addNonStreamed(seconds: seconds(now), promptTokens: promptTokens, answerTokens: answerTokens, now: now)
     }
 
     /// Records the arrival of the first byte.
     func ended(now: UInt64) { time?.add(seconds: seconds(now), promptTokens: promptTokens, now: now) }
 
     /// Records an abandoned wait, whose duration is a lower bound.
-    func givenUp(now: UInt64) {
-        if let whole, seconds(now) > whole.measuredWhole.seconds { return recordWholeResponse(now: now) }
+    func recordTimeout(now: UInt64) {
+        if let nonStreamed, seconds(now) > nonStreamed.measuredNonStreamed.seconds {
+            return recordNonStreamedResponse(now: now)
+        }
         guard let time, seconds(now) > time.measured.seconds else { return }
         ended(now: now)
     }
@@ -118,14 +118,15 @@ struct FirstByteRule: Sendable, Equatable {
     var minSecondsPerToken = 0.0
 
     /// The rule for non-streamed responses, based on their possible token count.
-    static let whole = FirstByteRule(floor: 30_000_000_000, unmeasuredSecondsPerToken: 0.1, minSecondsPerToken: 0.03)
+    static let nonStreamed = FirstByteRule(floor: 30_000_000_000, unmeasuredSecondsPerToken: 0.1, minSecondsPerToken: 0.03)
 
     /// - Parameters:
     ///   - promptTokens: The prompt length; for a non-streamed response, the response length.
-    ///   - line: How long the request may be queued, in nanoseconds.
+    ///   - queueTime: How long the request may be queued, in nanoseconds.
     ///   - configured: The configured timeout, in nanoseconds.
     /// - Returns: Nanoseconds from the request's last byte.
-    func firstByteTimeout(_ measured: FirstByteEstimate, promptTokens: Int, line: UInt64, configured: UInt64) -> UInt64 {
+    func firstByteTimeout(_ measured: FirstByteEstimate, promptTokens: Int, queueTime: UInt64, configured: UInt64) -> UInt64
+    {
         let tokens = Double(max(promptTokens, 1))
         let seconds =
             measured.count >= minSamples
@@ -133,7 +134,7 @@ struct FirstByteRule: Sendable, Equatable {
             : unmeasured + tokens * unmeasuredSecondsPerToken
         let nanoseconds = seconds * 1e9
         guard nanoseconds < Double(configured) else { return configured }
-        let (sum, overflows) = max(UInt64(nanoseconds), floor).addingReportingOverflow(line)
+        let (sum, overflows) = max(UInt64(nanoseconds), floor).addingReportingOverflow(queueTime)
         return overflows ? configured : min(sum, configured)
     }
 }
@@ -177,28 +178,30 @@ extension Router {
     func firstByteWait(
         _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
     ) -> FirstByteWait {
-        let last = min(now &+ timeouts.firstByte, request.deadline)
+        let finalDeadline = min(now &+ timeouts.firstByte, request.deadline)
         let tokens = request.needs.promptTokens
-        var deadline = last
+        var deadline = finalDeadline
         if request.hasAlternative {
-            deadline = min(now &+ firstByteTimeout(with: time, request, line: queues ? timeouts.queue : 0), last)
+            deadline = min(
+                now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
         }
         // A queued request says little about the server, and one from another node has no prompt estimate.
         let isStreamSample = request.isStream && !queues && tokens > 0
-        let isWhole = !request.isStream && !queues && tokens > 0
+        let isNonStreamedSample = !request.isStream && !queues && tokens > 0
         return FirstByteWait(
-            time: isStreamSample ? time : nil, whole: isWhole ? time : nil, promptTokens: tokens,
-            answerTokens: request.needs.answerTokens, startedAt: now, deadline: deadline, last: last)
+            time: isStreamSample ? time : nil, nonStreamed: isNonStreamedSample ? time : nil, promptTokens: tokens,
+            answerTokens: request.needs.answerTokens, startedAt: now, deadline: deadline, finalDeadline: finalDeadline)
     }
 
     /// The first-byte timeout of a request at a candidate, in nanoseconds.
-    private func firstByteTimeout(with time: FirstByteTime, _ request: InferenceRequest, line: UInt64) -> UInt64 {
+    private func firstByteTimeout(with time: FirstByteTime, _ request: InferenceRequest, queueTime: UInt64) -> UInt64 {
         request.isStream
             ? FirstByteRule().firstByteTimeout(
-                time.measured, promptTokens: request.needs.promptTokens, line: line, configured: timeouts.firstByte)
-            : FirstByteRule.whole.firstByteTimeout(
-                time.measuredWhole, promptTokens: max(request.maxOutputTokens, request.needs.answerTokens), line: line,
+                time.measured, promptTokens: request.needs.promptTokens, queueTime: queueTime,
                 configured: timeouts.firstByte)
+            : FirstByteRule.nonStreamed.firstByteTimeout(
+                time.measuredNonStreamed, promptTokens: max(request.maxOutputTokens, request.needs.answerTokens),
+                queueTime: queueTime, configured: timeouts.firstByte)
     }
 
     /// After a client's deadline passed without a byte: whether the candidate was silent for longer than its own timeout. A short client deadline
@@ -207,7 +210,7 @@ extension Router {
         -> Bool
     {
         now &- min(startedAt, now)
-            > firstByteTimeout(with: candidate.load.firstByte, request, line: queues ? timeouts.queue : 0)
+            > firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? timeouts.queue : 0)
     }
 
     /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
@@ -229,14 +232,14 @@ extension Router {
 
     /// Whether a timed-out wait ends now. If no retry is left, it continues until the configured timeout.
     func shouldGiveUp(_ error: TransportError, _ wait: FirstByteWait, now: UInt64) -> Bool {
-        guard error.code == .timedOut, wait.deadline < wait.last, now < wait.last else { return true }
-        return retries.hasAny(now: now)
+        guard error.code == .timedOut, wait.deadline < wait.finalDeadline, now < wait.finalDeadline else { return true }
+        return retries.hasRetry(now: now)
     }
 
     /// Records a first-byte timeout and returns its failure.
     @inline(never)
-    func givenUp(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
-        wait.givenUp(now: now)
+    func firstByteTimeoutFailure(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
+        wait.recordTimeout(now: now)
         counters.firstBytesLate.increment()
         let seconds = Double((now - min(wait.startedAt, now)) / 100_000_000) / 10
         return RoutingFailure(.unreachable, status: 504, "site \(site) sent no first byte within \(seconds) s")

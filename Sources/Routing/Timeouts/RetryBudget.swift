@@ -37,18 +37,18 @@ struct RetryBudget: Sendable, Equatable {
     ///   - requests: The number of requests since this node started.
     ///   - now: Monotonic nanoseconds.
     mutating func take(requests: Int, now: UInt64) -> Bool {
-        settle(requests: requests, now: now)
+        refill(requests: requests, now: now)
         guard balance >= 1 else { return false }
         balance -= 1
         return true
     }
 
     /// Brings the balance up to date.
-    mutating func settle(requests: Int, now: UInt64) {
+    mutating func refill(requests: Int, now: UInt64) {
         let earned = Double(max(requests - self.requests, 0)) * share
         // The time-based allowance is for low traffic, so it refills only up to the reserve.
-        let given = Double(now - min(at, now)) / 60e9 * perMinute
-        balance = min(max(min(balance + given, reserve), balance) + earned, maximum)
+        let timeAllowance = Double(now - min(at, now)) / 60e9 * perMinute
+        balance = min(max(min(balance + timeAllowance, reserve), balance) + earned, maximum)
         self.requests = max(requests, self.requests)
         at = max(now, at)
     }
@@ -62,8 +62,6 @@ public final class SharedRetryBudget: Sendable {
     public let denied = Atomic<Int>(0)
     /// Retries granted.
     public let taken = Atomic<Int>(0)
-
-    init() {}
 
     /// Counts a new request.
     func recordStart() { requests.increment() }
@@ -80,10 +78,10 @@ public final class SharedRetryBudget: Sendable {
     }
 
     /// Whether a retry is available.
-    func hasAny(now: UInt64) -> Bool {
+    func hasRetry(now: UInt64) -> Bool {
         let requests = requests.load(ordering: .relaxed)
         return budget.withLock {
-            $0.settle(requests: requests, now: now)
+            $0.refill(requests: requests, now: now)
             return $0.balance >= 1
         }
     }

@@ -60,15 +60,15 @@ final class SpanRecorder {
             span.set("server.address", server.upstream.target.host)
             span.set("server.port", Int(server.upstream.target.port))
         }
-        let notes = request.inFlight.notes
-        if notes.hasAnswer {
-            let reportedUsage = notes.reportedUsage
-            span.firstTokenAt = notes.firstAt
+        let tap = request.inFlight.tap
+        if tap.hasResponse {
+            let reportedUsage = tap.reportedUsage
+            span.firstTokenAt = tap.firstAt
             span.set("gen_ai.usage.input_tokens", reportedUsage.inputTokens)
             span.set("gen_ai.usage.output_tokens", reportedUsage.outputTokens)
             span.set("gen_ai.response.finish_reasons", reportedUsage.finish.map { [$0] } ?? [])
         }
-        span.ends(ReceiptTrail.End(attempt))
+        span.setOutcome(ReceiptTrail.End(attempt))
         add(span)
     }
 
@@ -94,7 +94,7 @@ final class SpanRecorder {
 
 extension TraceSpan {
     /// Records an attempt's outcome as one word. The reason is omitted because it may name people.
-    mutating func ends(_ end: ReceiptTrail.End?) {
+    mutating func setOutcome(_ end: ReceiptTrail.End?) {
         guard let end else { return }
         let word = String(end.text.prefix { $0 != ":" })
         set("meshnode.outcome", word)
@@ -178,10 +178,10 @@ extension ReceiptTrail {
         for (number, mark) in marks.enumerated() {
             var choice = TraceSpan("choose", id: recorder.newID(), parent: recorder.root, startedAt: since, ended: mark.now)
             choice.set("gen_ai.request.model", model)
-            choice.set("meshnode.candidates", among(mark.leg).count)
+            choice.set("meshnode.candidates", candidateList(mark.listIndex).count)
             recorder.add(choice)
             since = max(since, mark.endedAt)
-            guard let node = mark.direct ?? mark.picked.map({ among(mark.leg)[$0.index].node }) else { continue }
+            guard let node = node(of: mark) else { continue }
             var span = TraceSpan(
                 "try", id: recorder.id(ofTry: number), parent: recorder.root, startedAt: mark.now,
                 ended: max(mark.now, mark.endedAt))
@@ -190,7 +190,7 @@ extension ReceiptTrail {
             span.set("meshnode.node", node.node)
             let reason: RouteReason? = mark.isHedge ? .hedged : mark.direct == nil ? mark.picked?.reason : .direct
             span.set("meshnode.reason", reason?.rawValue)
-            span.ends(mark.ended)
+            span.setOutcome(mark.ended)
             recorder.add(span)
         }
     }

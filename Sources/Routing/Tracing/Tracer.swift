@@ -31,15 +31,15 @@ public final class Tracer: Sendable {
     public func begin(_ client: RequestBytes, requestID: String, startedAt: UInt64, seed: @autoclosure () -> UInt64)
         -> RequestTrace
     {
-        let given = TraceContext(of: client)
+        let incoming = TraceContext(of: client)
         var context =
-            given ?? TraceContext(requestID: requestID)
+            incoming ?? TraceContext(requestID: requestID)
             ?? TraceContext(high: seed(), low: seed(), span: 1, isSampled: false)
-        if given == nil { context.isSampled = context.low & (1 << Self.bits - 1) < threshold }
-        guard context.isSampled else { return RequestTrace(context: context, recorder: nil, isNew: given == nil) }
-        let recorder = SpanRecorder(context, parent: given?.span ?? 0, startedAt: startedAt, seed: seed())
+        if incoming == nil { context.isSampled = context.low & (1 << Self.bits - 1) < threshold }
+        guard context.isSampled else { return RequestTrace(context: context, recorder: nil, isNew: incoming == nil) }
+        let recorder = SpanRecorder(context, parent: incoming?.span ?? 0, startedAt: startedAt, seed: seed())
         context.span = recorder.root
-        return RequestTrace(context: context, recorder: recorder, isNew: given == nil)
+        return RequestTrace(context: context, recorder: recorder, isNew: incoming == nil)
     }
 
     /// Passes on the spans of a finished request.
@@ -59,7 +59,7 @@ public struct RequestTrace {
     let isNew: Bool
 
     /// Enters the attempt at the latest chosen candidate.
-    mutating func tries(_ receipt: borrowing ReceiptTrail) {
+    mutating func beginAttempt(_ receipt: borrowing ReceiptTrail) {
         if let recorder { context.span = recorder.id(ofTry: receipt.markCount - 1) }
     }
 

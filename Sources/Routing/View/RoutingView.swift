@@ -39,7 +39,7 @@ public final class ModelRoutes: Sendable {
 
 /// The routing table of all workers: an immutable snapshot that is replaced atomically.
 public final class RoutingView: Sendable {
-    /// By id and by alias.
+    /// The routes of each model, by ID and by alias.
     public let routes: [String: ModelRoutes]
     /// Model IDs without aliases, sorted.
     public let models: [String]
@@ -54,7 +54,7 @@ public final class RoutingView: Sendable {
     public let lacksCatalogs: Bool
     /// Up to two nodes whose catalogs are known: enough to tell whether there is one besides this node.
     private let withCatalog: [NodeID]
-    private let upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)]
+    private let upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)]
 
     public func hasCatalog(ofOtherThan node: NodeID) -> Bool { withCatalog.contains { $0 != node } }
 
@@ -63,7 +63,7 @@ public final class RoutingView: Sendable {
 
     public init(
         routes: [String: ModelRoutes], models: [String], mesh: MeshView, links: [MeshLink] = [], linked: [LinkedNode] = [],
-        upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
+        upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)] = [:], retired: [String: [Candidate]] = [:]
     ) {
         self.retired = retired
         self.upstreams = upstreams
@@ -95,7 +95,7 @@ public struct RoutingViewBuilder {
     private let vouches: (String) -> [String]?
     private let federation: String
     private var directs: [LoadKey: (offer: DirectOffer, model: LocalModel)] = [:]
-    private var upstreams: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
+    private var upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)] = [:]
     private var loads: [LoadKey: LiveLoad] = [:]
     private var loadVersions: [NodeID: Version] = [:]
     private var linkedReceivedAt: [NodeID: UInt64] = [:]
@@ -122,34 +122,11 @@ public struct RoutingViewBuilder {
     ///   - linked: nodes of linked federations that offer us models.
     ///   - now: monotonic nanoseconds.
     public mutating func build(_ mesh: MeshView, linked: [LinkedNode] = [], now: UInt64) -> RoutingView {
-        var found: [String: (candidates: [Candidate], targets: [RouteTarget])] = [:]
-        var aliases: [String: String] = [:]
-        // This site's aliases for its own models.
-        var ownNames: [String: String] = [:]
-        var offers: [String: [DirectRoute]] = [:]
-        var retired: [String: [Candidate]] = [:]
-        func add(_ candidate: Candidate, _ target: RouteTarget) {
-            let id = candidate.variant.id
-            if candidate.variant.isRetired(nowSeconds: Router.nowSeconds) {
-                for name in [id] + candidate.variant.aliases where retired[name]?.count ?? 0 < 64 {
-                    retired[name, default: []].append(candidate)
-                }
-                return
-            }
-            // A candidate mask must fit in one word.
-            guard found[id]?.candidates.count ?? 0 < 64 else { return }
-            // A node that lists a model repeatedly must not crowd out others.
-            if !candidate.isLocal, found[id]?.candidates.last?.node == candidate.node { return }
-            found[id, default: ([], [])].candidates.append(candidate)
-            found[id, default: ([], [])].targets.append(target)
-            for alias in candidate.variant.aliases where aliases[alias] == nil { aliases[alias] = id }
-            guard candidate.node.siteName == me.siteName else { return }
-            for alias in candidate.variant.aliases where ownNames[alias] == nil { ownNames[alias] = id }
-        }
+        var table = RouteTable(site: me.siteName)
         let isDraining = mesh[me]?.identity?.draining ?? false
         let admitted = vouches(me.site)
         for model in local {
-            add(
+            table.add(
                 Candidate(
                     node: me, isLocal: true, nodeState: .alive, isDraining: isDraining, variant: model.variant,
                     load: model.gate.load), .local(model))
@@ -171,12 +148,12 @@ public struct RoutingViewBuilder {
                 site: me.site, isOwn: node.id.site == me.site, admitted: admitted, narrowed: catalog.vouching?[me.site])
             for variant in catalog.models {
                 if let seconds = node.roundTripSeconds { load(node.id, variant.id).setRoundTrip(seconds: seconds) }
-                add(
+                table.add(
                     Candidate(
                         node: node.id, isLocal: false, nodeState: node.state, isDraining: identity.draining,
                         variant: variant,
                         load: load(node.id, variant.id), vouching: vouching, api: identity.api), .peer(upstream))
-                if let direct = direct(node, variant, vouching) { offers[variant.id, default: []].append(direct) }
+                if let direct = direct(node, variant, vouching) { table.directs[variant.id, default: []].append(direct) }
             }
         }
         for node in linked {
@@ -186,33 +163,17 @@ public struct RoutingViewBuilder {
                 site: NodeID(federation: federation, site: me.site, node: me.node).siteName, admitted: admitted,
                 narrowed: node.vouches)
             for variant in node.models {
-                add(
+                table.add(
                     Candidate(
                         node: node.id, isLocal: false, nodeState: .alive, isDraining: false, variant: variant,
                         load: load(node.id, variant.id), vouching: vouching), .peer(upstream))
             }
         }
         forget(allBut: mesh, linked)
-        // Another site cannot take over one of this site's aliases by using it as a model ID.
-        for name in ownNames.keys where found[name]?.candidates.contains(where: { $0.node.siteName == me.siteName }) == false
-        {
-            found[name] = nil
-        }
-        let models = found.mapValues { parts in
-            let id = parts.candidates[0].variant.id
-            return ModelRoutes(
-                id: id, candidates: parts.candidates, targets: parts.targets, directs: offers[id] ?? [],
-                hasRetiredOffers: retired[id] != nil)
-        }
-        var routes = models
-        for (alias, id) in aliases.merging(ownNames, uniquingKeysWith: { $1 }) where models[alias] == nil {
-            routes[alias] = models[id]
-        }
-        // The aliases of a retired offer last while another site has the model.
-        for (alias, ended) in retired where routes[alias] == nil { routes[alias] = models[ended[0].variant.id] }
+        let (routes, models) = table.finish()
         return RoutingView(
-            routes: routes, models: models.keys.sorted(), mesh: mesh, links: links, linked: linked, upstreams: upstreams,
-            retired: retired)
+            routes: routes, models: models, mesh: mesh, links: links, linked: linked, upstreams: upstreams,
+            retired: table.retired)
     }
 
     /// Drops the state of nodes and models that no longer exist. Otherwise peers could fill our memory with new names.
@@ -284,12 +245,66 @@ public struct RoutingViewBuilder {
         return created
     }
 
-    private mutating func upstream(_ place: MeshLocation) -> Upstream? {
-        let known = upstreams[place.node]
-        if let known, known.place == place { return known.upstream }
-        guard let created = makeUpstream(place, known?.upstream) else { return nil }
-        upstreams[place.node] = (place, created)
+    private mutating func upstream(_ location: MeshLocation) -> Upstream? {
+        let known = upstreams[location.node]
+        if let known, known.location == location { return known.upstream }
+        guard let created = makeUpstream(location, known?.upstream) else { return nil }
+        upstreams[location.node] = (location, created)
         return created
+    }
+}
+
+/// Collects the candidates of one view by model, and resolves their aliases.
+private struct RouteTable {
+    /// This node's site.
+    let site: String
+    var directs: [String: [DirectRoute]] = [:]
+    private(set) var retired: [String: [Candidate]] = [:]
+    private var found: [String: (candidates: [Candidate], targets: [RouteTarget])] = [:]
+    private var aliases: [String: String] = [:]
+    /// This site's aliases for its own models.
+    private var ownAliases: [String: String] = [:]
+
+    init(site: String) { self.site = site }
+
+    mutating func add(_ candidate: Candidate, _ target: RouteTarget) {
+        let id = candidate.variant.id
+        if candidate.variant.isRetired(nowSeconds: Router.nowSeconds) {
+            for name in [id] + candidate.variant.aliases where retired[name]?.count ?? 0 < Shortlist.maxCandidates {
+                retired[name, default: []].append(candidate)
+            }
+            return
+        }
+        // A candidate mask must fit in one word.
+        guard found[id]?.candidates.count ?? 0 < Shortlist.maxCandidates else { return }
+        // A node that lists a model repeatedly must not crowd out others.
+        if !candidate.isLocal, found[id]?.candidates.last?.node == candidate.node { return }
+        found[id, default: ([], [])].candidates.append(candidate)
+        found[id, default: ([], [])].targets.append(target)
+        for alias in candidate.variant.aliases where aliases[alias] == nil { aliases[alias] = id }
+        guard candidate.node.siteName == site else { return }
+        for alias in candidate.variant.aliases where ownAliases[alias] == nil { ownAliases[alias] = id }
+    }
+
+    /// The routes by ID and by alias, and the sorted IDs.
+    mutating func finish() -> (routes: [String: ModelRoutes], models: [String]) {
+        // Another site cannot take over one of this site's aliases by using it as a model ID.
+        for name in ownAliases.keys where found[name]?.candidates.contains(where: { $0.node.siteName == site }) == false {
+            found[name] = nil
+        }
+        let models = found.mapValues { parts in
+            let id = parts.candidates[0].variant.id
+            return ModelRoutes(
+                id: id, candidates: parts.candidates, targets: parts.targets, directs: directs[id] ?? [],
+                hasRetiredOffers: retired[id] != nil)
+        }
+        var routes = models
+        for (alias, id) in aliases.merging(ownAliases, uniquingKeysWith: { $1 }) where models[alias] == nil {
+            routes[alias] = models[id]
+        }
+        // The aliases of a retired offer last while another site has the model.
+        for (alias, ended) in retired where routes[alias] == nil { routes[alias] = models[ended[0].variant.id] }
+        return (routes, models.keys.sorted())
     }
 }
 
@@ -306,18 +321,6 @@ public struct DirectRoute: Sendable {
     public let lastContactAt: UInt64
     /// How long after `lastContactAt` the site's rules may be applied here, in nanoseconds.
     public let maximumAge: UInt64
-
-    public init(
-        node: NodeID, model: LocalModel, candidate: Candidate, nodeState: NodeState, lastContactAt: UInt64,
-        maximumAge: UInt64
-    ) {
-        self.node = node
-        self.model = model
-        self.candidate = candidate
-        self.nodeState = nodeState
-        self.lastContactAt = lastContactAt
-        self.maximumAge = maximumAge
-    }
 
     /// Whether the site's rules are recent enough.
     func isFresh(now: UInt64) -> Bool { now <= lastContactAt || now - lastContactAt <= maximumAge }

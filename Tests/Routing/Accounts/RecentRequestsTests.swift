@@ -11,7 +11,7 @@ import Testing
         try #require(recent.counts(now: minute(number)).first { $0.site == site })
     }
 
-    @Test func whatIsOlderThanAQuarterOfAnHourIsForgotten() throws {
+    @Test func countsExpireAfterFifteenMinutes() throws {
         recent.answered("m", at: "a", now: minute(100))
         recent.failed("m", at: nil, user: "ann", "it is full", now: minute(100))
         recent.answered("m", at: "a", now: minute(110))
@@ -22,7 +22,7 @@ import Testing
         #expect(recent.counts(now: minute(125)).isEmpty)
     }
 
-    @Test func aFailedAttemptIsTheSitesAndNoFailureOfTheRequest() throws {
+    @Test func aFailedAttemptCountsAgainstTheSiteOnly() throws {
         recent.attemptFailed("m", at: "a", "500", now: minute(1))
         recent.answered("m", at: "b", now: minute(1))
         #expect(try counts(at: "a", 1).failedAttempts == 1)
@@ -35,7 +35,7 @@ import Testing
         #expect(try counts(at: nil, 1).users == RecentRequests.usersPerMinute)
     }
 
-    @Test func aPeersNonsenseDoesNotOverflow() {
+    @Test func extremePeerCountsDoNotOverflow() {
         var (sum, lie) = (RequestCounts(model: "m"), RequestCounts(model: "m"))
         (lie.answered, lie.failures, lie.since, lie.reason) = (.max, .min, .max, String(repeating: "x", count: 9000))
         for _ in 0..<100 { sum.add(lie) }

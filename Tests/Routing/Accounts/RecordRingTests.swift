@@ -17,7 +17,7 @@ private func record(_ number: Int) -> RequestRecord {
 }
 
 @Suite struct RecordRingTests {
-    @Test func aFullRingTakesNoMoreUntilItIsEmptied() {
+    @Test func aFullRingRejectsRecordsUntilDrained() {
         let ring = RecordRing(capacity: 4)
         for round in 0..<3 {
             for number in 0..<4 { #expect(ring.put(record(round * 4 + number))) }
@@ -27,11 +27,11 @@ private func record(_ number: Int) -> RequestRecord {
             #expect(taken.map(\.tokens.output) == (0..<4).map { round * 4 + $0 })
             #expect(ring.isEmpty)
         }
-        // What is left in it goes with it.
+        // Remaining records are freed with the ring.
         #expect(ring.put(record(1)))
     }
 
-    /// One thread puts in as fast as it can while another takes out: each record arrives once, whole and in its order.
+    /// Each record arrives once, intact and in order.
     @Test func nothingIsLostBetweenTwoThreads() async {
         let ring = RecordRing(capacity: 8)
         let count = 50_000
@@ -58,8 +58,7 @@ private func record(_ number: Int) -> RequestRecord {
 }
 
 @Suite struct RequestJournalTests {
-    /// Whoever drains it finds all that was put in before, once, in the order in which it came.
-    @Test func aDrainHandsOnAllThatIsThere() {
+    @Test func drainDeliversAllRecordsInOrder() {
         let journal = RequestJournal()
         let seen = Locked<[Int]>([])
         journal.addReader { records, lost in
@@ -74,8 +73,7 @@ private func record(_ number: Int) -> RequestRecord {
         #expect(seen.withLock { $0 } == Array(0..<1000))
     }
 
-    /// Without anybody who drains it, records are on their way by themselves.
-    @Test func recordsAreBroughtByThemselves() async {
+    @Test func recordsAreDeliveredWithoutADrain() async {
         let journal = RequestJournal()
         let (arrivals, arrived) = AsyncStream.makeStream(of: Int.self)
         journal.addReader { records, _ in for one in records { arrived.yield(one.tokens.output) } }
@@ -86,11 +84,11 @@ private func record(_ number: Int) -> RequestRecord {
         }
     }
 
-    /// What does not fit is counted, and told with the next group.
-    @Test func whatDoesNotFitIsCounted() {
+    /// Lost records are reported with the next group.
+    @Test func overflowIsCountedAsLost() {
         let journal = RequestJournal()
         let delivered = Locked((records: 0, lost: 0))
-        // Holds up whoever would drain it by itself, until all are in.
+        // Blocks the background delivery until all records are added.
         let isFull = Atomic(false)
         journal.addReader { records, lost in
             while !isFull.load(ordering: .acquiring) {}
@@ -103,15 +101,15 @@ private func record(_ number: Int) -> RequestRecord {
         journal.drain()
         let (records, lost) = delivered.withLock { $0 }
         #expect(records + lost == count)
-        // At most one group was on its way while the rest came.
+        // At most one group was being delivered while the rest arrived.
         #expect(lost >= RequestJournal.overflowLimit)
     }
 }
 
-@Suite struct RecordQueueTests {
+@Suite struct WriteQueueTests {
     private func records(_ numbers: Range<Int>) -> [RequestRecord] { numbers.map(record) }
 
-    /// Groups stay until they are written; who begins to write is told once.
+    /// `put` returns true only when a writer has to start.
     @Test func groupsStayUntilTheyAreWritten() {
         let queue = WriteQueue<RequestRecord>(limit: 100)
         #expect(queue.stopIfEmpty())
@@ -129,8 +127,7 @@ private func record(_ number: Int) -> RequestRecord {
         #expect(queue.counts == (1, 9, 0))
     }
 
-    /// Of a group that does not fit the rest is lost and counted, with those that were lost before.
-    @Test func whatDoesNotFitIsLost() {
+    @Test func recordsOverTheLimitAreDroppedAndCounted() {
         let queue = WriteQueue<RequestRecord>(limit: 5)
         _ = queue.put(records(0..<3), lost: 2)
         _ = queue.put(records(3..<9))

@@ -44,7 +44,7 @@ struct RequestLabelsTests {
         }
     }
 
-    @Test func aMemoDerivesOnceForEachLabels() {
+    @Test func aMemoDerivesOncePerLabelSet() {
         let shared = ["a", "b", "c"].map { SharedLabels(labels(user: $0)) }
         var memo = LabelMemo<String>()
         var derived: [String] = []

@@ -3,7 +3,6 @@ import Testing
 
 @testable import Routing
 
-/// What servers tell of an answer, found in its beginning and end.
 @Suite struct ResponseTapTests {
     private static let text = String(repeating: #"word \"finish_reason\":\"length\", "#, count: 500)
     private static let chunk = #"data: {"choices":[{"delta":{"content":"word"},"finish_reason":null}]}"# + "\n\n"
@@ -30,7 +29,7 @@ import Testing
                     #"data: {"choices":[{"delta":{},"finish_reason":"tool_calls"}]}"# + "\n\ndata: [DONE]\n\n"
                 ], ResponseTap.ReportedUsage(finish: "tool_calls")
             ),
-            // Anthropic's, where the first event tells of the prompt.
+            // Anthropic: the first event has the prompt tokens.
             (
                 [
                     "event: message_start\n"
@@ -41,7 +40,7 @@ import Testing
                         + "\n\n"
                 ], ResponseTap.ReportedUsage(inputTokens: 25, outputTokens: 15, finish: "end_turn")
             ),
-            // What is no word of a server's is not repeated.
+            // Values that are not keywords or plausible counts are ignored.
             ([#"{"finish_reason":"the user said so","completion_tokens":99999999999}"#], ResponseTap.ReportedUsage()),
             (
                 [#"{"finish_reason":"\#(String(repeating: "a", count: 33))","prompt_tokens":-1}"#],
@@ -49,22 +48,22 @@ import Testing
             ),
             (["{}"], ResponseTap.ReportedUsage()),
         ] as [([String], ResponseTap.ReportedUsage)])
-    func whatServersTell(parts: [String], reportedUsage: ResponseTap.ReportedUsage) {
-        let notes = ResponseTap()
-        #expect(!notes.hasAnswer)
-        for part in parts { Array(part.utf8).withUnsafeBytes { notes.observe($0, now: 1) } }
-        #expect(notes.hasAnswer && notes.reportedUsage == reportedUsage)
-        // However it was cut on its way.
+    func findsUsageAndFinishReason(parts: [String], reportedUsage: ResponseTap.ReportedUsage) {
+        let tap = ResponseTap()
+        #expect(!tap.hasResponse)
+        for part in parts { Array(part.utf8).withUnsafeBytes { tap.observe($0, now: 1) } }
+        #expect(tap.hasResponse && tap.reportedUsage == reportedUsage)
+        // Chunk boundaries make no difference.
         let cut = ResponseTap()
         for byte in parts.joined().utf8 { withUnsafeBytes(of: byte) { cut.observe($0, now: 1) } }
         #expect(cut.reportedUsage == reportedUsage)
     }
 
-    /// A site that tells of a thousand million tokens would have its user's quotas used up until midnight.
-    @Test func anotherSiteIsNotBelievedAnyNumber() {
+    /// Otherwise another site could use up a user's daily quota with one response.
+    @Test func implausibleCountsAreDropped() {
         func reportedUsage(_ input: Int, _ output: Int) -> ResponseTap.ReportedUsage {
             ResponseTap.ReportedUsage(inputTokens: input, outputTokens: output, cachedTokens: 1, finish: "stop").within(
-                promptBytes: 2000, answerBytes: 300)
+                promptBytes: 2000, responseBytes: 300)
         }
         #expect(reportedUsage(999_999_999, 999_999_999) == ResponseTap.ReportedUsage(finish: "stop"))
         #expect(
@@ -96,7 +95,7 @@ extension ResponseTapTests {
 
     /// The input tokens come first, the finish reason with the last text, and the output tokens after it.
     @Test(arguments: [0, 3, 500])
-    func aStreamKeepsItsBeginningAndItsLastText(chunks: Int) {
+    func aStreamRetainsItsHeadAndLastText(chunks: Int) {
         let tap = ResponseTap()
         for _ in 0..<2 {
             tap.begin()

@@ -3,7 +3,7 @@ import Transport
 
 @testable import Routing
 
-/// A stream is made to tell what it took, and the client who did not ask for that does not see it.
+/// Streams are made to report usage, which a client that did not ask for it does not see.
 @Suite struct UsageEventTests {
     private static let word =
         #"data: {"choices":[{"index":0,"delta":{"content":"a \"usage\":{} b"}}],"usage":null}"# + "\n\n"
@@ -11,7 +11,7 @@ import Transport
         #"data: {"id":"c","choices":[],"usage":{"prompt_tokens":3,"completion_tokens":1,"total_tokens":4}}"# + "\r\n\r\n"
     private static let done = "data: [DONE]\n\n"
 
-    @Test func theCountsAloneAreTakenOut() throws {
+    @Test func findsTheUsageOnlyEvent() throws {
         let events = Array((Self.word + Self.usage + Self.done).utf8)
         let found = try #require(events.withUnsafeBytes { UsageEvent.find(in: $0) })
         #expect(String(decoding: events[found], as: UTF8.self) == Self.usage)
@@ -22,11 +22,11 @@ import Transport
         #"data: {"choices":[],"usage":{"prompt_tokens":3},"error":{"message":"it broke"}}"# + "\n\n", "data: \"usage\":\n\n",
         "",
     ])
-    func whatTheClientNeedsStays(events: String) {
+    func otherEventsAreNotMatched(events: String) {
         #expect(Array(events.utf8).withUnsafeBytes { UsageEvent.find(in: $0) } == nil)
     }
 
-    private func asked(_ body: String) throws -> String? {
+    private func spliced(_ body: String) throws -> String? {
         try Array(body.utf8).withUnsafeBytes { bytes in
             let scan = try InferenceBody.scan(bytes)
             return InferenceRequest.usageSplice(scan, bytes).map { String(decoding: [$0].applied(in: bytes), as: UTF8.self) }
@@ -54,5 +54,5 @@ import Transport
         (#"{"model":"m"}"#, nil), (#"{"model":"m","stream":false}"#, nil),
         (#"{"model":"m","stream":true,"stream_options":{"include_usage":true}}"#, nil),
     ])
-    func itIsAskedForOnce(body: String, made: String?) throws { #expect(try asked(body) == made) }
+    func addsIncludeUsageOnlyIfMissing(body: String, expected: String?) throws { #expect(try spliced(body) == expected) }
 }

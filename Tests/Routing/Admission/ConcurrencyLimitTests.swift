@@ -2,7 +2,7 @@ import Testing
 
 @testable import Routing
 
-/// A backend that serves so many at once well; beyond that, requests wait in its own line.
+/// A backend that slows down sharply above its capacity.
 private struct Backend {
     var capacity: Int
     var seconds = 0.1
@@ -15,7 +15,7 @@ private struct Backend {
     }
 }
 
-/// Limits over virtual time, one a second; as many run as may, or as `demand` allows.
+/// Returns the limit after each simulated second. As many requests run as the limit and `demand` allow.
 private func run(
     _ limit: inout ConcurrencyLimit, _ backend: inout Backend, seconds: Int, from start: Int = 1, demand: Int = .max
 ) -> [Int] {
@@ -34,18 +34,18 @@ private func run(
 
 @Suite struct ConcurrencyLimitTests {
     @Test(arguments: [6, 24, 60, 150], 1...4 as ClosedRange<UInt64>)
-    func itFindsWhatABackendServesWell(capacity: Int, seed: UInt64) {
+    func convergesOnBackendCapacity(capacity: Int, seed: UInt64) {
         var limit = ConcurrencyLimit()
         var backend = Backend(capacity: capacity, random: SplitMix64(seed: seed))
         _ = run(&limit, &backend, seconds: 120)
         let limits = run(&limit, &backend, seconds: 3600, from: 200).sorted()
-        // Most of the time about as many as are served well, and never many more than that.
+        // The limit is mostly near the capacity, and never far above it.
         #expect(limits[limits.count / 2] >= capacity * 2 / 3)
         #expect(limits[limits.count * 99 / 100] <= capacity * 3 / 2 + 4)
         #expect(limits.allSatisfy { $0 >= 1 && $0 <= 256 })
     }
 
-    @Test func itFollowsABackendThatBecomesSmaller() {
+    @Test func followsShrinkingCapacity() {
         var limit = ConcurrencyLimit()
         var backend = Backend(capacity: 64, random: SplitMix64(seed: 5))
         _ = run(&limit, &backend, seconds: 300)
@@ -54,17 +54,17 @@ private func run(
         #expect(limits.suffix(100).allSatisfy { $0 <= 16 })
     }
 
-    @Test func whereFewAskItStays() {
+    @Test func staysLowUnderLowDemand() {
         var limit = ConcurrencyLimit()
         var backend = Backend(capacity: 64, random: SplitMix64(seed: 6))
         #expect(run(&limit, &backend, seconds: 3000, demand: 3).dropFirst(10).allSatisfy { $0 == 8 })
     }
 
-    @Test func longPromptsAreNoCongestion() {
+    @Test func longPromptsDoNotSignalOverload() {
         var limit = ConcurrencyLimit()
         var random = SplitMix64(seed: 7)
         for index in 1...4000 as ClosedRange<UInt64> {
-            // Reading takes its time in proportion; hours of short prompts before.
+            // Short prompts first, then long ones that take proportionally longer.
             let prompt = index < 2000 ? 100 : Int(random.next() % 32_000)
             let took = UInt64((0.1 + 0.2 * Double(prompt) / 2048) * 1e9)
             limit.sample(startedAt: index * 100_000_000, now: index * 100_000_000 + took, promptTokens: prompt, running: 3)
@@ -72,7 +72,7 @@ private func run(
         #expect(limit.limit == 8)
     }
 
-    @Test func whatTheServerTellsIsNeverExceeded() {
+    @Test func neverExceedsTheReportedCapacity() {
         var settings = ConcurrencyLimit.Settings()
         settings.maximum = 0
         #expect(ConcurrencyLimit(settings: settings).limit == 1)
@@ -88,7 +88,7 @@ private func run(
         #expect(run(&limit, &backend, seconds: 100, from: 2000).allSatisfy { $0 == 1 })
     }
 
-    @Test func clocksThatGoBackAndAbsurdPromptsDoNoHarm() {
+    @Test func toleratesBackwardClocksAndExtremePrompts() {
         var limit = ConcurrencyLimit()
         for prompt in [Int.min, -1, 0, Int.max] {
             for now in [0, 5, UInt64.max] as [UInt64] {

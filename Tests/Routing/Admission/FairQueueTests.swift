@@ -2,7 +2,7 @@ import Testing
 
 @testable import Routing
 
-private struct Asked: Equatable {
+private struct TestRequest: Equatable {
     var site: UInt64
     var user: UInt64
     var tokens: Int
@@ -11,30 +11,31 @@ private struct Asked: Equatable {
     var request: AdmissionRequest { AdmissionRequest(priority: priority, entry: site, user: user, tokens: tokens) }
 }
 
-/// A queue that is kept full by everyone in `askers`: whoever is served comes again at once, with tokens drawn anew.
+/// Serves a queue that stays full: each served request is replaced at once by one from the same user.
 private func served(
-    _ askers: [Asked], rounds: Int, inLine: Int = 4, seed: UInt64, tokens: (inout SplitMix64, Asked) -> Int = { $1.tokens }
-) -> [(Asked, tokens: Int)] {
+    _ senders: [TestRequest], rounds: Int, queuedEach: Int = 4, seed: UInt64,
+    tokens: (inout SplitMix64, TestRequest) -> Int = { $1.tokens }
+) -> [(TestRequest, tokens: Int)] {
     var random = SplitMix64(seed: seed)
-    var settings = FairQueue<Asked>.Settings()
+    var settings = FairQueue<TestRequest>.Settings()
     settings.capacity = 100_000
-    var queue = FairQueue<Asked>(settings: settings)
-    func add(_ asker: Asked) {
-        var asked = asker
-        asked.tokens = tokens(&random, asker)
-        #expect(queue.add(asked, asked.request) != nil)
+    var queue = FairQueue<TestRequest>(settings: settings)
+    func add(_ sender: TestRequest) {
+        var request = sender
+        request.tokens = tokens(&random, sender)
+        #expect(queue.add(request, request.request) != nil)
     }
-    for _ in 0..<inLine { for asker in askers { add(asker) } }
-    var out: [(Asked, tokens: Int)] = []
+    for _ in 0..<queuedEach { for sender in senders { add(sender) } }
+    var out: [(TestRequest, tokens: Int)] = []
     for _ in 0..<rounds {
         guard let next = queue.next() else { break }
-        out.append((next, FairQueue<Asked>.cost(next.tokens)))
-        add(askers.first { ($0.site, $0.user, $0.priority) == (next.site, next.user, next.priority) } ?? next)
+        out.append((next, FairQueue<TestRequest>.cost(next.tokens)))
+        add(senders.first { ($0.site, $0.user, $0.priority) == (next.site, next.user, next.priority) } ?? next)
     }
     return out
 }
 
-private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -> Int {
+private func tokens(_ served: [(TestRequest, tokens: Int)], _ isOf: (TestRequest) -> Bool) -> Int {
     served.reduce(0) { isOf($1.0) ? $0 + $1.tokens : $0 }
 }
 
@@ -57,26 +58,26 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
         #expect(order == ["a0", "b0", "a1", "b1", "a2", "a3"])
     }
 
-    @Test func whoAsksForTenTimesAsMuchIsServedATenthAsOften() {
+    @Test func tenTimesTheCostIsServedATenthAsOften() {
         let served = served(
-            [Asked(site: 1, user: 1, tokens: 8000), Asked(site: 1, user: 2, tokens: 800)], rounds: 1100, seed: 1)
+            [TestRequest(site: 1, user: 1, tokens: 8000), TestRequest(site: 1, user: 2, tokens: 800)], rounds: 1100, seed: 1)
         #expect(served.count { $0.0.user == 1 } == 100)
         #expect(served.count { $0.0.user == 2 } == 1000)
     }
 
-    /// Any two that wait all the time never differ by more than a turn and the largest request.
+    /// Two backlogged flows never differ by more than one quantum plus the largest request.
     @Test(arguments: 1...20 as ClosedRange<UInt64>) func sharesAreExact(seed: UInt64) {
-        let askers = (0..<3).flatMap { site in
-            (0...UInt64(site)).map { Asked(site: UInt64(site), user: $0, tokens: 0) }
+        let senders = (0..<3).flatMap { site in
+            (0...UInt64(site)).map { TestRequest(site: UInt64(site), user: $0, tokens: 0) }
         }
-        let served = served(askers, rounds: 4000, seed: seed) { random, asker in
+        let served = served(senders, rounds: 4000, seed: seed) { random, sender in
             // Some ask for much, some for little.
-            256 + Int(random.next() % (asker.user == 0 ? 16_000 : 1_000))
+            256 + Int(random.next() % (sender.user == 0 ? 16_000 : 1_000))
         }
-        let bound = FairQueue<Asked>.minTokens + 16_256
+        let bound = FairQueue<TestRequest>.minTokens + 16_256
         var bySite: [UInt64: Int] = [:]
-        for (asked, tokens) in served {
-            bySite[asked.site, default: 0] += tokens
+        for (request, tokens) in served {
+            bySite[request.site, default: 0] += tokens
             let least = (0..<3).map { bySite[$0] ?? 0 }.min() ?? 0
             let most = (0..<3).map { bySite[$0] ?? 0 }.max() ?? 0
             #expect(most - least <= bound)
@@ -85,8 +86,8 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
         #expect((users.max() ?? 0) - (users.min() ?? 0) <= bound)
     }
 
-    /// One large request at a time, never two in line: its debt is remembered while others wait.
-    @Test func whoComesOneAtATimePaysAllTheSame() {
+    /// A user who sends one large request at a time still pays for each.
+    @Test func debtPersistsBetweenAUsersRequests() {
         var queue = FairQueue<UInt64>()
         for _ in 0..<200 { _ = queue.add(2, AdmissionRequest(entry: 1, user: 2, tokens: 256)) }
         _ = queue.add(1, AdmissionRequest(entry: 1, user: 1, tokens: 2560))
@@ -101,21 +102,21 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
     @Test func interactiveGoesFirstAndBatchIsNotStarved() {
         let served = served(
             [
-                Asked(site: 1, user: 1, tokens: 1000), Asked(site: 1, user: 2, tokens: 1000, priority: .batch),
-                Asked(site: 2, user: 3, tokens: 1000, priority: .batch),
+                TestRequest(site: 1, user: 1, tokens: 1000), TestRequest(site: 1, user: 2, tokens: 1000, priority: .batch),
+                TestRequest(site: 2, user: 3, tokens: 1000, priority: .batch),
             ], rounds: 1600, seed: 3)
         // Eight tokens for one, and never before interactive requests have paid for it.
         #expect(served.count { $0.0.priority == .batch } == 200)
         #expect(served.prefix(7).allSatisfy { $0.0.priority == .interactive })
         #expect(served[7].0.priority == .batch)
         var since = 0
-        for (asked, _) in served {
-            since = asked.priority == .batch ? 0 : since + 1
+        for (request, _) in served {
+            since = request.priority == .batch ? 0 : since + 1
             #expect(since <= 7)
         }
     }
 
-    @Test func aShareOfNothingLetsBatchWaitForAll() {
+    @Test func batchGoesLastWithAZeroShare() {
         var settings = FairQueue<Int>.Settings()
         settings.batchShare = 0
         var queue = FairQueue<Int>(settings: settings)
@@ -126,7 +127,7 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
         #expect(order == Array(0..<40) + Array(100..<104))
     }
 
-    @Test func theLineIsBounded() {
+    @Test func theQueueIsBounded() {
         var settings = FairQueue<Int>.Settings()
         settings.capacity = 3
         var queue = FairQueue<Int>(settings: settings)
@@ -143,24 +144,24 @@ private func tokens(_ served: [(Asked, tokens: Int)], _ isOf: (Asked) -> Bool) -
         #expect(queue.add(9, AdmissionRequest()) != nil)
     }
 
-    /// Absurd estimates buy neither a turn for nothing nor a debt for ever.
+    /// Extreme estimates give neither a free turn nor an endless debt.
     @Test(arguments: [(Int.min, 256), (-1, 256), (0, 256), (257, 257), (65_536, 65_536), (Int.max, 65_536)])
     func costsAreBounded(_ tokens: Int, _ cost: Int) {
         #expect(FairQueue<Int>.cost(tokens) == cost)
     }
 
-    @Test func howManyAreServedBefore() {
+    @Test func estimatesRequestsAhead() {
         var queue = FairQueue<Int>()
         #expect(queue.ahead(of: AdmissionRequest()) == 0)
         for index in 0..<20 { _ = queue.add(index, AdmissionRequest(entry: 1, user: 1, tokens: 10)) }
         #expect(queue.ahead(of: AdmissionRequest(entry: 1, user: 1)) == 20)
-        // Whoever has nothing in line yet waits for one turn of the other.
+        // A user with nothing queued waits for one turn of the other.
         #expect(queue.ahead(of: AdmissionRequest(entry: 1, user: 2)) == 1)
         #expect(queue.ahead(of: AdmissionRequest(entry: 2, user: 1)) == 1)
         #expect(queue.ahead(of: AdmissionRequest(priority: .batch, entry: 2, user: 1)) == 20)
     }
 
-    /// Against a list that is searched: whatever comes, goes and gives up, each is served once or removed once, in its user's order.
+    /// Compares with a plain list: each request is served or removed once, in its user's order.
     @Test(arguments: 1...30 as ClosedRange<UInt64>) func nothingIsLostOrDoubled(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var settings = FairQueue<Int>.Settings()

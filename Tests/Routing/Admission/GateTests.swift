@@ -21,7 +21,7 @@ private func withClient<Result: Sendable>(
         }
         acceptor.start()
         defer { _ = acceptor.close() }
-        guard let dialCount = try? await connect(context.loop, to: socket.address, deadline: .max) else {
+        guard let clientEnd = try? await connect(context.loop, to: socket.address, deadline: .max) else {
             return nil as Result?
         }
         let alarm = Alarm(loop: context.loop)
@@ -30,15 +30,15 @@ private func withClient<Result: Sendable>(
         guard let stream = accepted.stream else { return nil }
         let client = RequestCancellation(loop: context.loop)
         stream.receiver = client
-        let result = await body(client, dialCount)
+        let result = await body(client, clientEnd)
         stream.close()
-        dialCount.close()
+        clientEnd.close()
         return result
     }
     return try #require(result)
 }
 
-/// Calls off what is done for a client, a moment later.
+/// Interrupts a request when its timer expires.
 private final class Interrupter: TimerNode {
     let client: RequestCancellation
     init(_ client: RequestCancellation) {
@@ -77,8 +77,8 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.counts == (2, 2, 0))
     }
 
-    /// Batches take all there is, until somebody comes who waits for the answer: then some slots are left free.
-    @Test func batchesLeaveRoomForPeople() {
+    /// Batches may use all slots until an interactive request arrives. Then some are reserved.
+    @Test func batchesLeaveSlotsForInteractiveRequests() {
         let gate = makeGate(slots: 16, queueLimit: 4)
         for _ in 0..<16 { #expect(gate.tryEnter(.batch)) }
         #expect(!gate.tryEnter(.batch) && !gate.tryEnter())
@@ -87,15 +87,15 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(!gate.tryEnter(.batch) && gate.tryEnter() && gate.tryEnter())
         for _ in 0..<3 { gate.leave() }
         #expect(gate.tryEnter(.batch) && !gate.tryEnter(.batch))
-        // The only slot is nobody's.
+        // A single slot is never reserved.
         let single = makeGate(slots: 1, queueLimit: 4)
         #expect(single.tryEnter())
         single.leave()
         #expect(single.tryEnter(.batch))
     }
 
-    /// Somebody waits behind lines of a batch that take for ever: one of them is to give way, for each who waits, and not at once.
-    @Test func runningLinesOfBatchesMakeRoomForPeople() async throws {
+    /// One batch request is preempted per queued interactive request, after a delay.
+    @Test func batchRequestsArePreemptedForInteractiveOnes() async throws {
         let gate = makeGate(slots: 2, queueLimit: 4)
         for _ in 0..<2 {
             #expect(gate.tryEnter(.batch))
@@ -117,8 +117,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(!gate.claimYield(now: .max), "nobody waits any more")
     }
 
-    /// A model that is to be stopped has nobody in it, and lets nobody in.
-    @Test func aGateClosesOnlyWhileNobodyIsInAndLetsNobodyIn() async throws {
+    @Test func closesOnlyWhenIdleAndThenRejects() async throws {
         let gate = makeGate(slots: 2, queueLimit: 4)
         #expect(gate.tryEnter())
         #expect(!gate.closeIfIdle() && gate.tryEnter())
@@ -136,10 +135,10 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.tryEnter())
     }
 
-    @Test func waitingEndsWhenItIsCalledOff() async throws {
+    @Test func cancellationEndsTheWait() async throws {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
-        let (refusal, isPresent) = try await withClient { client, _ in
+        let (refusal, isStillConnected) = try await withClient { client, _ in
             let caller = Interrupter(client)
             client.loop.arm(caller, at: client.loop.now + 1_000_000)
             do throws(Gate.Refusal) {
@@ -147,11 +146,11 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
                 return ("entered", true)
             } catch { return ("\(error)", !client.receiverIsGone && client.interruption?.code == .revoked) }
         }
-        #expect(refusal == "clientGone" && isPresent)
+        #expect(refusal == "clientGone" && isStillConnected)
         #expect(gate.counts == (1, 1, 0))
     }
 
-    @Test func waitingEndsAtItsDeadlineAndFreesItsPlace() async throws {
+    @Test func theDeadlineEndsTheWait() async throws {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
         let refusal = try await withClient { client, _ in
@@ -164,7 +163,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.counts == (1, 1, 0))
     }
 
-    @Test func aClientThatGoesFreesItsPlace() async throws {
+    @Test func aDisconnectedClientLeavesTheQueue() async throws {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
         let refusal = try await withClient { client, peer in
@@ -178,7 +177,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.counts == (1, 1, 0))
     }
 
-    @Test func theLineIsBounded() async throws {
+    @Test func theQueueIsBounded() async throws {
         let gate = makeGate(slots: 1, queueLimit: 0)
         #expect(gate.tryEnter())
         let refusal = try await withClient { client, _ in
@@ -190,8 +189,8 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(refusal == "queueFull")
     }
 
-    /// A slot is known to be taken for about half a second: who has but a millisecond is told so, and does not wait for it.
-    @Test func whoWouldWaitInVainIsRefusedAtOnce() async throws {
+    /// Slots are held for about half a second, so a request with a millisecond left is rejected.
+    @Test func requestsThatWouldTimeOutAreRejectedAtOnce() async throws {
         let gate = makeGate(slots: 1, queueLimit: 8)
         #expect(gate.tryEnter())
         let end = mesh_monotonic_ns() + 500_000_000
@@ -213,7 +212,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         gate.leave()
     }
 
-    @Test func theLineEndsAtItsOwnLimitOfTime() async throws {
+    @Test func theQueueTimeoutEndsTheWait() async throws {
         var settings = Gate.Settings()
         settings.queueNanoseconds = 5_000_000
         let gate = Gate(slots: 1, settings: settings)
@@ -228,7 +227,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.snapshot.statistics.refused == [.timedOut: 1])
     }
 
-    @Test func slotsAreAsFeedbackFindsThemUntilTheServerTells() {
+    @Test func theLimitAdaptsUntilTheServerReportsOne() {
         var settings = Gate.Settings()
         settings.feedback = .whereUnknown
         let gate = Gate(slots: nil, settings: settings)
@@ -246,7 +245,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.counts.slots == 5)
     }
 
-    @Test func whatIsDoneIsCounted() {
+    @Test func admissionsAndRejectionsAreCounted() {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
         #expect(!gate.tryEnter() && !gate.tryEnter(rejectWhenFull: false))
@@ -255,7 +254,7 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(snapshot.slots == 1 && snapshot.running == 1 && snapshot.expectedSeconds == nil)
     }
 
-    @Test(arguments: [false, true]) func aFreedOrNewSlotGoesToTheOneWhoWaits(byResize: Bool) async throws {
+    @Test(arguments: [false, true]) func aFreedOrNewSlotGoesToTheWaiter(byResize: Bool) async throws {
         let gate = makeGate(slots: 1, queueLimit: 1)
         #expect(gate.tryEnter())
         let outcome = try await withClient { client, _ in
@@ -273,8 +272,8 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         #expect(gate.counts == (byResize ? (2, 2, 0) : (1, 1, 0)))
     }
 
-    /// The slot comes at the moment the wait ends: it must be had or given back, never lost.
-    @Test func noSlotIsLostWhenGivenToOneThatGivesUp() async throws {
+    /// The slot is granted just as the wait times out. It must be used or returned.
+    @Test func noSlotIsLostWhenAWaiterTimesOut() async throws {
         let gate = makeGate(slots: 1, queueLimit: 8, rejectsLate: false)
         try await withClient { client, _ in
             for _ in 0..<60 {

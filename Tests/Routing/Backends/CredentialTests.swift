@@ -3,8 +3,8 @@ import Testing
 
 @testable import Routing
 
-/// An origin that the test commands.
-private final class Fountain: TokenOrigin {
+/// A token origin that the test controls.
+private final class FakeOrigin: TokenOrigin {
     private let state = Locked<(tokens: [String], refusals: [String?], failure: TokenFailure?)>(([], [], nil))
     let refusalPause: UInt64 = 5_000_000_000
     private let life: UInt64?
@@ -23,7 +23,7 @@ private final class Fountain: TokenOrigin {
     }
 
     func read(refused: String?) async throws(TokenFailure) -> TokenReading {
-        // A moment in which others may come.
+        // Let other tasks run.
         await Task.yield()
         let next = state.withLock { state -> Result<String, TokenFailure> in
             state.refusals.append(refused)
@@ -52,13 +52,13 @@ private final class Clock: Sendable {
         @Sendable func add(_ line: String) { lines.withLock { $0.append(line) } }
     }
 
-    private func credential(_ origin: Fountain) -> Credential {
+    private func credential(_ origin: FakeOrigin) -> Credential {
         Credential(origin, warn: warnings.add, clock: clock.read)
     }
 
-    @Test("the first request waits for a token, the next ones have it")
+    @Test("the first request waits for a token, and later ones reuse it")
     func first() async {
-        let origin = Fountain(["one", "two"])
+        let origin = FakeOrigin(["one", "two"])
         let credential = credential(origin)
         #expect(credential.authorization == nil)
         await credential.prepare()
@@ -67,9 +67,9 @@ private final class Clock: Sendable {
         #expect(origin.refusals == [nil])
     }
 
-    @Test("many that want a token at once make one reading")
+    @Test("concurrent requests share one read")
     func oneFlight() async {
-        let origin = Fountain(["one", "two"])
+        let origin = FakeOrigin(["one", "two"])
         let credential = credential(origin)
         await withTaskGroup { group in
             for _ in 0..<50 { group.addTask { await credential.prepare() } }
@@ -78,9 +78,9 @@ private final class Clock: Sendable {
         #expect(origin.refusals.count == 1)
     }
 
-    @Test("a token past its life is replaced before it is used")
+    @Test("an expired token is replaced before it is used")
     func life() async {
-        let origin = Fountain(["one", "two"], renewAfter: 90, life: 100)
+        let origin = FakeOrigin(["one", "two"], renewAfter: 90, life: 100)
         let credential = credential(origin)
         await credential.prepare()
         clock.pass(100)
@@ -88,9 +88,9 @@ private final class Clock: Sendable {
         #expect(credential.authorization == "Bearer two")
     }
 
-    @Test("a refusal brings the next token once, and whoever was refused as well has it already")
+    @Test("a rejected token is renewed only once")
     func refused() async {
-        let origin = Fountain(["one", "two", "three"])
+        let origin = FakeOrigin(["one", "two", "three"])
         let credential = credential(origin)
         await credential.prepare()
         #expect(await credential.renew(refused: "Bearer one"))
@@ -100,9 +100,9 @@ private final class Clock: Sendable {
         #expect(origin.refusals == [nil, "one"])
     }
 
-    @Test("those refused at once wait for the one reading that sees to it")
+    @Test("concurrent rejections wait for one renewal")
     func refusedTogether() async {
-        let origin = Fountain(["one", "two", "three"])
+        let origin = FakeOrigin(["one", "two", "three"])
         let credential = credential(origin)
         await credential.prepare()
         let renewed = await withTaskGroup { group in
@@ -114,9 +114,9 @@ private final class Clock: Sendable {
         #expect(origin.refusals == [nil, "one"])
     }
 
-    @Test("a server that refuses every token is not a reason to read for ever")
+    @Test("renewals after rejections are rate-limited")
     func refusedAgain() async {
-        let origin = Fountain(["one", "two", "three"])
+        let origin = FakeOrigin(["one", "two", "three"])
         let credential = credential(origin)
         await credential.prepare()
         #expect(await credential.renew(refused: "Bearer one"))
@@ -126,18 +126,18 @@ private final class Clock: Sendable {
         #expect(origin.refusals.count == 3)
     }
 
-    @Test("a refusal without another token changes nothing")
+    @Test("renewal fails if the origin has no other token")
     func refusedForGood() async {
-        let credential = credential(Fountain(["one"]))
+        let credential = credential(FakeOrigin(["one"]))
         await credential.prepare()
         #expect(await credential.renew(refused: "Bearer one") == false)
         #expect(await Credential(fixed: "k").renew(refused: "Bearer k") == false)
         #expect(Credential(fixed: "k").authorization == "Bearer k")
     }
 
-    @Test("a failed reading keeps the token, tells why, and is tried again after a pause")
+    @Test("a failed read keeps the token, logs a warning, and is retried after a delay")
     func failure() async {
-        let origin = Fountain(["one", "two"], renewAfter: 90, life: 100)
+        let origin = FakeOrigin(["one", "two"], renewAfter: 90, life: 100)
         let credential = credential(origin)
         await credential.prepare()
         origin.failure = TokenFailure("no file")

@@ -2,24 +2,24 @@ import Testing
 
 @testable import Routing
 
-/// What of a text passes, and the fault found.
-private func watch(_ text: String, piece: Int = .max) -> (good: String, fault: StreamFault?) {
-    guard let watch = StreamValidator(.first) else { return ("", nil) }
-    var good = ""
+/// The valid part of a stream, and its fault.
+private func validate(_ text: String, piece: Int = .max) -> (valid: String, fault: StreamFault?) {
+    guard let validator = StreamValidator(.first) else { return ("", nil) }
+    var valid = ""
     // Whole events at a time, as the relay gives them.
     var events = text.components(after: "\n\n")
     while !events.isEmpty {
         let now = Array(events.prefix(piece).joined().utf8)
         events.removeFirst(min(piece, events.count))
-        let count = now.withUnsafeBytes { watch.validate($0) }
-        good += String(decoding: now[..<count], as: UTF8.self)
-        if watch.fault != nil { break }
+        let count = now.withUnsafeBytes { validator.validate($0) }
+        valid += String(decoding: now[..<count], as: UTF8.self)
+        if validator.fault != nil { break }
     }
-    return (good, watch.fault)
+    return (valid, validator.fault)
 }
 
 extension String {
-    /// Its parts, each with the mark that ends it.
+    /// Splits after each separator.
     fileprivate func components(after mark: String) -> [String] {
         var parts: [String] = []
         var rest = self[...]
@@ -38,25 +38,25 @@ private let last = #"data: {"choices":[{"delta":{},"finish_reason": "stop"}]}"# 
 private let usage = #"data: {"choices":[],"usage":{"total_tokens":3}}"# + "\n\n"
 private let done = "data: [DONE]\n\n"
 
-@Suite struct StreamWatchTests {
-    @Test("whole streams pass as they are", arguments: [1, 2, Int.max])
+@Suite struct StreamValidatorTests {
+    @Test("complete streams pass unchanged", arguments: [1, 2, Int.max])
     func whole(piece: Int) {
         for text in [word + last + done, word + last + usage + done, ": comment\n\n" + word + last + done, word, last] {
-            let (good, fault) = watch(text, piece: piece)
-            #expect(good == text && fault == nil)
+            let (valid, fault) = validate(text, piece: piece)
+            #expect(valid == text && fault == nil)
         }
     }
 
-    @Test("a stream that ends before an answer is finished is cut before its end", arguments: [1, 2, Int.max])
+    @Test("[DONE] without a finish reason is a truncation", arguments: [1, 2, Int.max])
     func truncated(piece: Int) {
-        let (good, fault) = watch(word + word + done, piece: piece)
-        #expect(good == word + word)
+        let (valid, fault) = validate(word + word + done, piece: piece)
+        #expect(valid == word + word)
         #expect(fault?.code == "upstream_truncated")
         #expect(fault?.error == nil)
     }
 
     @Test(
-        "an error among the events ends the stream before it",
+        "an error event ends the valid part of the stream",
         arguments: [
             (#"{"object":"error","message":"m","type":"t","param":null,"code":503}"#, 503),
             (#"{"object": "error", "message": "m", "code": "503"}"#, 503),
@@ -66,12 +66,12 @@ private let done = "data: [DONE]\n\n"
         ])
     func errors(text: String, status: Int) {
         for piece in [1, Int.max] {
-            let (good, fault) = watch(word + "data: \(text)\n\n" + done, piece: piece)
-            #expect(good == word)
+            let (valid, fault) = validate(word + "data: \(text)\n\n" + done, piece: piece)
+            #expect(valid == word)
             #expect(fault?.code == "upstream_error" && fault?.error?.status == status && fault?.error?.message == "m")
         }
     }
 
-    @Test("servers that end their streams themselves are not watched")
+    @Test("OpenAI-style servers need no validator")
     func openAI() { #expect(StreamValidator(.openAI) == nil) }
 }

@@ -21,16 +21,16 @@ private func block(_ kind: BlockKind, _ subject: String = "", id: String = "1", 
     arguments: [
         ("beta", true), ("beta/b1", true), ("beta/b2", false), ("bet", false), ("b1", false), ("BETA", false),
     ])
-func aPeerIsASiteOrANode(_ subject: String, _ isForThisProcess: Bool) {
-    #expect((set(.peer, subject).peer(peer, nowSeconds: now) != nil) == isForThisProcess)
+func aPeerIsASiteOrANode(_ subject: String, _ matches: Bool) {
+    #expect((set(.peer, subject).peer(peer, nowSeconds: now) != nil) == matches)
 }
 
 @Test(
     arguments: [
         ("alice@anl.gov", true), ("ALICE@ANL.GOV", true), ("9c8f-AA", true), ("alice", false), ("alice@anl.go", false),
     ])
-func aUserIsKnownByNameOrSubject(_ subject: String, _ isForThisProcess: Bool) {
-    #expect((set(.user, subject).user(alice, nowSeconds: now) != nil) == isForThisProcess)
+func aUserIsKnownByNameOrSubject(_ subject: String, _ matches: Bool) {
+    #expect((set(.user, subject).user(alice, nowSeconds: now) != nil) == matches)
     #expect(set(.user, subject).user(nil, nowSeconds: now) == nil)
 }
 
@@ -45,7 +45,7 @@ func aUserIsKnownByNameOrSubject(_ subject: String, _ isForThisProcess: Bool) {
 }
 
 @Test(arguments: BlockKind.allCases)
-func aBlockEndsByTheClock(_ kind: BlockKind) {
+func aBlockExpires(_ kind: BlockKind) {
     let subjects: [BlockKind: String] = [.peer: "beta", .user: "ci", .key: "ci", .model: "m", .isolation: ""]
     let blocks = set(kind, subjects[kind] ?? "", until: now + 10)
     func isActive(at time: UInt64) -> Bool {
@@ -63,7 +63,7 @@ func aBlockEndsByTheClock(_ kind: BlockKind) {
     #expect(!isActive(at: .max))
 }
 
-@Test func aSitesBlockThatEndedDoesNotHideItsNodes() {
+@Test func anExpiredSiteBlockDoesNotHideANodeBlock() {
     let blocks = BlockSet([block(.peer, "beta", id: "1", until: now), block(.peer, "beta/b1", id: "2")])
     #expect(blocks.peer(peer, nowSeconds: now)?.id == "2")
 }
@@ -86,7 +86,7 @@ private let cases: [Case] = [
 ]
 
 @Test(arguments: cases.indices)
-func whatABlockStandsAgainst(_ index: Int) {
+func eachKindMatchesTheRightRequests(_ index: Int) {
     let one = cases[index]
     let blocks = BlockSet([one.block])
     let own = blocks.matchingBlock(user: robot, key: nil, model: "m", from: nil, nowSeconds: now)
@@ -96,7 +96,7 @@ func whatABlockStandsAgainst(_ index: Int) {
     #expect(blocks.matchingBlock(sendingTo: peer, nowSeconds: now)?.kind.failure == one.sent)
 }
 
-@Test func theChoiceLeavesOutWhatIsBlocked() {
+@Test func blockedCandidatesAreExcluded() {
     func candidate(_ node: NodeID, local: Bool) -> Candidate {
         Candidate(
             node: node, isLocal: local, nodeState: .alive, isDraining: false,
@@ -126,14 +126,16 @@ func whatABlockStandsAgainst(_ index: Int) {
             slots: 1))
     #expect(set(.model, "other").published(variant, nowSeconds: now) == variant)
     for blocks in [set(.model, "m", until: now + 1), set(.isolation, until: now + 1)] {
-        let shown = blocks.published(variant, nowSeconds: now)
-        #expect(shown.state == .maintenance && shown.direct == nil && shown.stateReason?.contains("operator") == true)
+        let published = blocks.published(variant, nowSeconds: now)
+        #expect(
+            published.state == .maintenance && published.direct == nil && published.stateReason?.contains("operator") == true
+        )
         #expect(blocks.published(variant, nowSeconds: now + 1) == variant)
         #expect(blocks.publishedKey(nowSeconds: now) != blocks.publishedKey(nowSeconds: now + 1))
     }
 }
 
-@Test func thereIsNothingToAskWhereNothingIsBlocked() {
+@Test func currentIsNilWithoutBlocks() {
     let blocks = Blocks()
     #expect(blocks.current == nil)
     blocks.set([block(.model, "m")])

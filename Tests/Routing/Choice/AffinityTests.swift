@@ -28,7 +28,7 @@ import Transport
         #expect(try key(chat("\(system),\(question)"), model: "other") != first)
     }
 
-    @Test func theCallersOwnWordCountsBeforeThePrompt() throws {
+    @Test func theCallersKeyTakesPrecedenceOverThePrompt() throws {
         let named = try key(chat(question, more: #","prompt_cache_key":"k1","user":"u""#))
         #expect(try key(chat(answer, more: #","prompt_cache_key":"k1""#)) == named)
         #expect(try key(chat(question, more: #","prompt_cache_key":"k2""#)) != named)
@@ -39,9 +39,9 @@ import Transport
     @Test(arguments: [
         #"{"model":"m"}"#, #"{"model":"m","messages":[]}"#, #"{"model":"m","prompt":""}"#, #"{"model":"m","messages":null}"#,
         #"{"model":"m","messages":[[[{"role":"user"}]]]}"#, #"{"model":"m","messages":["\\"]}"#,
-    ]) func anyPromptHasAKeyOrNone(json: String) throws { _ = try key(json) }
+    ]) func unusualPromptsDoNotCrash(json: String) throws { _ = try key(json) }
 
-    @Test func nothingIsReadBeyondWhatABeginningMayHave() throws {
+    @Test func onlyABoundedPrefixIsHashed() throws {
         let long = String(repeating: "a", count: 100_000)
         let first = #"{"role":"user","content":"\#(long)"}"#
         #expect(try key(chat(first)) == key(chat("\(first),\(answer)")))
@@ -49,7 +49,7 @@ import Transport
         #expect(try key(#"{"model":"m","prompt":"\#(long)c"}"#) == prompt)
     }
 
-    @Test func aTableRemembersTheLastPlace() {
+    @Test func theTableRemembersTheLastNode() {
         let table = AffinityTable(count: 4)
         let key: UInt64 = 0x1234_5678_9abc_def0
         #expect(table.place(of: key) == 0 && table.place(of: 0) == 0)
@@ -57,7 +57,7 @@ import Transport
         #expect(table.place(of: key) == 77)
         table.served(key, by: 78)
         #expect(table.place(of: key) == 78)
-        // Another key in the same cell is not taken for it, and takes its place.
+        // Another key in the same cell does not match, and then replaces the entry.
         let other = key ^ 1 << 60
         #expect(table.place(of: other) == 0)
         table.served(other, by: 79)
@@ -78,15 +78,15 @@ import Transport
         #expect(pick(20_000, sites[1].tag) == Choice.Picked(index: 1, reason: .affinity, hasRoom: true))
         #expect(pick(50, sites[1].tag)?.reason == .home)
         #expect(pick(20_000, sites[0].tag)?.reason == .home)
-        // Nobody has seen it: home is as good as any.
+        // No node has it cached.
         #expect(pick(20_000, 0)?.reason == .home)
         // Where it is cached all slots are taken.
         sites[1].load.update(slots: 10, running: 10, waiting: 0, now: Case.at(1000.95))
         #expect(pick(20_000, sites[1].tag)?.reason == .home)
     }
 
-    /// Nodes that know nothing of each other's choices take the same place; without it, only those that had it change theirs.
-    @Test func whereHomeIsFullAllNodesTakeTheSamePlace() {
+    /// Nodes choose the same site without coordination. Removing a site moves only its own keys.
+    @Test func allNodesSpillToTheSameSite() {
         let names = (0..<12).map { "s\($0)" }
         func place(_ key: UInt64, without missing: String? = nil, entry: String) -> String? {
             let sites = names.filter { $0 != missing && $0 != entry }.map { Case.site($0, roundTrip: 0.02) }

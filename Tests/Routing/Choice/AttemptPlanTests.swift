@@ -27,7 +27,7 @@ import Testing
         return attemptPlan.next(Choice(), candidates, loads.span, for: needs, now: 2_000, random: &random)
     }
 
-    @Test func eachPlaceRefusesOnceAndThenTheRequestWaits() throws {
+    @Test func queuesAfterTheRefusalLimit() throws {
         let candidates = candidates(Array(repeating: 0, count: 8))
         var attemptPlan = AttemptPlan()
         var seen: Set<Int> = []
@@ -44,7 +44,7 @@ import Testing
         #expect(attemptPlan.refusals == attemptPlan.limits.refusals)
     }
 
-    @Test func whereAllRefuseTheShortestLineIsTaken() throws {
+    @Test func queuesAtTheShortestQueueIfAllRefuse() throws {
         let candidates = candidates([0, 0, 0])
         var attemptPlan = AttemptPlan()
         for waiting in [7, 1, 4] {
@@ -58,7 +58,7 @@ import Testing
         #expect(candidates[step.index].load.sample().waiting == 1)
     }
 
-    @Test func failuresGiveWayThreeTimes() throws {
+    @Test func failsOverThreeTimes() throws {
         let candidates = candidates(Array(repeating: 0, count: 8), local: 0)
         var attemptPlan = AttemptPlan()
         var seen: Set<Int> = []
@@ -71,14 +71,14 @@ import Testing
         #expect(next(&attemptPlan, candidates) == nil)
     }
 
-    @Test func placesThatCannotBeReachedHaveALimitOfTheirOwn() {
+    @Test func unreachableCandidatesHaveASeparateLimit() {
         let candidates = candidates(Array(repeating: 0, count: 20))
         var attemptPlan = AttemptPlan()
         while let step = next(&attemptPlan, candidates) { attemptPlan.failed(step.index, isUnreached: true) }
         #expect(attemptPlan.tries == AttemptPlan.maxUnreached + attemptPlan.limits.failovers + 1)
     }
 
-    @Test(arguments: 0..<2) func ofEqualQueuesTheFasterOneIsTaken(fast: Int) {
+    @Test(arguments: 0..<2) func theFasterOfEqualQueuesWins(fast: Int) {
         let candidates = candidates([6, 6])
         candidates[fast].load.learn(walltimeEnds: nil, tokensPerSecond: 80)
         candidates[1 - fast].load.learn(walltimeEnds: nil, tokensPerSecond: 20)
@@ -86,7 +86,7 @@ import Testing
         #expect(next(&attemptPlan, candidates)?.index == fast)
     }
 
-    @Test func fullPlacesAreNotAskedInVain() throws {
+    @Test func queuesAtOnceIfAllAreFull() throws {
         let candidates = candidates([4, 4, 4])
         var attemptPlan = AttemptPlan()
         let step = try #require(next(&attemptPlan, candidates))

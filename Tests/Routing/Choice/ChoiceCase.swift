@@ -2,11 +2,11 @@ import Gossip
 
 @testable import Routing
 
-/// What tests of the choice are made of: moments in seconds, sites of ten slots.
+/// Fixtures for route selection: times in seconds, and sites with ten slots.
 enum ChoiceCase {
     static func at(_ seconds: Double) -> UInt64 { UInt64(seconds * 1e9) }
 
-    /// A site that told of its load at second 1000.
+    /// A site that reported its load at second 1000.
     static func site(
         _ name: String, running: Int = 0, slots: Int = 10, local: Bool = false, roundTrip: Double = 0.05
     ) -> Candidate {

@@ -5,7 +5,7 @@ import Testing
 
 private func candidate(
     _ site: String, local: Bool = false, state: ModelState = .running, node: NodeState = .alive, draining: Bool = false,
-    slots: Int = 4, running: Int = 0, heard: UInt64 = 1_000, edit: (inout Variant) -> Void = { _ in }
+    slots: Int = 4, running: Int = 0, reportedAt: UInt64 = 1_000, edit: (inout Variant) -> Void = { _ in }
 ) -> Candidate {
     var variant = Variant(id: "m", state: state, backend: "openai")
     edit(&variant)
@@ -13,7 +13,7 @@ private func candidate(
     if local {
         load.set(slots: slots, running: running, waiting: 0)
     } else {
-        load.update(slots: slots, running: running, waiting: 0, now: heard)
+        load.update(slots: slots, running: running, waiting: 0, now: reportedAt)
     }
     return Candidate(
         node: NodeID(site: site, node: "n1"), isLocal: local, nodeState: node, isDraining: draining, variant: variant,
@@ -111,7 +111,7 @@ private let rules: [HardRule] = [
         #expect(pick(candidates, seed: seed)?.index == 1)
     }
 
-    @Test(arguments: 0..<50) func ofThoseWithRoomTheNearestIsTaken(seed: UInt64) {
+    @Test(arguments: 0..<50) func theNearestWithRoomWins(seed: UInt64) {
         let candidates = [candidate("a", slots: 40), candidate("b", slots: 10), candidate("c", slots: 10)]
         for (site, seconds) in zip(candidates, [0.08, 0.05, 0.005]) { site.load.setRoundTrip(seconds: seconds) }
         #expect(pick(candidates, seed: seed)?.index == 2)
@@ -120,8 +120,8 @@ private let rules: [HardRule] = [
         #expect(pick(candidates, seed: seed)?.index == 1)
     }
 
-    @Test func thoseThatAreAsGoodShareTheRequests() {
-        let candidates = (0..<4).map { candidate("s\($0)", slots: 10, running: 5, heard: 1) }
+    @Test func equalCandidatesShareTheRequests() {
+        let candidates = (0..<4).map { candidate("s\($0)", slots: 10, running: 5, reportedAt: 1) }
         var random = SplitMix64(seed: 7)
         var counts = [0, 0, 0, 0]
         let loads = candidates.loads
@@ -135,13 +135,13 @@ private let rules: [HardRule] = [
         for count in counts { #expect((2000...3000).contains(count)) }
     }
 
-    @Test func oldNewsFadesTowardsWhatIsUsual() {
+    @Test func oldReportsDecayTowardsTheMean() {
         let choice = Choice()
         func chance(_ candidate: Candidate, at seconds: Double) -> Double {
             choice.chance(candidate.load.sample(), now: UInt64(seconds * 1e9))
         }
         // Full just now, and usually half empty.
-        let busy = candidate("a", slots: 10, running: 5, heard: 1)
+        let busy = candidate("a", slots: 10, running: 5, reportedAt: 1)
         for second in UInt64(1)...300 {
             busy.load.update(slots: 10, running: second % 2 == 0 ? 4 : 6, waiting: 0, now: second * 1_000_000_000)
         }
@@ -149,7 +149,7 @@ private let rules: [HardRule] = [
         #expect(chance(busy, at: 300.1) < 0.25)
         #expect(chance(busy, at: 400) > 0.8)
         // And the other way round.
-        let idle = candidate("b", slots: 10, running: 10, heard: 1)
+        let idle = candidate("b", slots: 10, running: 10, reportedAt: 1)
         for second in UInt64(1)...300 {
             idle.load.update(slots: 10, running: 10, waiting: 1, now: second * 1_000_000_000)
         }
@@ -158,7 +158,7 @@ private let rules: [HardRule] = [
         #expect(chance(idle, at: 900) < 0.5)
     }
 
-    @Test func whatWasSentSinceCounts() {
+    @Test func requestsSentSinceTheReportCount() {
         let site = candidate("a", slots: 2)
         site.load.recordStart()
         site.load.recordStart()
@@ -167,7 +167,7 @@ private let rules: [HardRule] = [
         #expect(Choice().chance(site.load.sample(), now: 2_000) > 0.95)
     }
 
-    @Test func aRecentFailureRestsUnlessItIsTheOnly() {
+    @Test func aFailedCandidateIsSkippedUnlessAlone() {
         let failed = candidate("a", slots: 100)
         failed.load.failed(now: 1_000_000_000)
         let other = candidate("b", slots: 1)
@@ -176,7 +176,7 @@ private let rules: [HardRule] = [
         #expect(pick([failed, other], tried: 2, now: 2_000_000_000)?.index == 0)
     }
 
-    @Test func triedCandidatesAreOut() {
+    @Test func triedCandidatesAreExcluded() {
         let candidates = [candidate("a"), candidate("b")]
         #expect(pick(candidates, tried: 1)?.index == 1)
         #expect(pick(candidates, tried: 3) == nil)
@@ -188,7 +188,7 @@ private let rules: [HardRule] = [
         #expect(pick([candidate("a"), candidate("b")], needs { $0.sites = ["b"] })?.reason == .pinned)
     }
 
-    @Test func allFullWaitsAtHomeElseWhereTheLineIsShortest() {
+    @Test func ifAllAreFullQueuesAtHomeOrAtTheShortestQueue() {
         let full = candidate("b", slots: 2, running: 9)
         let home = pick([full, candidate("a", local: true, slots: 1, running: 1)])
         #expect(home?.index == 1)
@@ -236,5 +236,20 @@ private let rules: [HardRule] = [
             }
         }
         #expect(load.sample().sentSince == 0)
+    }
+}
+
+/// Load records come from peers and may contain any number.
+@Suite struct AbsurdLoadTests {
+    @Test(arguments: [
+        (Int.min, 1, 0), (Int.max, Int.min, Int.min), (0, Int.max, Int.max), (-1, -1, -1), (Int.min, Int.max, Int.max),
+    ])
+    func extremeLoadReportsAreClamped(_ slots: Int, _ running: Int, _ waiting: Int) {
+        let load = LiveLoad()
+        load.update(slots: slots, running: running, waiting: waiting, now: 5)
+        let sample = load.sample()
+        #expect((-2_000_000...1_000_000).contains(sample.free))
+        #expect((-1_000_000...2_000_000).contains(-sample.free))
+        #expect(sample.slots >= 0 && sample.running >= 0 && sample.waiting >= 0)
     }
 }

@@ -33,7 +33,7 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
 }
 
 @Suite struct PolicyChoiceTests {
-    @Test func aSiteThatWouldNotTakeOurWordIsLeftOut() {
+    @Test func sitesThatRejectOurVouchingAreExcluded() {
         #expect(exclusion(candidate("beta"), needs(alice)) == nil)
         #expect(
             exclusion(candidate("beta"), needs(bob))
@@ -41,23 +41,23 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
         #expect(
             exclusion(candidate("beta", narrowed: []), needs(alice))
                 == .notVouched(VouchingRefusal(site: "alpha", reason: .narrowed("anl.gov"))))
-        // Here they need nobody's word.
+        // Local models need no vouching.
         #expect(exclusion(candidate("alpha", local: true), needs(bob)) == nil)
     }
 
-    @Test func modelsOfHighAssuranceAreForTheirOwnNodeAlone() {
+    @Test func highAssuranceModelsAreLocalOnly() {
         let high = candidate("beta") { $0.highAssurance = true }
         #expect(exclusion(high, needs(alice)) == .highAssurance(api: "https://beta:8101"))
         #expect(exclusion(high, needs(alice))?.description.contains("https://beta:8101") == true)
         #expect(exclusion(candidate("alpha", local: true) { $0.highAssurance = true }, needs(bob)) == nil)
         #expect(exclusion(candidate("alpha") { $0.highAssurance = true }, needs(alice)) != nil)
-        // An operator who asks for nobody in particular is told the same.
+        // The same applies to an operator's query without a user.
         var asked = needs(nil)
         asked.ignoresAccess = true
         #expect(exclusion(high, asked) == .highAssurance(api: "https://beta:8101"))
     }
 
-    @Test func rulesOfOtherSitesSeeOurUsersAsTheyWillBeTold() {
+    @Test func remoteRulesSeeTheAssertedIdentity() {
         let ci = UserIdentity(staticToken: "ci")
         func guarded(_ site: String, _ name: String, local: Bool = false) -> Candidate {
             candidate(site, local: local) {
@@ -70,7 +70,7 @@ private func exclusion(_ candidate: Candidate, _ needs: RequestNeeds) -> Exclusi
         #expect(exclusion(guarded("beta", "static:ci@alpha"), needs(ci)) == nil)
     }
 
-    @Test func labelledDataStaysOnItsWays() {
+    @Test func classifiedDataStaysOnItsAllowedPaths() {
         #expect(exclusion(candidate("alpha", local: true), needs(alice, ["phi"])) == nil)
         // Another node of our own site is on site too.
         #expect(exclusion(candidate("alpha"), needs(alice, ["phi"])) == nil)

@@ -4,14 +4,14 @@ import Testing
 @testable import Routing
 
 @Suite struct ProbeTests {
-    private let heard: UInt64 = 1_000_000_000
-    private var stale: UInt64 { heard + LiveLoad.freshNanoseconds + 1 }
+    private let reportedAt: UInt64 = 1_000_000_000
+    private var stale: UInt64 { reportedAt + LiveLoad.freshNanoseconds + 1 }
 
     /// Sites with 64 slots each, the last one nearest.
     private func sites(_ count: Int, free: Int) -> [Candidate] {
         (0..<count).map { index in
             let load = LiveLoad()
-            load.update(slots: 64, running: 64 - free, waiting: 0, now: heard)
+            load.update(slots: 64, running: 64 - free, waiting: 0, now: reportedAt)
             load.setRoundTrip(seconds: 1 / Double(index + 1))
             return Candidate(
                 node: NodeID(site: "s\(index)", node: "n1"), isLocal: false, nodeState: .alive, isDraining: false,
@@ -35,12 +35,12 @@ import Testing
         #expect(probes(sites(3, free: 0), at: stale) == 0b110)
     }
 
-    @Test func theNearestEightThatMayServeAreAsked() {
+    @Test func theNearestEightEligibleAreProbed() {
         #expect(probes(sites(12, free: 0), at: stale) == 0b1111_1111_0000)
         #expect(probes(sites(12, free: 0), at: stale, allowed: ["s0", "s2"]) == 0b100)
     }
 
-    @Test func aSiteIsAskedAgainWhenItsAnswerIsOldAndRarelyIfItGaveNone() {
+    @Test func probesRepeatWhenStaleAndBackOffWhenUnanswered() {
         let sites = sites(3, free: 0)
         #expect(probes(sites, at: stale - 1) == 0)
         #expect(probes(sites, at: stale) == 0b110)

@@ -20,21 +20,20 @@ import Testing
         VariantKey.ofEmbeddings(among: candidates).map { $0.revision ?? "unknown" }
     }
 
-    @Test func itIsTheOneThatMostHave() {
+    @Test func theMostCommonVariantIsTheDefault() {
         #expect(defaultRevision([candidate("a", "r1"), candidate("b", "r1")]) == nil)
         #expect(defaultRevision([candidate("a", "r1"), candidate("b", "r2"), candidate("c", "r2")]) == "r2")
         #expect(defaultRevision([candidate("a", "r2"), candidate("b", "r1")]) == "r1")
         #expect(defaultRevision([candidate("a", nil), candidate("b", "r9")]) == "r9")
     }
 
-    /// A site has one voice, however many nodes it runs.
-    @Test func noSiteDecidesByItsNodes() {
+    @Test func sitesAreCountedInsteadOfNodes() {
         let many = (0..<9).map { candidate("a", "r1", node: "n\($0)") }
         #expect(defaultRevision(many + [candidate("b", "r2"), candidate("c", "r2")]) == "r2")
     }
 
-    /// Whoever asks next week, when other nodes are up, gets vectors of the same kind.
-    @Test func itDoesNotChangeAsNodesComeAndGo() {
+    /// Embeddings must stay comparable when other nodes are up.
+    @Test func theDefaultIgnoresNodeState() {
         for state in [NodeState.dead, .unreachable, .left] {
             let away = [candidate("b", "r2", state: state), candidate("c", "r2", state: state)]
             #expect(defaultRevision([candidate("a", "r1")] + away) == "r2")
@@ -42,7 +41,7 @@ import Testing
         #expect(defaultRevision([candidate("a", "r1"), candidate("b", "r2", capabilities: ["chat"])]) == nil)
     }
 
-    @Test func whatKeepsToOneGoesToNoOther() {
+    @Test func aPinnedVariantExcludesOthers() {
         let candidates = [candidate("a", "r1"), candidate("b", "r2"), candidate("c", "r2")]
         var needs = RequestNeeds(model: "m")
         needs.variant = VariantKey.ofEmbeddings(among: candidates)

@@ -36,7 +36,7 @@ import Testing
 
     /// One second to read, ten for the longest answer, three for the usual one, five to spare.
     @Test(arguments: [(9.1, 1, true), (8.9, 0, false)])
-    func aJobThatOutlastsTheUsualAnswerIsBetterThanAQueue(endsIn seconds: Double, index: Int, hasRoom: Bool) {
+    func aJobThatOutlastsATypicalResponseBeatsAQueue(endsIn seconds: Double, index: Int, hasRoom: Bool) {
         let full = Case.site("full", running: 20, roundTrip: 0.001)
         let sites = [full, site("brief", endsIn: seconds)]
         let picked = Case.pick(sites, needs)
@@ -45,7 +45,7 @@ import Testing
         #expect(Case.pick([Case.site("free"), site("brief", endsIn: seconds, roundTrip: 0.001)], needs)?.index == 0)
     }
 
-    /// Receipts are chosen again by the rules of their time.
+    /// Receipts are replayed with the settings of their time.
     @Test func settingsOfEarlierReceiptsKeepTheirMeaning() throws {
         var settings = Choice.Settings()
         #expect(settings.usualAnswerShare != nil)
@@ -55,17 +55,17 @@ import Testing
         #expect(try JSONDecoder().decode(Choice.Settings.self, from: earlier) == settings)
     }
 
-    @Test func itIsSaidWhy() {
+    @Test func theExclusionGivesBothDurations() {
         let exclusion = Choice().exclusion(of: site("a", endsIn: 10), for: needs, now: Case.at(1001))
         #expect(exclusion?.description == "its job ends in 10 s, the request would take about 11 s")
         #expect(Choice().exclusion(of: site("a", endsIn: nil), for: needs, now: Case.at(1001)) == nil)
-        // Past its end, and a speed that nobody has told of.
+        // A job past its end, and one with an unknown speed.
         #expect(Choice().exclusion(of: site("a", endsIn: -5), for: needs, now: Case.at(1001)) != nil)
         let slow = Choice().exclusion(of: site("a", endsIn: 29, tokensPerSecond: nil), for: needs, now: Case.at(1001))
         #expect(slow?.description == "its job ends in 29 s, the request would take about 26 s")
     }
 
-    @Test(arguments: [Double.nan, .infinity, -1, -.infinity, 1e300]) func whatAPeerSaysMayBeAnything(number: Double) {
+    @Test(arguments: [Double.nan, .infinity, -1, -.infinity, 1e300]) func extremePeerValuesAreClamped(number: Double) {
         let load = LiveLoad()
         load.learn(walltimeEnds: LiveLoad.nanoseconds(number), tokensPerSecond: number)
         load.setRoundTrip(seconds: number)

@@ -5,15 +5,15 @@ import Gossip
 @testable import Transport
 
 /// What a test's server does with a request.
-typealias Answering = @Sendable (HTTPExchange) async -> Void
+typealias ServerScript = @Sendable (HTTPExchange) async -> Void
 
 private struct Handler: HTTPHandler {
-    let body: Answering
+    let body: ServerScript
     func handle(_ exchange: HTTPExchange) async { await body(exchange) }
     func refused(_ error: TransportError, from address: SocketAddress?) {}
 }
 
-/// A node's router on real sockets, before a server for each place of one model. What the model's state is, the test says.
+/// A router on real sockets, with one server per candidate of one model. The test sets the model's state.
 struct ColdNode {
     let router: Router
     let models: [LocalModel]
@@ -23,10 +23,10 @@ struct ColdNode {
 
     /// - Parameters:
     ///   - keepAlive: nanoseconds.
-    ///   - patience: seconds that a client waits for a model that is being started.
+    ///   - startTimeout: seconds that a client waits for a model that is being started.
     ///   - dialPath: how the server at an address is called.
     init(
-        _ servers: [Answering], keepAlive: UInt64 = 30_000_000, patience: Double = 30,
+        _ servers: [ServerScript], keepAlive: UInt64 = 30_000_000, startTimeout: Double = 30,
         dialPath: (SocketAddress) -> DialPath = { _ in .direct }
     ) async throws {
         workers = [try Worker(index: 0), try Worker(index: 0)]
@@ -54,13 +54,13 @@ struct ColdNode {
         self.router = router
         let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
         address = socket.address
-        let front: Answering = { exchange in await Self.forward(exchange, router, patience: patience) }
+        let front: ServerScript = { exchange in await Self.forward(exchange, router, startTimeout: startTimeout) }
         await workers[0].serve(socket, HTTPService(handler: Handler(body: front)))
     }
 
     func stop() { for worker in workers + [client] { worker.stop() } }
 
-    /// Sets what is known of the model at each place, the first of which is this node's own.
+    /// Sets the model's state at each candidate. The first is local.
     func set(_ state: ModelState, eta: Double? = nil, _ edit: (inout Variant) -> Void = { _ in }) {
         var candidates: [Candidate] = []
         for (index, model) in models.enumerated() {
@@ -78,7 +78,7 @@ struct ColdNode {
                 routes: ["m": routes], models: ["m"], mesh: MeshView(at: Instant(nanoseconds: 0), nodes: [])))
     }
 
-    private static func forward(_ exchange: HTTPExchange, _ router: Router, patience: Double) async {
+    private static func forward(_ exchange: HTTPExchange, _ router: Router, startTimeout: Double) async {
         guard let body = try? await exchange.readBody(limit: 1 << 20), let routes = router.view.routes["m"],
             let scan = try? InferenceBody.scan(UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])),
             let model = scan.model
@@ -89,7 +89,7 @@ struct ColdNode {
             id: RequestID("r"),
             user: "u", startedAt: exchange.startedAt, deadline: now + 30_000_000_000)
         request.isStream = scan.stream
-        request.startDeadline = now + UInt64(patience * 1e9)
+        request.startDeadline = now + UInt64(startTimeout * 1e9)
         request.resumes = exchange.text(named: "mesh-resume") != nil
         let failure = await router.run(request, at: routes) { sink, origin in
             sink.field("X-Entry", "home")
@@ -101,13 +101,13 @@ struct ColdNode {
             body: "\(failure.kind.rawValue) eta=\(failure.etaSeconds.map { "\($0)" } ?? "null")")
     }
 
-    /// All that the node says to one request, its lines ended by LF alone.
+    /// Sends one request and returns the raw response, with LF line ends.
     ///
     /// - Parameters:
     ///   - waits: so many times it is to say that it waits before something is done about that.
     ///   - leaves: the client goes then.
     ///   - other: what happens beside it, from the beginning.
-    func hear(
+    func send(
         stream: Bool = true, resumes: Bool = false, waits: Int = 2, leaves: Bool = false,
         then action: @escaping @Sendable () -> Void = {},
         meanwhile other: @escaping @Sendable () async -> Void = {}
@@ -156,8 +156,8 @@ extension String {
     func count(of text: String) -> Int { components(of: text).count - 1 }
 }
 
-/// Servers of one kind or another.
-enum Answers {
+/// Scripted servers.
+enum Servers {
     private static func chunk(_ delta: String, _ reason: String = "null") -> String {
         #"data: {"id":"c","object":"chat.completion.chunk","created":1,"model":"m","choices":[{"index":0,"delta":\#(delta),"finish_reason":\#(reason)}]}"#
             + "\n\n"
@@ -170,7 +170,7 @@ enum Answers {
     }
 
     /// A stream of two words.
-    static let streams: Answering = { exchange in
+    static let streams: ServerScript = { exchange in
         _ = try? await exchange.readBody(limit: 1 << 20)
         begin(exchange)
         do throws(TransportError) {
@@ -181,43 +181,43 @@ enum Answers {
     }
 
     /// The same, after a silence.
-    static let streamsLate: Answering = { exchange in
+    static let streamsLate: ServerScript = { exchange in
         await Alarm(loop: exchange.worker.loop).sleep(nanoseconds: 300_000_000)
         await streams(exchange)
     }
 
-    /// One word, and then it is gone.
-    static let breaks: Answering = { exchange in
+    /// Sends one word and disconnects.
+    static let breaks: ServerScript = { exchange in
         _ = try? await exchange.readBody(limit: 1 << 20)
         begin(exchange)
         try? await exchange.write(chunk(#"{"role":"assistant","content":"well"}"#))
         exchange.stream.close()
     }
 
-    /// Gone without a word.
-    static let closes: Answering = { exchange in exchange.stream.close() }
+    /// Disconnects without a response.
+    static let closes: ServerScript = { exchange in exchange.stream.close() }
 
-    /// Gone after its head.
-    static let closesAfterHead: Answering = { exchange in
+    /// Disconnects after the head.
+    static let closesAfterHead: ServerScript = { exchange in
         _ = try? await exchange.readBody(limit: 1 << 20)
         begin(exchange)
         try? await exchange.flush()
         exchange.stream.close()
     }
 
-    /// An answer in one piece to whoever asks for a stream.
-    static let whole: Answering = { exchange in
+    /// Sends a non-streamed response, even to a streaming request.
+    static let nonStreamed: ServerScript = { exchange in
         _ = try? await exchange.readBody(limit: 1 << 20)
         await exchange.respond(status: 200, contentType: "application/json", body: #"{"choices":[]}"#)
     }
 
-    static let fails: Answering = { exchange in
+    static let fails: ServerScript = { exchange in
         _ = try? await exchange.readBody(limit: 1 << 20)
         await exchange.respond(status: 500, contentType: "text/plain", body: "out of memory")
     }
 
-    static let refuses: Answering = { exchange in await refuse(exchange, "too \\\"hot\\\"", "invalid_value") }
-    static let findsTooLong: Answering = { exchange in await refuse(exchange, "too long", "context_length_exceeded") }
+    static let refuses: ServerScript = { exchange in await refuse(exchange, "too \\\"hot\\\"", "invalid_value") }
+    static let findsTooLong: ServerScript = { exchange in await refuse(exchange, "too long", "context_length_exceeded") }
 
     private static func refuse(_ exchange: HTTPExchange, _ message: String, _ code: String) async {
         _ = try? await exchange.readBody(limit: 1 << 20)

@@ -24,7 +24,7 @@ import Testing
 
     private let all = StartOffer(sites: ["*"], seconds: 300)
 
-    @Test func nobodyIsStartedWithoutItsConsent() {
+    @Test func aStartNeedsAnOfferForTheSite() {
         #expect(
             plan([candidate("a", .stopped), candidate("b", .stopped, offer: StartOffer(sites: ["x"], seconds: 1))]) == .none)
         let some = [candidate("b", .stopped, offer: StartOffer(sites: ["x", "home"], seconds: 60))]
@@ -35,7 +35,7 @@ import Testing
         #expect(plan(own) == .start(index: 0, seconds: 60))
     }
 
-    @Test func whatIsStartingIsWaitedForAndNothingElseStarted() {
+    @Test func waitsForAStartInProgress() {
         let candidates = [
             candidate("a", .stopped, offer: StartOffer(sites: ["*"], seconds: 171)), candidate("b", .queued, eta: 400),
             candidate("c", .starting, eta: 90), candidate("d", .starting),
@@ -46,9 +46,9 @@ import Testing
         #expect(plan(candidates, declined: 0b1110) == .start(index: 0, seconds: 171))
     }
 
-    /// A start that takes hours is no reason to wait for hours: but only what is known to be much sooner is started beside it.
+    /// A second start is made only if it is known to be much sooner.
     @Test(arguments: [(7200.0, 20.0, true), (7200, 3569, true), (7200, 3571, false), (90, 14, true), (90, 16, false)])
-    func aStartThatIsMuchSoonerIsMadeBesideOne(awaited: Double, offered: Double, isStarted: Bool) {
+    func aMuchSoonerSecondStartIsMade(awaited: Double, offered: Double, isStarted: Bool) {
         let slow = candidate("a", .starting, eta: awaited)
         let quick = candidate("b", .stopped, offer: StartOffer(sites: ["*"], seconds: offered))
         #expect(plan([slow, quick]) == (isStarted ? .start(index: 1, seconds: offered) : .wait(index: 0, seconds: awaited)))
@@ -56,8 +56,8 @@ import Testing
         #expect(plan([slow, guess]) == .wait(index: 0, seconds: awaited))
     }
 
-    /// A time that is guessed places a site among others, and is never told.
-    @Test func whatIsGuessedIsNotTold() {
+    /// A guess is used for ranking only.
+    @Test func guessedDurationsAreNotReported() {
         let guess = StartOffer(sites: ["*"], seconds: 600, isGuess: true)
         #expect(plan([candidate("a", .stopped, offer: guess)]) == .start(index: 0, seconds: nil))
         let known = candidate("b", .stopped, offer: StartOffer(sites: ["*"], seconds: 700))
@@ -68,15 +68,15 @@ import Testing
         #expect(plan([candidate("a", .starting), candidate("b", .queued, eta: 599)]) == .wait(index: 1, seconds: 599))
     }
 
-    /// What is waited for becomes a moment: no peer's number may be one that does not fit.
-    @Test(arguments: [-1, 0, 1e308, .infinity, -.infinity, .nan]) func whatAPeerSaysMayBeAnyNumber(eta: Double) {
+    /// The estimate becomes a deadline, so it must not overflow.
+    @Test(arguments: [-1, 0, 1e308, .infinity, -.infinity, .nan]) func extremePeerEstimatesAreClamped(eta: Double) {
         guard case .wait(0, let seconds) = plan([candidate("a", .starting, eta: eta)]) else {
             return #expect(Bool(false), "what is starting is waited for")
         }
         #expect(seconds.map { $0 >= 0 && $0 <= 604_800 } == true)
     }
 
-    @Test func whatCouldNotServeTheRequestIsNotStarted() {
+    @Test func ineligibleCandidatesAreNotStarted() {
         var long = needs
         long.contextTokens = 10_000
         let candidates = [
@@ -88,7 +88,7 @@ import Testing
         }
     }
 
-    @Test func allNodesElectTheSamePlace() {
+    @Test func allNodesElectTheSameSite() {
         let names = (0..<8).map { "s\($0)" }
         func elected(_ names: [String], _ site: String) -> String? {
             let candidates = names.map { candidate($0, .stopped, offer: all, local: $0 == site) }

@@ -17,7 +17,7 @@ import Testing
 
     private func at(_ seconds: Double) -> UInt64 { UInt64(seconds * 1e9) }
 
-    /// Whom a request waits for; nil: nobody.
+    /// The site that a request waits for, if any.
     private func awaited(_ wait: ColdWait, among sites: [String]) -> String? {
         guard
             case .wait(let index, _) = wait.plan(
@@ -26,37 +26,37 @@ import Testing
         return sites[index]
     }
 
-    /// Late by half of what was promised at first, whatever it has told since.
-    @Test func whatIsLateIsReliedOnWhereNobodyElseStartsItAlone() {
+    /// A start is late once it overruns its first estimate by half.
+    @Test func aLateStartIsUsedOnlyWithoutAnAlternative() {
         var wait = ColdWait(StartEstimates(), model: "m")
-        #expect(wait.waits(for: node("a"), seconds: 20, now: at(100)) == 20)
-        #expect(wait.waits(for: node("a"), seconds: 15, now: at(129)) == 15)
+        #expect(wait.recordWait(for: node("a"), seconds: 20, now: at(100)) == 20)
+        #expect(wait.recordWait(for: node("a"), seconds: 15, now: at(129)) == 15)
         #expect(awaited(wait, among: ["a", "b"]) == "a")
-        #expect(wait.waits(for: node("a"), seconds: 1, now: at(131)) == 1)
-        // By its name, wherever it now stands.
+        #expect(wait.recordWait(for: node("a"), seconds: 1, now: at(131)) == 1)
+        // Lateness is tracked by node, not by index.
         #expect(awaited(wait, among: ["a", "b"]) == "b" && awaited(wait, among: ["c", "a", "b"]) == "c")
         #expect(awaited(wait, among: ["a"]) == "a")
         // Another one has its own time.
-        #expect(wait.waits(for: node("b"), seconds: 60, now: at(132)) == 60)
-        #expect(wait.waits(for: node("b"), seconds: 0, now: at(221)) == 0)
+        #expect(wait.recordWait(for: node("b"), seconds: 60, now: at(132)) == 60)
+        #expect(wait.recordWait(for: node("b"), seconds: 0, now: at(221)) == 0)
         #expect(awaited(wait, among: ["a", "b"]) == "b")
-        _ = wait.waits(for: node("b"), seconds: 0, now: at(223))
+        _ = wait.recordWait(for: node("b"), seconds: 0, now: at(223))
         #expect(awaited(wait, among: ["a", "b", "c"]) == "c" && awaited(wait, among: ["b", "a"]) == "b")
         wait.refused(node("b"), "it has given up")
         #expect(awaited(wait, among: ["b", "a"]) == "a" && awaited(wait, among: ["b"]) == nil)
     }
 
-    @Test func whatIsNotToldIsGuessedAndPasses() {
+    @Test func aMissingEstimateCountsDownFromTheDefault() {
         var wait = ColdWait(StartEstimates(), model: "m")
-        #expect(wait.waits(for: node("a"), seconds: nil, now: at(100)) == 600)
-        #expect(wait.waits(for: node("a"), seconds: nil, now: at(400)) == 300)
-        #expect(wait.waits(for: node("a"), seconds: nil, now: at(900)) == 0)
+        #expect(wait.recordWait(for: node("a"), seconds: nil, now: at(100)) == 600)
+        #expect(wait.recordWait(for: node("a"), seconds: nil, now: at(400)) == 300)
+        #expect(wait.recordWait(for: node("a"), seconds: nil, now: at(900)) == 0)
         #expect(awaited(wait, among: ["a", "b"]) == "a")
-        _ = wait.waits(for: node("a"), seconds: nil, now: at(1001))
+        _ = wait.recordWait(for: node("a"), seconds: nil, now: at(1001))
         #expect(awaited(wait, among: ["a", "b"]) == "b")
     }
 
-    @Test func whoWouldNotStartItIsTold() {
+    @Test func refusalsAreAddedToTheFailure() {
         var wait = ColdWait(StartEstimates(), model: "m")
         let failure = RoutingFailure(.noneRunning, status: 503, "no site runs it")
         #expect(wait.addingRefusals(to: failure).message == "no site runs it")

@@ -17,9 +17,9 @@ private func turns(_ lines: [String]) -> [WireValue] {
     }
 }
 
-@Suite struct ChatOrderTests {
+@Suite struct ChatNormalizerTests {
     @Test(
-        "instructions stand at the beginning or in the message beside them",
+        "instructions go first or are merged into an adjacent message",
         arguments: [
             (["system: a", "user: b"], ["system: a", "user: b"]),
             (["developer: a", "user: b"], ["system: a", "user: b"]),
@@ -43,11 +43,11 @@ private func turns(_ lines: [String]) -> [WireValue] {
             (["user: a", "calls: ", "result: 1"], ["user: a", "calls: {}", "result: 1"]),
             (["user: a", "calls: {\"b\":", "result: 1"], ["user: a", #"calls: {"INVALID_JSON":"{\"b\":"}"#, "result: 1"]),
         ])
-    func order(_ given: [String], _ strict: [String]) {
-        #expect(ChatNormalizer.strict(turns(given)) == turns(strict))
+    func order(_ input: [String], _ strict: [String]) {
+        #expect(ChatNormalizer.strict(turns(input)) == turns(strict))
     }
 
-    @Test("each request of a conversation begins as the one before it")
+    @Test("later turns keep the prefix of earlier ones")
     func prefix() {
         let conversation = turns([
             "system: a", "user: b", "system: c", "calls: {}", "result: 1", "system: d", "assistant: e", "user: f",
@@ -61,14 +61,14 @@ private func turns(_ lines: [String]) -> [WireValue] {
         }
     }
 
-    @Test("text that meets an image stays text of its own")
+    @Test("text after an image stays a separate part")
     func images() throws {
         let image = #"{"type":"image_url","image_url":{"url":"u"}}"#
-        let given = try WireJSON.parse(
+        let input = try WireJSON.parse(
             #"[{"role":"user","content":[{"type":"text","text":"a"},\#(image)]},{"role":"system","content":[{"type":"text","text":"b"}]}]"#
         )
         let strict = try WireJSON.parse(
             #"[{"role":"user","content":[{"type":"text","text":"a"},\#(image),{"type":"text","text":"b"}]}]"#)
-        #expect(ChatNormalizer.strict(given.items ?? []) == strict.items)
+        #expect(ChatNormalizer.strict(input.items ?? []) == strict.items)
     }
 }

@@ -18,7 +18,7 @@ func isSameJSON(_ one: some StringProtocol, _ other: String) throws -> Bool {
     return try sorted(WireJSON.parse(String(one))) == sorted(WireJSON.parse(other))
 }
 
-/// What the server is sent for a request; nil: the reason why it is refused.
+/// The translated body of a request.
 private func chat(_ members: String, _ server: ServerTraits = ServerTraits()) throws -> String {
     let root = try WireJSON.parse(#"{"model":"m","max_tokens":9,\#(members)}"#)
     return String(decoding: try MessagesTranslation.of(root, requestID: "req_1", server).body, as: UTF8.self)
@@ -104,9 +104,9 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
                 #"{"role":"tool","tool_call_id":"t1","content":"seen"},{"role":"user","content":[{"type":"image_url","image_url":{"url":"u"}}]}"#
             ),
         ])
-    func message(_ given: String, _ sent: String) throws {
-        let next = #"{"role":"\#(given.contains(#""role":"assistant""#) ? "user" : "assistant")","content":"!"}"#
-        let body = try chat(messages(given + "," + next))
+    func message(_ input: String, _ sent: String) throws {
+        let next = #"{"role":"\#(input.contains(#""role":"assistant""#) ? "user" : "assistant")","content":"!"}"#
+        let body = try chat(messages(input + "," + next))
         let turns = try #require(WireJSON.parse(body)["messages"])
         #expect(try isSameJSON(String(decoding: turns.json, as: UTF8.self), "[\(sent),\(next)]"), "\(body)")
     }
@@ -150,14 +150,14 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             (#""service_tier":"standard_only""#, #""service_tier":"default""#),
             (#""service_tier":"flex","tools":null,"system":null"#, #""service_tier":"flex""#),
         ])
-    func field(_ given: String, _ sent: String) throws {
+    func field(_ input: String, _ sent: String) throws {
         let turns = sent.contains(#""messages""#) ? sent : hello + (sent.isEmpty ? "" : "," + sent)
-        let body = try chat(hello + "," + given)
+        let body = try chat(hello + "," + input)
         #expect(try isSameJSON(body, #"{"model":"m","max_tokens":9,\#(turns)}"#), "\(body)")
     }
 
     @Test(
-        "which tool is to be called",
+        "tool choice",
         arguments: [
             (#"{"type":"auto"}"#, #""auto""#, nil), (#"{"type":"any"}"#, #""required""#, nil),
             (#"{"type":"none"}"#, #""none""#, nil),
@@ -166,13 +166,13 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
                 #"{"type":"function","function":{"name":"f"}}"#, false
             ),
         ] as [(String, String, Bool?)])
-    func toolChoice(_ given: String, _ sent: String, _ parallel: Bool?) throws {
-        let body = try WireJSON.parse(chat(hello + #","tools":[{"name":"f"}],"tool_choice":\#(given)"#))
+    func toolChoice(_ input: String, _ sent: String, _ parallel: Bool?) throws {
+        let body = try WireJSON.parse(chat(hello + #","tools":[{"name":"f"}],"tool_choice":\#(input)"#))
         #expect(try body["tool_choice"] == WireJSON.parse(sent))
         #expect(body["parallel_tool_calls"]?.truth == parallel)
     }
 
-    @Test("an answer that the request begins is continued")
+    @Test("a final assistant message is continued")
     func prefill() throws {
         let begun = messages(#"{"role":"user","content":"Hi"},{"role":"assistant","content":"Hel"}"#)
         let asked = try WireJSON.parse(chat(begun))
@@ -181,7 +181,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
     }
 
     @Test(
-        "tools that run at Anthropic are left out beside others; deferred ones come when they are loaded",
+        "hosted tools are dropped if there are others, and deferred tools are added once loaded",
         arguments: [
             (#"{"name":"f"},{"type":"web_search_20250305","name":"web_search"}"#, "", ["f"]),
             (#"{"type":"bash_20250124","name":"bash"},{"type":"code_execution_20250825","name":"c"}"#, "", ["bash"]),
@@ -192,15 +192,15 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             ),
             (#"{"name":"g","defer_loading":true}"#, "", ["g"]),
         ])
-    func tools(_ given: String, _ loaded: String, _ names: [String]) throws {
+    func tools(_ input: String, _ loaded: String, _ names: [String]) throws {
         let reference = #"{"role":"system","content":[{"type":"tool_reference","tool_name":"\#(loaded)"}]}"#
         let body = try WireJSON.parse(
-            chat(messages(#"{"role":"user","content":"Hi"},"# + reference) + #","tools":[\#(given)]"#))
+            chat(messages(#"{"role":"user","content":"Hi"},"# + reference) + #","tools":[\#(input)]"#))
         #expect(body["tools"]?.items?.map { $0["function"]?["name"]?.text } == names)
         #expect(body["tools"]?.items?.allSatisfy { $0["function"]?["parameters"]?["type"]?.text == "object" } == true)
     }
 
-    @Test("a model that takes no images reads a line in place of a tool's, and the user is told of their own")
+    @Test("a text-only model gets a placeholder for a tool's image, and a user's image is rejected")
     func images() throws {
         let image = #"{"type":"image","source":{"type":"base64","media_type":"image/png","data":"iVBO"}}"#
         let blind = ServerTraits(acceptsImages: false)
@@ -223,14 +223,14 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
         ] as [(Int, Int?, Int?)])
     func limit(_ asked: Int, _ context: Int?, _ sent: Int?) throws {
         let root = try WireJSON.parse(#"{"model":"m","max_tokens":\#(asked),\#(hello)}"#)
-        func most(_ server: ServerTraits) throws -> Int? {
+        func maxTokens(_ server: ServerTraits) throws -> Int? {
             try WireJSON.parse(MessagesTranslation.of(root, requestID: "req_1", server).body)["max_tokens"]?.integer
         }
-        #expect(try most(ServerTraits(contextTokens: context)) == sent)
-        #expect(try most(ServerTraits(contextTokens: context, choosesTokenLimit: true)) == nil)
+        #expect(try maxTokens(ServerTraits(contextTokens: context)) == sent)
+        #expect(try maxTokens(ServerTraits(contextTokens: context, choosesTokenLimit: true)) == nil)
     }
 
-    @Test("an effort that the server does not know is the highest that it knows")
+    @Test("an unsupported effort is lowered to high")
     func effort() throws {
         let body = try WireJSON.parse(
             chat(hello + #","output_config":{"effort":"xhigh"}"#, ServerTraits(acceptsHighEfforts: false)))
@@ -238,7 +238,7 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
     }
 
     @Test(
-        "what cannot be said is refused with its place",
+        "untranslatable fields are rejected with their path",
         arguments: [
             (#""system":"S""#, "messages: "), (#""messages":"Hi""#, "messages: "),
             (messages("5"), "messages.0.content: "), (messages(#"{"content":"Hi"}"#), "messages.0.role: "),
@@ -273,13 +273,13 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             (hello + #","tools":[{}]"#, "tools.0.name: "), (hello + #","mcp_servers":[{}]"#, "mcp_servers: "),
             (hello + #","system":[{"type":"image","source":{"type":"url","url":"u"}}]"#, "system: "),
         ] as [(String, String)])
-    func refused(_ given: String, _ why: String) throws {
-        let failure = #expect(throws: RoutingFailure.self) { try chat(given) }
+    func refused(_ input: String, _ prefix: String) throws {
+        let failure = #expect(throws: RoutingFailure.self) { try chat(input) }
         #expect(failure?.status == 400)
-        #expect(failure?.message.hasPrefix(why) == true, "\(failure?.message ?? "")")
+        #expect(failure?.message.hasPrefix(prefix) == true, "\(failure?.message ?? "")")
     }
 
-    @Test("tokens are counted by an answer of one")
+    @Test("tokens are counted by generating one token")
     func counting() throws {
         let root = try WireJSON.parse(
             #"{"model":"m",\#(hello),"tools":[{"name":"f"}],"tool_choice":{"type":"any"},"stream":true,"max_tokens":99}"#)
@@ -289,10 +289,10 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             try isSameJSON(
                 String(decoding: translation.body, as: UTF8.self),
                 #"{"model":"m",\#(hello),"tools":\#(tools),"max_tokens":1}"#))
-        func answer(_ body: String) -> String {
+        func rewritten(_ body: String) -> String {
             String(decoding: translation.rewriter.rewrite(body: Array(body.utf8), status: 200), as: UTF8.self)
         }
-        #expect(answer(#"{"choices":[],"usage":{"prompt_tokens":31,"completion_tokens":1}}"#) == #"{"input_tokens":31}"#)
-        #expect(answer("{}").hasPrefix(#"{"type":"error""#))
+        #expect(rewritten(#"{"choices":[],"usage":{"prompt_tokens":31,"completion_tokens":1}}"#) == #"{"input_tokens":31}"#)
+        #expect(rewritten("{}").hasPrefix(#"{"type":"error""#))
     }
 }

@@ -74,7 +74,7 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(message(events, at: once, lineEnd: lineEnd) == expected)
     }
 
-    @Test("thoughts, text and calls of several tools are blocks one behind the other")
+    @Test("reasoning, text and tool calls become sequential blocks")
     func blocks() {
         let events = [
             role, chunk(#""reasoning_content":"Hm""#), chunk(#""reasoning":".""#), chunk(#""content":"So""#),
@@ -95,7 +95,7 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(message(events) == expected)
     }
 
-    @Test("calls that a server numbers alike, or not at all, are told apart by their ids")
+    @Test("calls with the same or no index are distinguished by ID")
     func unnumbered() {
         for index in [#""index":0,"#, ""] {
             func call(_ id: String) -> String {
@@ -108,7 +108,7 @@ private func json(_ index: Int, _ part: String) -> String {
         }
     }
 
-    @Test("calls whose arguments come in turns are kept apart")
+    @Test("interleaved calls stay separate")
     func interleaved() {
         func open(_ index: Int, _ id: String) -> String {
             call(index, #""id":"\#(id)","type":"function","function":{"name":"f","arguments":""}"#)
@@ -126,14 +126,14 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(message(events) == expected)
     }
 
-    @Test("what waits for the end of a call has a limit")
+    @Test("buffered arguments are limited")
     func limit() {
         let events = [
             call(0, #""id":"a","function":{"name":"f","arguments":"{"}"#),
             call(1, #""id":"b","function":{"name":"f","arguments":"12345678"}"#),
         ]
         for (bytes, isTaken) in [(8, false), (9, true)] {
-            var stream = MessageStream(MessageHead(id: "msg_1", model: "m", stopSequences: []), heldBytes: bytes)
+            var stream = MessageStream(MessageHead(id: "msg_1", model: "m", stopSequences: []), maxBufferedBytes: bytes)
             var output: [UInt8] = []
             Array(events.map { $0 + "\n\n" }.joined().utf8).withUnsafeBytes { stream.take($0, into: &output) }
             #expect(String(decoding: output, as: UTF8.self).contains("event: error") != isTaken)
@@ -145,7 +145,7 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(message([role, end("stop"), usage, done]) == [begin, start(0, textBlock), stop(0)] + ended("end_turn"))
     }
 
-    @Test("it begins with the tokens of the prompt, as far as they are known")
+    @Test("message_start has the known or estimated prompt tokens")
     func beginning() throws {
         func first(_ events: [String]) throws -> Int? {
             let rewriter = MessageRewriter(MessageHead(id: "msg_1", model: "m", stopSequences: [], promptTokens: 31))
@@ -158,7 +158,7 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(try first([#"data: {"choices":[],"usage":{"prompt_tokens":7,"completion_tokens":0}}"#, ""]) == 7)
     }
 
-    @Test("how it ends, with the tokens as far as they are told")
+    @Test("message_delta has the stop reason and usage")
     func ends() {
         let word = chunk(#""content":"a""#)
         func last(_ events: String...) -> [String] { message([word] + events).suffix(2) }
@@ -171,7 +171,7 @@ private func json(_ index: Int, _ part: String) -> String {
     }
 
     @Test(
-        "a stream that was cut does not look whole",
+        "a truncated stream does not look complete",
         arguments: [
             [role], [role, chunk(#""content":"a""#)], [chunk(#""content":"a""#), end("stop"), usage],
             [chunk(#""content":"a""#), done], [done],
@@ -182,7 +182,7 @@ private func json(_ index: Int, _ part: String) -> String {
     }
 
     @Test(
-        "an error among the events is told, and ends it",
+        "an error event is passed on and ends the stream",
         arguments: [
             (
                 #"data: {"error":{"message":"out of memory","type":"InternalServerError","code":500}}"#, "api_error",
@@ -206,7 +206,7 @@ private func json(_ index: Int, _ part: String) -> String {
         #expect(data["error"]?["message"]?.text == why)
     }
 
-    @Test("comments pass, data over several lines is one text, other choices are not the client's")
+    @Test("comments pass, multi-line data is joined, and other choices are ignored")
     func framing() {
         let split = "data: {\"choices\":\ndata:[{\"delta\":{\"content\":\"a\u{2028}\"}}]}"
         let other = #"data: {"choices":[{"index":1,"delta":{"content":"b"},"finish_reason":"stop"}]}"#

@@ -8,7 +8,7 @@ private func chat(_ request: String) throws -> WireValue {
     return try WireJSON.parse(translation.body)
 }
 
-/// Of a request, what becomes of one member of it.
+/// A request, and the expected value of one member of its translation.
 struct RequestCase: Sendable, CustomTestStringConvertible {
     var request: String
     var member: String
@@ -158,7 +158,7 @@ private let tooled = hello + #","tools":[{"type":"function","name":"f"}]"#
         RequestCase(hello + #","n":4"#, "n", nil),
         RequestCase(hello + #","truncation":"auto""#, "truncation", nil),
     ])
-    func becomes(_ row: RequestCase) throws {
+    func membersAreTranslated(_ row: RequestCase) throws {
         let found = try chat(#"{"model":"m",\#(row.request)}"#)
         #expect(found["model"] == .string("m"))
         #expect(found[row.member] == (try row.becomes.map { try WireJSON.parse($0) }))

@@ -3,12 +3,12 @@ import Transport
 
 @testable import Routing
 
-/// An answer in pieces, whose head is gone once its body is read, as a connection's is.
-private final class Pieces: ResponseSource {
+/// A chunked response whose head is gone once its body is read, as with a connection.
+private final class ChunkedSource: ResponseSource {
     private var pieces: [String]
     private let isStream: Bool
     private var hasHead = true
-    private var given = ByteBuffer()
+    private var chunk = ByteBuffer()
 
     init(_ pieces: [String], isStream: Bool) {
         self.pieces = pieces
@@ -25,9 +25,9 @@ private final class Pieces: ResponseSource {
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
         hasHead = false
         guard !pieces.isEmpty else { return nil }
-        given.removeAll()
-        given.append(Array(pieces.removeFirst().utf8))
-        return given.readable
+        chunk.removeAll()
+        chunk.append(Array(pieces.removeFirst().utf8))
+        return chunk.readable
     }
 }
 
@@ -40,14 +40,14 @@ private final class Marker: ResponseRewriter {
         output += Array(mark.utf8) + Array(events)
     }
     func rewrite(body: [UInt8], status: Int) -> [UInt8] { Array(mark.utf8) + body }
-    func settle(_ output: inout [UInt8]) async { output += Array(mark.utf8) }
+    func finishPendingWork(_ output: inout [UInt8]) async { output += Array(mark.utf8) }
 }
 
-@Suite struct RewrittenAnswerTests {
+@Suite struct RewrittenResponseTests {
     private func read(_ pieces: [String], isStream: Bool) async throws -> [String] {
-        let answer = RewrittenResponse(Pieces(pieces, isStream: isStream), [Marker("1"), Marker("2")])
+        let response = RewrittenResponse(ChunkedSource(pieces, isStream: isStream), [Marker("1"), Marker("2")])
         var parts: [String] = []
-        while let part = try await answer.nextBodyPart(deadline: .max) {
+        while let part = try await response.nextBodyPart(deadline: .max) {
             parts.append(String(decoding: part, as: UTF8.self))
         }
         return parts
@@ -57,12 +57,12 @@ private final class Marker: ResponseRewriter {
         #expect(try await read(["a", "b"], isStream: false) == ["21ab12"])
     }
 
-    @Test func eventsAreRewrittenAsSoonAsTheyAreWhole() async throws {
+    @Test func eventsAreRewrittenAsSoonAsTheyAreComplete() async throws {
         #expect(
             try await read(["data: a", "\n\ndata: b\n", "\n"], isStream: true) == ["21data: a\n\n12", "21data: b\n\n12"])
     }
 
-    @Test func halfAnEventIsNone() async throws {
+    @Test func anIncompleteEventIsDropped() async throws {
         #expect(try await read(["data: a\n\n", "data: b"], isStream: true) == ["21data: a\n\n12"])
     }
 }

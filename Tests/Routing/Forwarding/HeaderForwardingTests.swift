@@ -15,20 +15,20 @@ import Testing
         "X-B3-TraceId", "X-Correlation-Id", "Accept-Language", "Content-Encoding", "Cache-Control", "Prefer", "Priority",
         "X-Priority", "X-Idempotency-Key",
     ])
-    func goesToAll(_ name: String) {
+    func isForwardedEverywhere(_ name: String) {
         #expect(passes(name, to: .otherSite) && passes(name, to: .ownServer))
     }
 
-    /// What nobody here knows may be anything: a session of another system, the user's mail address, a key.
+    /// Unknown headers may contain sessions, addresses or keys.
     @Test(arguments: [
         "X-Own", "X-OpenWebUI-User-Email", "X-Session", "X-Stainless-OS", "baggage", "Referer", "Origin",
         "X-Data-Parallel-Rank", "Sec-Fetch-Site",
     ])
-    func staysAtTheSite(_ name: String) {
+    func isForwardedOnlyToOwnServers(_ name: String) {
         #expect(!passes(name, to: .otherSite) && passes(name, to: .ownServer))
     }
 
-    /// Of another node's answer: what tells of it reaches the client, what would hold for all that a browser has of this node does not.
+    /// Headers about the response pass. Those that would apply to this node's whole origin do not.
     @Test(arguments: [
         ("X-Request-Cost", true), ("openai-processing-ms", true), ("Anthropic-Organization-Id", true),
         ("Content-Language", true),
@@ -48,11 +48,11 @@ import Testing
         "Cf-Access-Jwt-Assertion", "X-Remote-User", "Remote-Groups", "OIDC_CLAIM_email", "X-Authentik-Jwt", "X-Real-IP",
         "Accept-Encoding",
     ])
-    func goesNowhere(_ name: String) {
+    func isNeverForwarded(_ name: String) {
         #expect(!passes(name, to: .otherSite) && !passes(name, to: .ownServer))
     }
 
-    @Test func whatIsConfiguredGoesToo() {
+    @Test func configuredHeadersAreForwarded() {
         let headers = HeaderForwarding(sites: ["x-own", "x-tool-token"], servers: ["x-remote-user"])
         #expect(passes("X-Own", to: .otherSite, by: headers) && passes("X-TOOL-Token", to: .otherSite, by: headers))
         #expect(passes("X-Remote-User", to: .ownServer, by: headers))

@@ -23,7 +23,7 @@ import Transport
         return ModelRoutes(id: "m", candidates: candidates, targets: candidates.map { _ in .peer(Self.upstream) })
     }
 
-    private func begun(_ routes: ModelRoutes) -> Router.Progress {
+    private func startedProgress(_ routes: ModelRoutes) -> Router.Progress {
         var progress = Router.Progress(TrailSlot())
         progress.receipt.begin(
             requestID: RequestID("r"), user: "", entry: NodeID(site: "e", node: "e1"), needs: needs,
@@ -33,46 +33,46 @@ import Transport
         return progress
     }
 
-    private enum DialPath: CaseIterable {
+    private enum Outcome: CaseIterable {
         case secondWins, firstWins, secondRefuses, secondFails, firstFails, bothFail, firstRefuses
     }
 
-    @Test(arguments: DialPath.allCases, UInt64(0)..<20)
-    private func itReplays(way: DialPath, seed: UInt64) throws {
+    @Test(arguments: Outcome.allCases, UInt64(0)..<20)
+    private func aHedgedReceiptReplays(outcome: Outcome, seed: UInt64) throws {
         let routes = routes()
-        var progress = begun(routes)
+        var progress = startedProgress(routes)
         var random = SplitMix64(seed: seed)
         let step = try #require(
             progress.slot.trail.next(&progress.attemptPlan, choice, for: needs, now: now, random: &random))
-        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, attemptPlan: progress.attemptPlan)
-        hedge.exchange(&progress.receipt)
+        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, delay: 1, attemptPlan: progress.attemptPlan)
+        hedge.swapReceipt(&progress.receipt)
         let second = try #require(hedge.pick(choice, needs, now: now + 1, random: &random))
         #expect(second.index != step.index)
         hedge.recordSecondAttempt()
         #expect(hedge.pick(choice, needs, now: now + 2, random: &random) == nil, "one more, and no third")
         let failure = Attempt.failed(RoutingFailure(.unreachable, status: 502, "gone"))
         var attempt = Attempt.answered
-        switch way {
-        case .secondWins: hedge.takesOver(second.index, .outrun, now: now + 2)
-        case .firstWins: hedge.lost(.outrun, now: now + 2)
+        switch outcome {
+        case .secondWins: hedge.secondTookOver(second.index, .outrun, now: now + 2)
+        case .firstWins: hedge.secondEnded(.outrun, now: now + 2)
         case .secondRefuses:
-            hedge.lost(.refused, now: now + 2)
+            hedge.secondEnded(.refused, now: now + 2)
             attempt = failure
         case .secondFails:
-            hedge.lost(.failed("gone"), now: now + 2)
+            hedge.secondEnded(.failed("gone"), now: now + 2)
             attempt = failure
-        case .firstFails: hedge.takesOver(second.index, .failed("gone"), now: now + 2)
+        case .firstFails: hedge.secondTookOver(second.index, .failed("gone"), now: now + 2)
         case .bothFail:
-            hedge.takesOver(second.index, .failed("gone"), now: now + 2)
+            hedge.secondTookOver(second.index, .failed("gone"), now: now + 2)
             attempt = failure
         case .firstRefuses:
-            hedge.lost(.failed("gone"), now: now + 2)
+            hedge.secondEnded(.failed("gone"), now: now + 2)
             attempt = .refused(retryAfterSeconds: 3)
         }
-        let index = hedge.settle(&progress, &attempt, now: now + 3)
-        let isSeconds = [.secondWins, .firstFails, .bothFail].contains(way)
-        #expect(index == (isSeconds ? second.index : step.index))
-        #expect((progress.receipt.reason == .hedged) == isSeconds)
+        let index = hedge.finish(&progress, &attempt, now: now + 3)
+        let isFromSecond = [.secondWins, .firstFails, .bothFail].contains(outcome)
+        #expect(index == (isFromSecond ? second.index : step.index))
+        #expect((progress.receipt.reason == .hedged) == isFromSecond)
         progress.receipt.ended(attempt, now: now + 3)
         if case .failed = attempt {
             progress.attemptPlan.failed(index)
@@ -81,7 +81,7 @@ import Transport
                 &progress.attemptPlan, choice, for: needs, now: now + 4, random: &random)
             {
                 #expect(next.index != step.index)
-                #expect(next.index != second.index || way == .secondRefuses)
+                #expect(next.index != second.index || outcome == .secondRefuses)
                 progress.receipt.ended(.failed(RoutingFailure(.unreachable, status: 502, "gone")), now: now + 5)
                 progress.attemptPlan.failed(next.index)
             }
@@ -98,21 +98,21 @@ import Transport
     }
 
     /// All else is full, or is not another node's: nothing of the second choice is left in the receipt.
-    @Test(arguments: [true, false]) func whereThereIsNoOther(isFull: Bool) throws {
+    @Test(arguments: [true, false]) func noAlternativeLeavesNoSecondStep(isFull: Bool) throws {
         let routes = isFull ? routes(slots: 8, running: 8) : routes(1)
         if isFull { routes.candidates[0].load.update(slots: 8, running: 0, waiting: 0, now: now) }
-        var progress = begun(routes)
+        var progress = startedProgress(routes)
         var random = SplitMix64(seed: 3)
         let step = try #require(
             progress.slot.trail.next(&progress.attemptPlan, choice, for: needs, now: now, random: &random))
-        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, after: 1, attemptPlan: progress.attemptPlan)
-        hedge.exchange(&progress.receipt)
+        let hedge = Hedge(rule: HedgeRule(), routes: routes, step: step, delay: 1, attemptPlan: progress.attemptPlan)
+        hedge.swapReceipt(&progress.receipt)
         if isFull {
             for candidate in routes.candidates { candidate.load.update(slots: 1, running: 9, waiting: 9, now: now + 1) }
         }
         #expect(hedge.pick(choice, needs, now: now + 1, random: &random) == nil)
         var attempt = Attempt.answered
-        #expect(hedge.settle(&progress, &attempt, now: now + 2) == step.index)
+        #expect(hedge.finish(&progress, &attempt, now: now + 2) == step.index)
         progress.receipt.ended(attempt, now: now + 2)
         let decision = try #require(progress.receipt.receipt(choice).decision)
         #expect(decision.steps.count == 1 && decision.replaysTheSame)

@@ -20,8 +20,8 @@ private func carriers(_ nodes: [NodeView], of text: String) -> [String]? {
     return NodeID(text: text).flatMap { view.place(of: $0)?.carriers?.map { "\($0.node) \($0.address)" } }
 }
 
-@Suite struct MeshPlaceTests {
-    @Test func aNodeThatTakesCallsIsCalled() {
+@Suite struct MeshLocationTests {
+    @Test func aReachableNodeIsDialedDirectly() {
         let view = MeshView(at: Instant(nanoseconds: 0), nodes: [node("a/1")])
         #expect(
             view.place(of: NodeID(site: "a", node: "1"))
@@ -29,12 +29,12 @@ private func carriers(_ nodes: [NodeView], of text: String) -> [String]? {
         #expect(view.place(of: NodeID(site: "b", node: "1")) == nil)
     }
 
-    @Test func carriersAreFoundByTheirOwnWord() {
+    @Test func relayAddressesComeFromTheirOwnRecords() {
         let nodes = [node("a/1", via: ["b/1", "c/1", "unknown/1"]), node("b/1"), node("c/1")]
         #expect(carriers(nodes, of: "a/1") == ["b/1 https://b:1", "c/1 https://c:1"])
     }
 
-    @Test func deadCarriersAreLeftOutWhileOthersLive() {
+    @Test func deadRelaysAreOmittedWhileOthersAreAlive() {
         let nodes = [node("a/1", via: ["b/1", "c/1"]), node("b/1", state: .unreachable), node("c/1", state: .suspect)]
         #expect(carriers(nodes, of: "a/1") == ["c/1 https://c:1"])
         let all = [node("a/1", via: ["b/1"]), node("b/1", state: .dead)]
@@ -48,5 +48,5 @@ private func carriers(_ nodes: [NodeView], of text: String) -> [String]? {
     }
 
     @Test(arguments: ["", "a", "a/", "/b", "a/b/c", "A/b", "a/b ", "-a/b", "a/b-", "a/\u{e9}"])
-    func whatIsNoNode(_ text: String) { #expect(NodeID(text: text) == nil) }
+    func invalidNodeIDsAreRejected(_ text: String) { #expect(NodeID(text: text) == nil) }
 }

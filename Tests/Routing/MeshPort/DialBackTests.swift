@@ -16,7 +16,7 @@ import Testing
             ("https://mesh.example.org:8201/", nil, "mesh.example.org:8201"),
             ("https://[2001:db8::1]:8201", nil, "[2001:db8::1]:8201"),
             (nil, 8201, "10.0.0.7:8201"), (nil, 0, nil), (nil, -1, nil), (nil, 65_536, nil), (nil, nil, nil),
-            // A record that names no place is not made good by what the asker says besides.
+            // The requested port does not make up for an invalid record.
             ("https://mesh.example.org", 8201, nil), ("", 8201, nil),
         ] as [(String?, Int?, String?)])
     func target(record: String?, port: Int?, expected: String?) {
@@ -28,7 +28,7 @@ import Testing
     }
 
     /// Few a minute for one node, and few for all; a minute later anew.
-    @Test func dialsAreRationed() {
+    @Test func dialsAreRateLimited() {
         var limits = DialBack.Limits()
         limits.perNode = 2
         limits.perMinute = 3
@@ -40,8 +40,8 @@ import Testing
         #expect(dialBack.admits(a, now: minute + 1) && dialBack.admits(b, now: minute + 2))
     }
 
-    /// The asker writes the address that is dialled into its own record: it could be any of this node's network.
-    @Test func nothingIsToldOfWhatElseListens() async throws {
+    /// The requester chooses the address, so the result must not reveal what listens there.
+    @Test func closedAndSilentPortsLookTheSame() async throws {
         let worker = try Worker(index: 0)
         worker.start()
         defer { worker.stop() }

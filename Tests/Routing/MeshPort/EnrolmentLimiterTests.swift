@@ -12,43 +12,43 @@ import Testing
         return EnrolmentLimiter(settings)
     }
 
-    @Test func anAddressIsHeldBackAndComesBack() {
+    @Test func anAddressIsLimitedAndRecovers() {
         let limiter = limiter { $0.burst = 3 }
-        for _ in 0..<3 { #expect(limiter.refuses("a", now: 0) == nil) }
-        #expect(limiter.refuses("a", now: 0) == 1)
-        #expect(limiter.refuses("b", now: 0) == nil)
-        #expect(limiter.refuses("a", now: Self.second) == nil)
-        #expect(limiter.refuses("a", now: Self.second) == 1)
+        for _ in 0..<3 { #expect(limiter.retryDelay("a", now: 0) == nil) }
+        #expect(limiter.retryDelay("a", now: 0) == 1)
+        #expect(limiter.retryDelay("b", now: 0) == nil)
+        #expect(limiter.retryDelay("a", now: Self.second) == nil)
+        #expect(limiter.retryDelay("a", now: Self.second) == 1)
     }
 
-    /// Loops differ a little in what they take for now.
-    @Test func whoAsksByAnotherLoopGetsNoMore() {
+    /// Each event loop caches its own time.
+    @Test func clockSkewBetweenLoopsGivesNoExtraTokens() {
         let limiter = limiter { $0.burst = 3 }
-        for _ in 0..<3 { #expect(limiter.refuses("a", now: Self.second) == nil) }
-        #expect(limiter.refuses("a", now: Self.second - 1) == 1)
-        #expect(limiter.refuses("a", now: Self.second + 1) == 1)
+        for _ in 0..<3 { #expect(limiter.retryDelay("a", now: Self.second) == nil) }
+        #expect(limiter.retryDelay("a", now: Self.second - 1) == 1)
+        #expect(limiter.retryDelay("a", now: Self.second + 1) == 1)
     }
 
-    @Test func allTogetherAreHeldBack() {
+    @Test func allAddressesShareALimit() {
         let limiter = limiter { $0.totalBurst = 10 }
-        let refused = (0..<20).filter { limiter.refuses("a\($0)", now: 0) != nil }
+        let refused = (0..<20).filter { limiter.retryDelay("a\($0)", now: 0) != nil }
         #expect(refused.count == 10)
-        #expect(limiter.refuses("z", now: Self.second) == nil)
+        #expect(limiter.retryDelay("z", now: Self.second) == nil)
     }
 
-    /// Whoever is refused for its own sake takes nothing from the others.
+    /// An address over its own limit does not use the shared bucket.
     @Test func oneDoesNotStarveTheOthers() {
         let limiter = limiter {
             $0.burst = 2
             $0.totalBurst = 5
         }
-        for _ in 0..<100 { _ = limiter.refuses("greedy", now: 0) }
-        for index in 0..<3 { #expect(limiter.refuses("a\(index)", now: 0) == nil) }
+        for _ in 0..<100 { _ = limiter.retryDelay("greedy", now: 0) }
+        for index in 0..<3 { #expect(limiter.retryDelay("a\(index)", now: 0) == nil) }
     }
 
     @Test func memoryIsBounded() {
         let limiter = limiter { $0.addresses = 8 }
-        for index in 0..<1000 { _ = limiter.refuses("a\(index)", now: UInt64(index) * Self.second) }
-        #expect(limiter.addressesHeld <= 8)
+        for index in 0..<1000 { _ = limiter.retryDelay("a\(index)", now: UInt64(index) * Self.second) }
+        #expect(limiter.addressCount <= 8)
     }
 }

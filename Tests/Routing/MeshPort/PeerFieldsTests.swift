@@ -14,7 +14,7 @@ private func fields(_ lines: String...) throws -> PeerFields {
 }
 
 @Suite struct PeerFieldsTests {
-    @Test func whatANodeWrites() throws {
+    @Test func validHeadersAreParsed() throws {
         let parsed = try fields(
             "Meshnode-Model: m", "Meshnode-Request-Id: r", "meshnode-user: u", "Meshnode-Admission: queue",
             "Meshnode-Priority: batch", "Meshnode-Tokens: prompt=1200; answer=64", "Meshnode-Deadline: 12.050",
@@ -44,7 +44,7 @@ private func fields(_ lines: String...) throws -> PeerFields {
         "Model: m", "Request-Id: r", "User: u", "Admission: queue", "Priority: batch", "Tokens: prompt=1; answer=2",
         "Deadline: 1.000", "Identity: x", "Continues: 1",
     ])
-    func doubledFieldsAreRefused(_ line: String) {
+    func duplicateHeadersAreRejected(_ line: String) {
         #expect(throws: Never.self) { try fields("Meshnode-\(line)") }
         #expect(throws: PeerFieldError.self) { try fields("Meshnode-\(line)", "MESHNODE-\(line)") }
     }
@@ -61,14 +61,16 @@ private func fields(_ lines: String...) throws -> PeerFields {
         (0, "0.001"), (1, "0.001"), (1_000_000, "0.001"), (1_000_001, "0.002"), (12_050_000_000, "12.050"),
         (86_400_000_000_000, "86400.000"), (UInt64.max - 1, "86400.000"),
     ])
-    func whatIsLeftIsRoundedUpAndCanBeRead(_ left: UInt64, _ text: String) throws {
+    func deadlinesAreRoundedUpAndParseBack(_ left: UInt64, _ text: String) throws {
         #expect(PeerFields.secondsLeft(left, now: 0)?.description == text)
         #expect(try fields("Meshnode-Deadline: \(text)").nanosecondsLeft != nil)
         #expect(PeerFields.secondsLeft(5, now: 500)?.description == "0.001")
         #expect(PeerFields.secondsLeft(.max, now: 0) == nil)
     }
 
-    @Test(arguments: [(Int.min, Int.max), (0, 0), (7, 1_000_000_000)]) func estimatesCanBeRead(_ prompt: Int, _ answer: Int)
+    @Test(arguments: [(Int.min, Int.max), (0, 0), (7, 1_000_000_000)]) func tokenEstimatesParseBack(
+        _ prompt: Int, _ answer: Int
+    )
         throws
     {
         let parsed = try fields("Meshnode-Tokens: \(PeerFields.tokens(prompt, answer))")

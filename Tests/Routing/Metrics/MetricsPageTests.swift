@@ -36,7 +36,7 @@ struct MetricsPageTests {
     }
 
     @Test(
-        "No name that a peer chose ends its line or its quotes",
+        "Label values are escaped",
         arguments: [("a\r\nb", "a\r\\nb"), ("\"\u{301}", "\\\"\u{301}"), ("\\\u{301}", "\\\\\u{301}")])
     func labels(given: String, written: String) {
         var page = MetricsPage()
@@ -52,7 +52,7 @@ struct MetricsPageTests {
         #expect(lines.last == "# EOF")
     }
 
-    @Test("A family has so many series; what more there would be is one")
+    @Test("Series over the limit are aggregated into one")
     func limit() {
         var page = MetricsPage()
         page.family(.gauge, "running", "Running.") { series in
@@ -62,12 +62,12 @@ struct MetricsPageTests {
             for number in 1...5000 { series.add(["node": "n\(number)"], 10_000 - number) }
         }
         let lines = page.document.split(separator: "\n").filter { !$0.hasPrefix("#") }
-        #expect(lines.count == 2 * MetricSeries.allowed)
-        #expect(lines.contains("running{model=\"other\"} \(Double(2 * (5001 - MetricSeries.allowed)))"))
+        #expect(lines.count == 2 * MetricSeries.maxSeries)
+        #expect(lines.contains("running{model=\"other\"} \(Double(2 * (5001 - MetricSeries.maxSeries)))"))
         #expect(lines.contains("ends{node=\"other\"} 5000.0"))
     }
 
-    @Test("A histogram that many fill at once loses nothing")
+    @Test("Concurrent additions to a histogram are all counted")
     func histogram() async {
         let histogram = Histogram(bounds: [0.01, 0.1], unit: 1e-3)
         await withTaskGroup { group in

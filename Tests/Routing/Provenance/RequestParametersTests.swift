@@ -10,7 +10,7 @@ import Testing
     }
 
     /// As Python computes it: `hashlib.sha256(json.dumps(parameters, sort_keys=True, separators=(",", ":")).encode())`.
-    @Test func theDigestIsPythons() throws {
+    @Test func theDigestMatchesPython() throws {
         let found = try #require(
             parameters(
                 #"{"model":"m", "temperature": 0.70, "messages":[{"role":"user","content":"Hi"}], "seed":42,"stream":true,"#
@@ -20,18 +20,18 @@ import Testing
         #expect(found.settings.compactMap(\.value.number) == [42, 0.7, 1])
     }
 
-    /// Another prompt, user or way of sending makes no other parameters, in whatever words the prompt is hidden.
+    /// The prompt, user and streaming options do not change the digest.
     @Test(arguments: [
         #"{"model":"other","prompt":"secret"}"#, #"{"messages":[{"content":"secret"}],"stream":true}"#,
         #"{"input":["secret"],"instructions":"secret","metadata":{"a":"secret"}}"#,
         #"{"\u0073ystem":"secret","tools":[{"function":{"description":"secret"}}],"safety_identifier":"alice"}"#,
         #"{"query":"secret","documents":["secret"],"stream_options":{"include_usage":true}}"#, "{}",
     ])
-    func thePromptIsNotInIt(body: String) {
+    func theDigestExcludesThePrompt(body: String) {
         #expect(parameters(body)?.sha256 == "44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a")
     }
 
-    @Test func whatIsNoSettingIsOnlyInTheDigest() {
+    @Test func onlyNumericAndBooleanSettingsAreDisclosed() {
         let texts = parameters(#"{"seed":"my own words","temperature":[1],"n":2,"top_k":null,"logprobs":true}"#)
         #expect(texts?.settings.compactMap(\.key.text) == ["n", "logprobs"])
         #expect(parameters("[]") == nil && parameters("") == nil && parameters("{") == nil)

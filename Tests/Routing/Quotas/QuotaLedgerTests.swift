@@ -4,7 +4,7 @@ import Testing
 
 @testable import Routing
 
-/// Ledgers that reach one another by the routes that mesh ports have.
+/// Ledgers that call each other's mesh routes directly.
 struct QuotaLedgerTests {
     private static func key(_ subject: String = "user:alice", _ window: QuotaKey.Window = .day) -> QuotaKey {
         QuotaKey(rule: "fair", subject: subject, unit: .requests, window: window)
@@ -34,7 +34,7 @@ struct QuotaLedgerTests {
         return taken
     }
 
-    @Test func oneNodeUsesWhatTheOthersDoNot() async {
+    @Test func oneNodeBorrowsWhatOthersDoNotUse() async {
         let ledgers = federation(3)
         let counters = ledgers.map { $0.counter(of: Self.key(), limit: 300, isShared: true) }
         let first = await take(350, of: counters[0])
@@ -52,7 +52,7 @@ struct QuotaLedgerTests {
         #expect(borrowed == lent)
     }
 
-    @Test func whoWaitsForANodeThatDoesNotAnswerIsRefusedInTime() async {
+    @Test func waitingForASilentNodeEndsAtTheDeadline() async {
         let (me, other) = (NodeID(site: "a", node: "n"), NodeID(site: "b", node: "n"))
         let ledger = QuotaLedger(me: me, isAlone: true)
         ledger.connect { _, _ in
@@ -68,7 +68,7 @@ struct QuotaLedgerTests {
         #expect(status.limit == 10)
     }
 
-    @Test func whatIsNoQuestionIsRefused() async {
+    @Test func invalidLoanRequestsAreRejected() async {
         let ledger = QuotaLedger()
         for text in ["", "{}", #"{"number":-1,"isNew":true,"wants":[]}"#] {
             let peer = NodeID(site: "b", node: "n")
@@ -77,7 +77,7 @@ struct QuotaLedgerTests {
         }
     }
 
-    @Test("Of one key there is one count, whatever limits it is asked for with")
+    @Test("A key has one count, whatever its limit")
     func oneCount() {
         let ledger = QuotaLedger()
         let wall = QuotaLedger.wall
@@ -93,7 +93,7 @@ struct QuotaLedgerTests {
         }
     }
 
-    @Test("A budget of 0 lets nothing pass, here or in the federation", arguments: [true, false])
+    @Test("A limit of 0 rejects everything, shared or not", arguments: [true, false])
     func nothing(isShared: Bool) {
         let counter = QuotaLedger().counter(of: Self.key(), limit: 0, isShared: isShared)
         for amount in 0...1 {
@@ -104,7 +104,7 @@ struct QuotaLedgerTests {
         }
     }
 
-    @Test("The day's counts are there after a restart; the minute's after one in good order", arguments: [true, false])
+    @Test("Daily counts survive any restart, and per-minute counts a clean one", arguments: [true, false])
     func restart(isComplete: Bool) {
         let ledger = QuotaLedger()
         let minute = QuotaWindows(at: QuotaLedger.wall).minute
@@ -124,7 +124,7 @@ struct QuotaLedgerTests {
         }
     }
 
-    @Test("Counters that somebody holds, and the fullest, outlive any number of others")
+    @Test("Referenced counters and the fullest ones are not evicted")
     func manyKeys() {
         var settings = QuotaSettings()
         settings.maxKeys = 64

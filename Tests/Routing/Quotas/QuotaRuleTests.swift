@@ -5,7 +5,7 @@ import Testing
 
 private let alice = RequestUser(
     UserIdentity(subject: "9c8f", username: "alice@anl.gov", domain: "anl.gov", groups: ["g1"]))
-/// As a site tells of them that may speak for some domains alone.
+/// The user as asserted by a site that may vouch for only some domains.
 private let assertedUser = RequestUser(
     {
         var identity = alice.identity
@@ -61,11 +61,11 @@ private let cases: [SubjectCase] = [
     SubjectCase(name: "other peers", rule: QuotaRule(name: "r", peers: ["gamma"]), request: foreign, subject: nil),
 ]
 
-@Test(arguments: cases) func whomARequestIsCountedFor(_ row: SubjectCase) {
+@Test(arguments: cases) func subjectOfARequest(_ row: SubjectCase) {
     #expect(row.rule.subject(of: row.request, at: "alpha") == row.subject)
 }
 
-@Test func whatIsOnlyGuessedFitsIntoAnyLimit() {
+@Test func theExpectedAmountIsCappedAtTheLimit() {
     let guessed = TokenEstimate(expected: 1100, minimum: 100)
     #expect(guessed.within(2000) == 1100 && guessed.within(500) == 500 && guessed.within(50) == 100)
 }

@@ -26,7 +26,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         } catch { return error }
     }
 
-    /// What is left now of the least of the counts in a unit that a request met.
+    /// The lowest remaining amount among a reservation's counters of one unit.
     private func left(_ reservation: QuotaReservation, _ unit: QuotaKey.Unit) -> Int? {
         reservation.meters.compactMap { meter in
             guard case .counted(let counter, unit, _) = meter.count else { return nil }
@@ -34,8 +34,8 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         }.min()
     }
 
-    /// A user's own batch leaves a quarter of each limit to what they wait for.
-    @Test func linesOfBatchesLeaveSome() async throws {
+    /// Batches leave a quarter of each limit for interactive requests.
+    @Test func batchRequestsLeaveHeadroom() async throws {
         let rules = QuotaRules(
             [QuotaRule(name: "user", each: .user, requestsPerMinute: 8)], site: "alpha", ledger: QuotaLedger())
         func takes(leavesHeadroom: Bool) async -> Bool {
@@ -49,22 +49,21 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(await !takes(leavesHeadroom: false))
     }
 
-    /// A line that needs more than it may leave is not put off for ever.
-    @Test func aLineOfABatchMayTakeAllOfAnUntouchedLimit() async throws {
+    /// Otherwise a large batch request would never run.
+    @Test func aBatchRequestMayUseAllOfAnUnusedLimit() async throws {
         let rules = QuotaRules([QuotaRule(name: "all", tokensPerMinute: 100)], site: "alpha", ledger: QuotaLedger())
         let tokens = TokenEstimate(expected: 90, minimum: 90)
         #expect(try await rules.take(request(), tokens, leavesHeadroom: true, now: now, deadline: .max) != nil)
     }
 
-    /// What is known only when it is over counts all the same.
-    @Test func whatIsChargedLaterIsSpent() async throws {
+    @Test func deferredChargesCount() async throws {
         let rules = QuotaRules([QuotaRule(name: "all", tokensPerDay: 1000)], site: "alpha", ledger: QuotaLedger())
         rules.charge(950, for: "a", otherwise: request(), now: now)
         #expect(await refusal(rules, 51) != nil)
         #expect(await refusal(rules, 50) == nil)
     }
 
-    @Test func whatOneRuleTookIsGivenBackWhenAnotherRefuses() async throws {
+    @Test func aRefusalReturnsWhatOtherRulesReserved() async throws {
         let rules = QuotaRules(
             [
                 QuotaRule(name: "wide", each: .user, requestsPerMinute: 10, tokensPerMinute: 1000, concurrentRequests: 2),
@@ -89,7 +88,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(left(first, .requests) == 9)
     }
 
-    @Test func requestsUnderWayAreCountedUntilTheyEnd() async throws {
+    @Test func inFlightRequestsCountUntilTheyEnd() async throws {
         let rules = QuotaRules(
             [QuotaRule(name: "one", each: .user, concurrentRequests: 1)], site: "alpha", ledger: QuotaLedger())
         let first = try #require(try await take(rules))
@@ -102,7 +101,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         second.settle(0)
     }
 
-    @Test func rulesAreReplacedAndWhatWasCountedStays() async throws {
+    @Test func countsSurviveReplacingTheRules() async throws {
         let rules = QuotaRules(
             [QuotaRule(name: "all", requestsPerMinute: 3)], site: "alpha", ledger: QuotaLedger())
         try #require(try await take(rules)).settle(100)
@@ -114,7 +113,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(try await take(rules) == nil)
     }
 
-    @Test func whatNeverPassesIsNotToldToComeAgain() async throws {
+    @Test func permanentRefusalsHaveNoRetryAfter() async throws {
         let none = QuotaRules([QuotaRule(name: "none", requestsPerMinute: 0)], site: "alpha", ledger: QuotaLedger())
         let refused = try #require(await refusal(none))
         #expect(refused.retryAfterMilliseconds == nil && refused.code == "insufficient_quota")
@@ -125,7 +124,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
     }
 
     @Test(
-        "each of these is counted by itself: the rule, and who comes second",
+        "each user, key, project and model has its own count",
         arguments: [
             (.user, QuotaRequest(user: bob, key: "k1", project: "p1", model: "m1")),
             (.key, QuotaRequest(user: carol, key: "k2", project: "p1", model: "m1")),
@@ -152,7 +151,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         await #expect(throws: QuotaRefusal.self) { _ = try await take(rules, alike) }
     }
 
-    @Test func eachPeerHasItsShareAndTheSitesOwnUsersNone() async throws {
+    @Test func peerQuotasArePerSiteAndExemptLocalUsers() async throws {
         let rules = QuotaRules(
             [QuotaRule(name: "guests", each: .peer, tokensPerMinute: 100)], site: "alpha", ledger: QuotaLedger())
         for peer in ["beta", "gamma"] {
@@ -167,7 +166,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(try await take(rules) == nil)
     }
 
-    @Test func manyAtOnceGetNoMoreThanThereIs() async {
+    @Test func concurrentRequestsDoNotExceedTheLimit() async {
         let rules = QuotaRules(
             [QuotaRule(name: "r", each: .user, tokensPerMinute: 1000, concurrentRequests: 15)], site: "alpha",
             ledger: QuotaLedger())
@@ -178,7 +177,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(granted == 11)
     }
 
-    @Test func whatIsSharedIsCountedAsShared() async throws {
+    @Test func sharedRulesUseSharedCounters() async throws {
         for isShared in [false, true] {
             let rules = QuotaRules(
                 [QuotaRule(name: "r", tokensPerMinute: 1000, isShared: isShared)], site: "alpha", ledger: QuotaLedger())
@@ -191,7 +190,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         }
     }
 
-    @Test func aUserToldAnewMeetsTheSameCounts() async throws {
+    @Test func equalIdentitiesShareCounts() async throws {
         let groups = (0..<500).map { "g\($0)" }
         func assertedRequest(_ groups: [String]) -> QuotaRequest {
             QuotaRequest(user: RequestUser(UserIdentity(subject: "9c8f", username: "a", groups: groups)), model: "m")
@@ -207,7 +206,7 @@ private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@a
         #expect(try await take(rules, assertedRequest(groups)) != nil)
     }
 
-    @Test func aKeyHasALimitOfItsOwn() async throws {
+    @Test func aKeyHasItsOwnLimit() async throws {
         let rules = QuotaRules([], site: "alpha", ledger: QuotaLedger())
         #expect(try await take(rules) == nil)
         let keyed = QuotaRequest(user: alice, key: "k1", keyTokensPerDay: 250, model: "m")

@@ -44,7 +44,7 @@ import Testing
         #expect(ring.latest(-1).trails.isEmpty)
     }
 
-    @Test func tellsWhatIsNewSinceAnId() {
+    @Test func listsTrailsSinceAnID() {
         let ring = ReceiptRing(limits: limits { $0.count = 4 })
         #expect(ring.since(0, atMost: 3).trails.isEmpty && ring.since(0, atMost: 3).next == 1)
         for number in 1...6 { add(ring, "r\(number)") }
@@ -64,7 +64,7 @@ import Testing
         #expect(ring.find(requestID: "r1") == nil)
     }
 
-    @Test func aUserIsForgotten() {
+    @Test func purgingAUserRemovesTheirTrails() {
         let ring = ReceiptRing(limits: limits { $0.count = 4 })
         for number in 1...6 { add(ring, "r\(number)", candidates(3), user: number % 2 == 0 ? "alice" : "bob") }
         #expect(ring.purge(user: "alice") == [4, 6] && ring.purge(user: "alice").isEmpty)
@@ -95,7 +95,7 @@ import Testing
         #expect(ring.latest(10).trails.map(\.requestID) == ["small"])
     }
 
-    @Test func aListThatManyShareIsCountedOnce() {
+    @Test func aSharedCandidateListIsCountedOnce() {
         let ring = ReceiptRing(limits: limits { $0.count = 100 })
         let shared = candidates(20)
         add(ring, "first", shared)
@@ -111,15 +111,14 @@ import Testing
         #expect(ring.size.bytes == empty)
     }
 
-    /// Once the ring is full, who adds a trail goes on with the storage of one that left.
-    @Test func storageGoesRound() {
+    @Test func evictedStorageIsReused() {
         let ring = ReceiptRing(limits: limits { $0.count = 16 })
         for number in 0..<16 { add(ring, "r\(number)", candidates(30)) }
         let back = add(ring, "more", candidates(30))
         #expect(back.samples.capacity >= 30 && back.samples.isEmpty && back.requestID.isEmpty)
     }
 
-    @Test(arguments: [0, 0.01, 0.3, 1]) func theShareIsHandedOn(share: Double) {
+    @Test(arguments: [0, 0.01, 0.3, 1]) func theSampledShareIsPersisted(share: Double) {
         let onPersist = Locked(0)
         let ring = ReceiptRing(limits: limits { $0.sampledShare = share }, firstID: 77) { _ in onPersist.withLock { $0 += 1 }
         }
@@ -128,7 +127,7 @@ import Testing
         #expect((expected * 0.9...expected * 1.1).contains(Double(onPersist.withLock { $0 })))
     }
 
-    @Test func whatWasAmissIsAlwaysHandedOn() {
+    @Test func failuresAreAlwaysPersisted() {
         let onPersist = Locked<[String]>([])
         let ring = ReceiptRing(limits: limits { $0.sampledShare = 0 }) { trail in
             onPersist.withLock { $0.append("\(trail.requestID) \(trail.id) \(trail.candidates.count)") }
@@ -139,7 +138,7 @@ import Testing
         #expect(onPersist.withLock { $0 } == ["bad 2 3", "cut 3 3"])
     }
 
-    @Test func manyAtOnce() async {
+    @Test func concurrentAdditions() async {
         let ring = ReceiptRing(limits: limits { $0.count = 64 })
         let shared = candidates(5)
         await withTaskGroup(of: Void.self) { group in

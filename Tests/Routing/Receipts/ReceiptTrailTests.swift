@@ -16,7 +16,7 @@ import Testing
         }
     }
 
-    private func begun(_ candidates: [Candidate]) -> ReceiptTrail {
+    private func startedTrail(_ candidates: [Candidate]) -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
             requestID: RequestID("req_1"), user: "alice", entry: NodeID(site: "here", node: "h1"),
@@ -32,8 +32,8 @@ import Testing
         return trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: now, random: &random)
     }
 
-    @Test func aFailoverIsToldWhole() throws {
-        var trail = begun(candidates(2))
+    @Test func aFailoverIsFullyRecorded() throws {
+        var trail = startedTrail(candidates(2))
         var attemptPlan = AttemptPlan()
         let first = try #require(step(&trail, &attemptPlan))
         trail.tries = 1
@@ -55,8 +55,8 @@ import Testing
         #expect(trail.isNoteworthy)
     }
 
-    @Test func whatWasOutIsNamedWithItsReason() throws {
-        var trail = begun(candidates(3) { $0 == 1 ? .dead : .alive })
+    @Test func excludedCandidatesHaveAReason() throws {
+        var trail = startedTrail(candidates(3) { $0 == 1 ? .dead : .alive })
         var attemptPlan = AttemptPlan()
         _ = step(&trail, &attemptPlan)
         let receipt = trail.receipt(Choice())
@@ -68,8 +68,8 @@ import Testing
         #expect(decision.steps[0].loads.map { $0 == nil } == [false, true, false])
     }
 
-    @Test func itNamesEveryKeyAndTheUnknownIsNull() throws {
-        var trail = begun(candidates(2) { _ in .dead })
+    @Test func unknownValuesAreEncodedAsNull() throws {
+        var trail = startedTrail(candidates(2) { _ in .dead })
         var attemptPlan = AttemptPlan()
         #expect(step(&trail, &attemptPlan) == nil)
         trail.outcome = "failed: no site is currently running m"
@@ -86,9 +86,9 @@ import Testing
         #expect(candidate["score"] is NSNull && candidate["excluded"] as? String == "the node is dead")
     }
 
-    /// Nothing that a server answered stays behind: it is the user's.
-    @Test func ofAnAnswerNothingIsKept() throws {
-        var trail = begun(candidates(1))
+    /// Response content belongs to the user.
+    @Test func noResponseContentIsStored() throws {
+        var trail = startedTrail(candidates(1))
         var attemptPlan = AttemptPlan()
         _ = step(&trail, &attemptPlan)
         var failure = RoutingFailure(.unreachable, status: 500, "the server at site s0 answered 500")
@@ -98,7 +98,7 @@ import Testing
         #expect(!text.contains("secret") && !text.contains("97, 32, 115"))
     }
 
-    @Test func whatNobodyMissesIsNoTrouble() {
+    @Test func onlyTroubledRequestsAreNoteworthy() {
         func trail(_ edit: (inout ReceiptTrail) -> Void) -> ReceiptTrail {
             var trail = ReceiptTrail()
             trail.outcome = "answered"
@@ -114,8 +114,8 @@ import Testing
         #expect(trail { $0.outcome = "interrupted: why" }.isNoteworthy)
     }
 
-    @Test func aWayWithoutEndIsCutAndStillSound() {
-        var trail = begun(candidates(3))
+    @Test func marksAreCappedAndTheDecisionStaysValid() {
+        var trail = startedTrail(candidates(3))
         for _ in 0..<(ReceiptTrail.maxMarks + 20) {
             var attemptPlan = AttemptPlan()
             #expect(step(&trail, &attemptPlan) != nil)
@@ -125,9 +125,9 @@ import Testing
         #expect(trail.receipt(Choice()).decision?.isInRange == true)
     }
 
-    /// A cold start, or a broken answer: other candidates, of another number.
-    @Test func itGoesOnAmongOthers() throws {
-        var trail = begun(candidates(5))
+    /// As after a cold start or a broken stream.
+    @Test func aTrailContinuesWithOtherCandidates() throws {
+        var trail = startedTrail(candidates(5))
         var attemptPlan = AttemptPlan()
         let first = try #require(step(&trail, &attemptPlan))
         trail.ended(.interrupted("it died"), now: 3_000)
@@ -153,7 +153,7 @@ import Testing
     }
 
     @Test func clearingKeepsTheStorageAndNothingElse() {
-        var trail = begun(candidates(40))
+        var trail = startedTrail(candidates(40))
         var attemptPlan = AttemptPlan()
         _ = step(&trail, &attemptPlan)
         let (samples, marks) = (trail.samples.capacity, trail.marks.capacity)

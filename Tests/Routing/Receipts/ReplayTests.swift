@@ -6,8 +6,8 @@ import Testing
 
 @testable import Routing
 
-private final class Over: Sendable {
-    let isSaid = Atomic<Bool>(false)
+private final class Flag: Sendable {
+    let isSet = Atomic<Bool>(false)
 }
 
 @Suite struct ReplayTests {
@@ -30,8 +30,8 @@ private final class Over: Sendable {
         }
     }
 
-    /// A test that replays nothing but empty journeys would prove nothing.
-    @Test func theSituationsAreOfEveryKind() throws {
+    /// Replaying only trivial decisions would prove nothing.
+    @Test func theSituationsCoverEveryReason() throws {
         var reasons: Set<RouteReason> = []
         var longest = 0
         var (queued, none, excluded) = (0, 0, 0)
@@ -53,15 +53,14 @@ private final class Over: Sendable {
         #expect(longest >= 6 && queued > 100 && none > 100 && excluded > 1000)
     }
 
-    /// What is written down is what decides: other numbers give other picks.
-    @Test func otherNumbersGiveOtherPicks() throws {
+    @Test func changedLoadsChangeThePicks() throws {
         var (changed, tried) = (0, 0)
         for seed in UInt64(0)..<1000 {
             var situation = Situation(seed: seed)
             var decision = try #require(situation.run().receipt(situation.choice).decision)
             guard let picked = decision.steps[0].picked, picked.reason == .spill, !picked.queues else { continue }
             tried += 1
-            // Heard just now, and full.
+            // Reported just now as full.
             decision.steps[0].loads[picked.index]?.running += 10_000
             let now = decision.steps[0].now
             decision.steps[0].loads[picked.index]?.heard = now
@@ -70,8 +69,7 @@ private final class Over: Sendable {
         #expect(tried > 50 && changed == tried)
     }
 
-    /// Loads that others change all the time: what is written down is still what was seen.
-    @Test func whatIsWrittenIsWhatWasSeen() {
+    @Test func replayMatchesDespiteConcurrentLoadUpdates() {
         let candidates = (0..<6).map { index in
             Candidate(
                 node: NodeID(site: "s\(index)", node: "n1"), isLocal: false, nodeState: .alive, isDraining: false,
@@ -79,11 +77,11 @@ private final class Over: Sendable {
         }
         let now: UInt64 = 1_000_000_000_000
         let needs = RequestNeeds(model: "m")
-        let isOver = Over()
+        let done = Flag()
         // A thread of its own: all that tasks have may be busy.
         Thread.detachNewThread {
             var random = SplitMix64(seed: 1)
-            while !isOver.isSaid.load(ordering: .relaxed) {
+            while !done.isSet.load(ordering: .relaxed) {
                 let load = candidates[Int(random.next() % 6)].load
                 load.update(slots: 8, running: Int(random.next() % 10), waiting: 0, now: now)
             }
@@ -102,43 +100,43 @@ private final class Over: Sendable {
             let step = trail.next(&attemptPlan, Choice(), for: needs, now: now, random: &random)
             if trail.receipt(Choice()).decision?.replay() != [step] { different += 1 }
         }
-        isOver.isSaid.store(true, ordering: .relaxed)
+        done.isSet.store(true, ordering: .relaxed)
         #expect(different == 0)
     }
 
-    /// What is read may come from anywhere.
-    @Test func whatIsNotSoundIsNotReplayed() throws {
+    /// Receipts are untrusted input.
+    @Test func invalidDecisionsAreNotReplayed() throws {
         var situation = Situation(seed: 4)
         let good = try #require(situation.run().receipt(situation.choice).decision)
         #expect(good.isInRange)
-        func spoiled(_ edit: (inout Decision) -> Void) -> Decision {
+        func modified(_ edit: (inout Decision) -> Void) -> Decision {
             var decision = good
             edit(&decision)
             return decision
         }
         let bad = [
-            spoiled { $0.version += 1 },
-            spoiled { $0.steps[0].loads.append(nil) },
-            spoiled { $0.steps[0].loads = [] },
-            spoiled { $0.steps[0].excluded = [] },
-            spoiled { $0.places += Array(repeating: $0.places[0], count: 64) },
-            spoiled { $0.steps += Array(repeating: $0.steps[0], count: 40) },
-            spoiled { $0.settings.loadHalfLife = 0 },
-            spoiled { $0.settings.refusalSeconds = .nan },
-            spoiled { $0.settings.promptTokensPerSecond = 0 },
-            spoiled {
+            modified { $0.version += 1 },
+            modified { $0.steps[0].loads.append(nil) },
+            modified { $0.steps[0].loads = [] },
+            modified { $0.steps[0].excluded = [] },
+            modified { $0.places += Array(repeating: $0.places[0], count: 64) },
+            modified { $0.steps += Array(repeating: $0.steps[0], count: 40) },
+            modified { $0.settings.loadHalfLife = 0 },
+            modified { $0.settings.refusalSeconds = .nan },
+            modified { $0.settings.promptTokensPerSecond = 0 },
+            modified {
                 $0.steps[0].loads = $0.places.map { _ in
                     LiveLoad.Sample(slots: 1, running: 0, waiting: 0, meanFree: .infinity)
                 }
             },
-            spoiled {
+            modified {
                 let absurd = LiveLoad.Sample(slots: .min, running: .max, waiting: .max)
                 $0.steps[0].loads = Array(repeating: absurd, count: $0.places.count)
             },
         ]
         for decision in bad { #expect(!decision.isInRange && decision.replay().isEmpty && !decision.replaysTheSame) }
         // Numbers at the edge of what is sound are replayed without a trap.
-        let edges = spoiled {
+        let edges = modified {
             $0.settings.loadHalfLife = 1
             $0.settings.failureRest = .max
             $0.settings.slowStart = .max

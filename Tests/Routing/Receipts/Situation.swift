@@ -3,7 +3,7 @@ import Gossip
 
 @testable import Routing
 
-/// A request among candidates in any state, drawn from a seed, and what becomes of it.
+/// A random request and random candidates, drawn from a seed.
 struct Situation {
     private var random: SplitMix64
     var candidates: [Candidate] = []
@@ -55,7 +55,7 @@ struct Situation {
             node: NodeID(federation: federation, site: "s\(index / 2)", node: "n\(index)"), isLocal: isLocal,
             nodeState: isLocal ? .alive : states[Int(random.next() % 8)], isDraining: random.next() % 12 == 0,
             variant: variant, load: LiveLoad())
-        if random.next() % 10 != 0 { hear(candidate) }
+        if random.next() % 10 != 0 { reportLoad(candidate) }
         if random.next() % 3 == 0 { candidate.load.setRoundTrip(seconds: Double.random(in: 0...0.3, using: &random)) }
         if random.next() % 8 == 0 {
             for _ in 0...(random.next() % 4) { candidate.load.failed(now: now - random.next() % 5_000_000_000) }
@@ -74,7 +74,7 @@ struct Situation {
         return candidate
     }
 
-    private mutating func hear(_ candidate: Candidate) {
+    private mutating func reportLoad(_ candidate: Candidate) {
         let slots = Int(random.next() % 40)
         let running = Int(random.next() % UInt64(slots + 3))
         let waiting = running >= slots ? Int(random.next() % 9) : 0
@@ -90,7 +90,7 @@ struct Situation {
         for _ in 0..<(random.next() % 3) { candidate.load.recordStart(now: now - random.next() % 9_000_000_000) }
     }
 
-    /// The request's way to its end, as the router would go it, with other requests in between.
+    /// Runs the request as the router would, while other requests change the loads.
     mutating func run() -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
@@ -117,13 +117,13 @@ struct Situation {
             case .refused where !step.queues:
                 trail.bounces += 1
                 attemptPlan.refused(step.index)
-                hear(candidates[step.index])
+                reportLoad(candidates[step.index])
             default:
                 attemptPlan.failed(step.index)
                 candidates[step.index].load.failed(now: now)
             }
             let other = candidates[Int(random.next() % UInt64(candidates.count))]
-            hear(other)
+            reportLoad(other)
         }
         trail.outcome = "failed: nothing was left"
         // A few go on, among others and anew: after a cold start, or with a broken answer.

@@ -2,9 +2,9 @@ import Testing
 
 @testable import Routing
 
-@Suite("What a client has of a stream")
-struct AnswerSoFarTests {
-    private func answer(_ fields: String = "") throws -> PartialResponse {
+@Suite("Partial responses")
+struct PartialResponseTests {
+    private func partial(_ fields: String = "") throws -> PartialResponse {
         let body = Array(#"{"messages":[{"role":"user","content":"a"}]\#(fields)}"#.utf8)
         return try #require(body.withUnsafeBytes { PartialResponse(of: $0) })
     }
@@ -15,35 +15,35 @@ struct AnswerSoFarTests {
     }
 
     /// What goes to the client.
-    private func take(_ answer: PartialResponse, _ events: String) -> (String, ReportedStreamFault?) {
-        let fault = Array(events.utf8).withUnsafeBytes { answer.take($0) }
-        let output = String(decoding: answer.output, as: UTF8.self)
-        answer.hasBegun = answer.hasBegun || !output.isEmpty
-        answer.sent()
+    private func take(_ partial: PartialResponse, _ events: String) -> (String, ReportedStreamFault?) {
+        let fault = Array(events.utf8).withUnsafeBytes { partial.take($0) }
+        let output = String(decoding: partial.output, as: UTF8.self)
+        partial.isHeadSent = partial.isHeadSent || !output.isEmpty
+        partial.sent()
         return (output, fault)
     }
 
     @Test("the first site's events pass as they are")
     func first() throws {
-        let answer = try answer()
+        let partial = try partial()
         let events =
             chunk(#"{"role":"assistant","content":""}"#) + ": comment\n\n" + chunk(#"{"content":"Hé \"x\""}"#)
             + "event: odd\ndata: {\"x\":1}\r\n\r\n" + chunk("{}", finish: #""stop""#) + "data: [DONE]\n\n"
-        let (output, fault) = take(answer, events)
+        let (output, fault) = take(partial, events)
         #expect(output == events)
         #expect(fault == nil)
-        #expect(answer.isFinished)
-        #expect(answer.tokens == 1)
+        #expect(partial.isFinished)
+        #expect(partial.tokens == 1)
     }
 
-    @Test("a later site's events become part of the same answer")
+    @Test("a later site's events become part of the same response")
     func later() throws {
-        let answer = try answer(#","max_tokens":9,"stream_options":{"include_usage":true}"#)
-        _ = take(answer, chunk(#"{"role":"assistant","content":"One"}"#) + chunk(#"{"content":" two"}"#))
-        answer.switchSite(at: "beta")
-        #expect(!answer.hasOutputFromCurrentSite)
+        let partial = try partial(#","max_tokens":9,"stream_options":{"include_usage":true}"#)
+        _ = take(partial, chunk(#"{"role":"assistant","content":"One"}"#) + chunk(#"{"content":" two"}"#))
+        partial.switchSite(at: "beta")
+        #expect(!partial.hasOutputFromCurrentSite)
         let (output, fault) = take(
-            answer,
+            partial,
             ": hello\n\n" + chunk(#"{"role":"assistant","content":null}"#, id: "b")
                 + chunk(#"{"content":" three"}"#, id: "b")
                 + chunk("{}", id: "b", finish: #""length""#)
@@ -55,15 +55,15 @@ struct AnswerSoFarTests {
                 + chunk("{}", finish: #""length""#)
                 + #"data: {"id":"a","created":1,"model":"m","choices":[],"usage":{"prompt_tokens":10,"completion_tokens":9,"total_tokens":19}}"#
                 + "\n\ndata: [DONE]\n\n")
-        #expect(answer.tokens == 3)
-        #expect(answer.tokensDelivered == 3)
+        #expect(partial.tokens == 3)
+        #expect(partial.tokensDelivered == 3)
     }
 
-    @Test("a node's word that the stream broke is kept from the client; what came before it is not")
+    @Test("a node's interruption event is withheld, and earlier events pass")
     func reportedStreamFaultIsWithheld() throws {
-        let answer = try answer()
+        let partial = try partial()
         let (output, fault) = take(
-            answer,
+            partial,
             chunk(#"{"content":"One"}"#)
                 + #"data: {"error":{"message":"why","type":"mesh_stream_interrupted","param":null,"code":"upstream_stalled","site":"b"}}"#
                 + "\n\n" + chunk(#"{"content":"more"}"#))
@@ -72,36 +72,36 @@ struct AnswerSoFarTests {
     }
 
     @Test(
-        "a server's own errors, of whatever shape",
+        "server errors of any format are faults",
         arguments: [#"{"message":"m"}"#, #""text""#, "{}", #"{"code":7,"type":[]}"#])
     func errors(_ error: String) throws {
-        let (output, fault) = take(try answer(), #"data: {"error":\#(error)}"# + "\n\n")
+        let (output, fault) = take(try partial(), #"data: {"error":\#(error)}"# + "\n\n")
         #expect(output.isEmpty)
         #expect(fault?.code == "upstream_error")
     }
 
     @Test(
-        "what text cannot say ends the hope of going on, and still passes",
+        "non-text deltas pass but prevent resuming",
         arguments: [
             #"{"reasoning_content":"hm"}"#, #"{"tool_calls":[{"index":0}]}"#, #"{"refusal":"no"}"#,
             #"{"content":[{"type":"text"}]}"#,
         ])
     func unfit(_ delta: String) throws {
-        let answer = try answer()
-        let (output, fault) = take(answer, chunk(delta))
+        let partial = try partial()
+        let (output, fault) = take(partial, chunk(delta))
         #expect(output == chunk(delta))
         #expect(fault == nil)
-        #expect(!answer.canResume)
+        #expect(!partial.canResume)
     }
 
     @Test(
-        "what is no event of a chat",
+        "invalid events prevent resuming",
         arguments: ["data: nonsense\n\n", "data: {\"a\":1,\ndata: \"b\":2}\n\n", "data: [1]\n\n"])
     func strange(_ event: String) throws {
-        let first = try answer()
+        let first = try partial()
         #expect(take(first, event).0 == event)
         #expect(!first.canResume)
-        let later = try answer()
+        let later = try partial()
         _ = take(later, chunk(#"{"content":"One"}"#))
         later.switchSite(at: "beta")
         let (output, fault) = take(later, event)
@@ -109,53 +109,82 @@ struct AnswerSoFarTests {
         #expect(fault?.code == "continuation_unfit")
     }
 
-    @Test("no more text is kept than its limit; the stream goes on")
+    @Test("text over the limit prevents resuming but still passes")
     func limit() throws {
-        let answer = try answer()
+        let partial = try partial()
         let piece = String(repeating: "x", count: 1 << 16)
-        for _ in 0..<16 { _ = take(answer, chunk(#"{"content":"\#(piece)"}"#)) }
-        #expect(answer.canResume)
+        for _ in 0..<16 { _ = take(partial, chunk(#"{"content":"\#(piece)"}"#)) }
+        #expect(partial.canResume)
         let last = chunk(#"{"content":"y"}"#)
-        #expect(take(answer, last).0 == last)
-        #expect(!answer.canResume)
-        #expect(answer.splices(.lastMessage).isEmpty, "nothing is kept of it")
-        #expect(answer.tokensDelivered == 17)
+        #expect(take(partial, last).0 == last)
+        #expect(!partial.canResume)
+        #expect(partial.splices(.lastMessage).isEmpty, "nothing is kept of it")
+        #expect(partial.tokensDelivered == 17)
     }
 
-    @Test("it goes on three times at most")
+    @Test("a response is continued at most three times")
     func times() throws {
-        let answer = try answer()
-        _ = take(answer, chunk(#"{"content":"a"}"#))
+        let partial = try partial()
+        _ = take(partial, chunk(#"{"content":"a"}"#))
         for _ in 0..<3 {
-            #expect(answer.canResume)
-            answer.switchSite(at: "beta")
-            _ = take(answer, chunk(#"{"content":"b"}"#))
+            #expect(partial.canResume)
+            partial.switchSite(at: "beta")
+            _ = take(partial, chunk(#"{"content":"b"}"#))
         }
-        #expect(!answer.canResume)
+        #expect(!partial.canResume)
     }
 
-    @Test("a site that sends nothing has not gone on")
+    @Test("a site that sends nothing does not count as a continuation")
     func silent() throws {
-        let answer = try answer()
-        _ = take(answer, chunk(#"{"content":"a"}"#))
-        for _ in 0..<9 { answer.switchSite(at: "beta") }
-        #expect(answer.canResume)
+        let partial = try partial()
+        _ = take(partial, chunk(#"{"content":"a"}"#))
+        for _ in 0..<9 { partial.switchSite(at: "beta") }
+        #expect(partial.canResume)
     }
 
-    @Test("no more tokens than asked for, whatever the site sends")
+    @Test("tokens over the requested limit are dropped")
     func excess() throws {
-        let answer = try answer(#","max_tokens":3"#)
-        _ = take(answer, chunk(#"{"content":"a"}"#))
-        answer.switchSite(at: "beta")
-        for text in ["b", "c", "d"] { _ = take(answer, chunk(#"{"content":"\#(text)"}"#)) }
-        #expect(answer.tokens == 3)
+        let partial = try partial(#","max_tokens":3"#)
+        _ = take(partial, chunk(#"{"content":"a"}"#))
+        partial.switchSite(at: "beta")
+        for text in ["b", "c", "d"] { _ = take(partial, chunk(#"{"content":"\#(text)"}"#)) }
+        #expect(partial.tokens == 3)
     }
 
     @Test("a site's name cannot end its comment")
     func name() throws {
-        let answer = try answer()
-        _ = take(answer, chunk(#"{"content":"a"}"#))
-        answer.switchSite(at: "be\n\ndata: x")
-        #expect(take(answer, chunk(#"{"content":"b"}"#)).0.hasPrefix(": continued at site bedata: x\n\ndata: {"))
+        let partial = try partial()
+        _ = take(partial, chunk(#"{"content":"a"}"#))
+        partial.switchSite(at: "be\n\ndata: x")
+        #expect(take(partial, chunk(#"{"content":"b"}"#)).0.hasPrefix(": continued at site bedata: x\n\ndata: {"))
+    }
+}
+
+@Suite("Whitespace between two sites' text")
+struct WhitespaceOverlapTests {
+    @Test(
+        "trailing whitespace of JSON-escaped text",
+        arguments: [
+            ("a", "", 0), ("a ", " ", 1), (#"a\n"#, "\n", 2), (#"a\\n"#, "", 0), (#"a\\\n"#, "\n", 2),
+            (#"a \n\t "#, " \n\t ", 6),
+            (#"\n"#, "\n", 2), ("", "", 0), ("n", "", 0), (#"a\r\n"#, "\r\n", 4), (#"a\\ "#, " ", 1),
+        ])
+    func trailing(_ text: String, _ space: String, _ bytes: Int) {
+        let found = WhitespaceOverlap.trailingSpace(Array(text.utf8))
+        #expect(String(decoding: found.space, as: UTF8.self) == space)
+        #expect(found.bytes == bytes)
+    }
+
+    @Test(
+        "repeated whitespace is not sent twice",
+        arguments: [
+            (" ", [" world"], "world"), ("\n\n", [#"\n\n"#, "x"], "x"), ("\n\n", [#"\n"#, "x", #"\n"#], #"x\n"#),
+            (" ", ["x", " y"], "x y"), ("\n ", [#"\n"#, "  y"], " y"), ("", [" x"], " x"), ("  ", [" ", " ", " x"], " x"),
+            ("\t", [#"\\t"#], #"\\t"#),
+        ] as [(String, [String], String)])
+    func join(_ space: String, _ pieces: [String], _ expected: String) {
+        var overlap = WhitespaceOverlap(Array(space.utf8))
+        let joined = pieces.flatMap { overlap.join(Array($0.utf8)) }
+        #expect(String(decoding: joined, as: UTF8.self) == expected)
     }
 }

@@ -2,38 +2,38 @@ import Testing
 
 @testable import Routing
 
-@Suite("A request whose answer goes on")
+@Suite("Requests that continue a response")
 struct ResumePlanTests {
-    private func made(
-        _ body: String, text: String = "So", tokens: Int = 1, style: PrefixStyle = .lastMessage, most: Int? = nil
+    private func spliced(
+        _ body: String, text: String = "So", tokens: Int = 1, style: PrefixStyle = .lastMessage, tokenCap: Int? = nil
     ) throws -> String {
         let bytes = Array(body.utf8)
         let plan = try #require(bytes.withUnsafeBytes { ResumePlan($0) })
-        let splices = plan.splices(text: Array(text.utf8), tokens: tokens, style: style, tokenCap: most)
+        let splices = plan.splices(text: Array(text.utf8), tokens: tokens, style: style, tokenCap: tokenCap)
         return String(decoding: bytes.withUnsafeBytes { splices.applied(in: $0) }, as: UTF8.self)
     }
 
-    @Test("what was delivered becomes a last message; all else stays to the byte")
+    @Test("the delivered text becomes a final message, and the rest is unchanged")
     func message() throws {
         let body = #" { "model":"m" , "messages" : [ {"role":"user","content":"a]\"b"} ] ,"seed" : 7 }"#
         #expect(
-            try made(body)
+            try spliced(body)
                 == #" { "model":"m" , "messages" : [ {"role":"user","content":"a]\"b"} ,{"role":"assistant","content":"So"}] ,"seed" : 7 }"#
         )
         #expect(
-            try made(body, style: .fields)
+            try spliced(body, style: .fields)
                 == #" {"continue_final_message":true,"add_generation_prompt":false, "model":"m" , "messages" : [ {"role":"user","content":"a]\"b"} ,{"role":"assistant","content":"So"}] ,"seed" : 7 }"#
         )
     }
 
-    @Test("nothing delivered: the request as it was")
+    @Test("the request is unchanged if nothing was delivered")
     func nothing() throws {
         let body = #"{"model":"m","messages":[{"role":"user","content":"a"}],"max_tokens":9}"#
-        #expect(try made(body, text: "", tokens: 0, style: .fields) == body)
+        #expect(try spliced(body, text: "", tokens: 0, style: .fields) == body)
     }
 
     @Test(
-        "fewer tokens are asked for, one at least",
+        "the token limit is reduced, but not below one",
         arguments: [
             (#""max_tokens":9"#, 4, nil, #""max_tokens":5"#),
             (#""max_completion_tokens": 9"#, 12, nil, #""max_completion_tokens": 1"#),
@@ -41,20 +41,21 @@ struct ResumePlanTests {
             (#""max_tokens":null"#, 4, nil, #""max_tokens":null"#), (#""max_tokens":9"#, 2, 1, #""max_tokens":1"#),
             (#""max_tokens": null"#, 2, 1, #""max_tokens": 1"#),
         ] as [(String, Int, Int?, String)])
-    func limits(_ asked: String, _ tokens: Int, _ most: Int?, _ expected: String) throws {
+    func limits(_ asked: String, _ tokens: Int, _ tokenCap: Int?, _ expected: String) throws {
         let body = #"{"messages":[{"role":"user","content":"a"}],\#(asked)}"#
-        let made = try made(body, tokens: tokens, most: most)
-        #expect(made == #"{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"So"}],\#(expected)}"#)
+        let spliced = try spliced(body, tokens: tokens, tokenCap: tokenCap)
+        #expect(spliced == #"{"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"So"}],\#(expected)}"#)
     }
 
-    @Test("where the end alone is wanted, one token is asked for")
+    @Test("one token is requested if only the end is missing")
     func endOnly() throws {
-        let made = try made(#"{"messages":[{"role":"user","content":"a"}]}"#, most: 1)
-        #expect(made == #"{"max_tokens":1,"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"So"}]}"#)
+        let spliced = try spliced(#"{"messages":[{"role":"user","content":"a"}]}"#, tokenCap: 1)
+        #expect(
+            spliced == #"{"max_tokens":1,"messages":[{"role":"user","content":"a"},{"role":"assistant","content":"So"}]}"#)
     }
 
     @Test(
-        "what cannot go on",
+        "fields that prevent resuming",
         arguments: [
             #""n":2"#, #""n":1.0"#, #""tools":[{"type":"function"}]"#, #""functions":[{}]"#, #""logprobs":true"#,
             #""top_logprobs":2"#,
@@ -70,7 +71,7 @@ struct ResumePlanTests {
     }
 
     @Test(
-        "what asks for nothing special goes on",
+        "fields that allow resuming",
         arguments: [
             #""n":1"#, #""tools":[]"#, #""tools":null"#, #""logprobs":false"#, #""response_format":null"#, #""stop":["x"]"#,
             #""temperature":0.5"#, #""stream_options":{"include_usage":true}"#, #""tool_choice":"none""#,
@@ -81,7 +82,7 @@ struct ResumePlanTests {
     }
 
     @Test(
-        "messages that an answer cannot be put behind",
+        "message lists that cannot be continued",
         arguments: [
             "[]", #"[{"role":"user","content":"a"},{"role":"assistant","content":"b"}]"#, "[1]", #""text""#, "{}",
             #"[{"role":"user","content":"a"},{"r\u006fle":"assist\u0061nt","content":"b"}]"#,

@@ -1,3 +1,5 @@
+import Synchronization
+@testable import Transport
 import Gossip
 import Testing
 import Transport
@@ -8,7 +10,7 @@ import Transport
     private let a = NodeID(site: "a", node: "1")
     private let b = NodeID(site: "b", node: "1")
 
-    @Test func nodesAreBoundedEachAndTogether() {
+    @Test func idleConnectionsAreBoundedPerNodeAndInTotal() {
         let broker = RelayBroker(RelayNodeSettings(parkedPerNode: 2, maxIdleConnections: 3))
         let links = [
             ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: a), ReverseConnection(node: b),
@@ -37,8 +39,7 @@ import Transport
         #expect(broker.figures().totalSplices == 4)
     }
 
-    /// What died while it waited is passed over; without any, the caller is told at once.
-    @Test func theDeadArePassedOver() async {
+    @Test func deadConnectionsAreSkipped() async {
         let broker = RelayBroker()
         let links = [ReverseConnection(node: a), ReverseConnection(node: a)]
         for link in links { #expect(broker.register(link)) }
@@ -48,8 +49,7 @@ import Transport
         #expect(broker.figures().idleConnections.isEmpty)
     }
 
-    /// A claim at the very moment when the wait ends is not lost.
-    @Test func aClaimIsSeenWheneverItComes() async {
+    @Test func aClaimBetweenWaitsIsNotLost() async {
         let link = ReverseConnection(node: a)
         let parking = OneShotWaiter()
         #expect(link.beginWait(with: parking))
@@ -60,5 +60,38 @@ import Transport
         #expect(await link.claim() == nil)
         link.end(nil)
         #expect(await claimed == nil)
+    }
+}
+
+/// A dialer whose first relays fail during the handshake.
+private final class FailingRelays: StreamDialer {
+    private let address: SocketAddress
+    private let code: TransportError.Code
+    private let left: Atomic<Int>
+
+    init(_ address: SocketAddress, lost: Int, _ code: TransportError.Code) {
+        self.address = address
+        self.code = code
+        left = Atomic(lost)
+    }
+
+    func dial(with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
+        -> Transport.Stream
+    {
+        guard left.subtract(1, ordering: .relaxed).newValue < 0 else { throw TransportError(code, "the carrier is gone") }
+        return try await connect(dialer.loop, to: address, for: client, deadline: deadline)
+    }
+}
+
+@Suite struct RelayLossTests {
+    @Test(
+        "an unsent request is retried over another relay", arguments: [TransportError.Code.handshakeCut, .tls],
+        0...3)
+    func another(code: TransportError.Code, lost: Int) async throws {
+        let node = try await ColdNode([Servers.nonStreamed]) { .over(FailingRelays($0, lost: lost, code)) }
+        defer { node.stop() }
+        node.set(.running)
+        let text = await node.send(stream: false, waits: 0)
+        #expect(text.hasPrefix(lost < 3 ? "HTTP/1.1 200 " : "HTTP/1.1 502 "), "\(text)")
     }
 }

@@ -2,7 +2,7 @@ import Testing
 
 @testable import Routing
 
-@Suite("How long a first byte is waited for")
+@Suite("First-byte timeout")
 struct FirstByteRuleTests {
     private static let second: UInt64 = 1_000_000_000
     private let configured = 300 * Self.second
@@ -15,24 +15,24 @@ struct FirstByteRuleTests {
         return estimate
     }
 
-    private func firstByteTimeout(_ estimate: FirstByteEstimate, tokens: Int = 100, line: UInt64 = 0) -> Double {
+    private func firstByteTimeout(_ estimate: FirstByteEstimate, tokens: Int = 100, queueTime: UInt64 = 0) -> Double {
         let firstByteTimeout = FirstByteRule().firstByteTimeout(
-            estimate, promptTokens: tokens, line: line, configured: configured)
+            estimate, promptTokens: tokens, queueTime: queueTime, configured: configured)
         return Double(firstByteTimeout) / 1e9
     }
 
-    @Test("unmeasured, or hardly: two minutes, and more for a long prompt", arguments: 0...4)
+    @Test("with few samples it is two minutes, and more for a long prompt", arguments: 0...4)
     func unmeasured(_ count: Int) {
         let few = measured(Array(repeating: 0.1, count: count))
         #expect(abs(firstByteTimeout(few) - 120.1) < 1e-6 && abs(firstByteTimeout(few, tokens: 10_000) - 130) < 1e-6)
         #expect(firstByteTimeout(few, tokens: .max) == 300)
     }
 
-    @Test("an answer in one piece is left later: a longer one has longer")
-    func whole() {
+    @Test("for non-streamed responses it grows with their length")
+    func nonStreamed() {
         let times = measured([10, 10, 10, 10, 10], tokens: 500)
         func firstByteTimeout(_ tokens: Int, _ estimate: FirstByteEstimate) -> UInt64 {
-            FirstByteRule.whole.firstByteTimeout(estimate, promptTokens: tokens, line: 0, configured: configured)
+            FirstByteRule.nonStreamed.firstByteTimeout(estimate, promptTokens: tokens, queueTime: 0, configured: configured)
                 / Self.second
         }
         #expect(
@@ -42,7 +42,7 @@ struct FirstByteRuleTests {
     }
 
     @Test(
-        "four times what was measured, two seconds at least, as much as is configured at most",
+        "it is four times the measurement, between two seconds and the configured timeout",
         arguments: [
             (0.0, 2.0), (0.1, 2), (0.5, 2), (1, 4), (20, 80), (74, 296), (76, 300), (86_400, 300), (1e300, 300), (-5, 2),
         ])
@@ -51,21 +51,21 @@ struct FirstByteRuleTests {
     }
 
     @Test(
-        "a longer prompt has longer; a shorter one has no less",
+        "a longer prompt raises it, and a shorter one does not lower it",
         arguments: [(100, 4.0), (10, 4), (0, 4), (-7, 4), (200, 8), (1_000, 40), (100_000, 300), (.max, 300)])
     func prompt(_ tokens: Int, _ expected: Double) {
         #expect(abs(firstByteTimeout(measured(Array(repeating: 1, count: 5)), tokens: tokens) - expected) < 1e-6)
     }
 
     @Test(
-        "what stands in line has as long as it may stand there",
+        "the allowed queue time is added",
         arguments: [(0, 4.0), (30, 34), (400, 300)] as [(UInt64, Double)])
-    func line(_ seconds: UInt64, _ expected: Double) {
-        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), line: seconds * Self.second) == expected)
-        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), line: .max) == 300)
+    func queueTime(_ seconds: UInt64, _ expected: Double) {
+        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), queueTime: seconds * Self.second) == expected)
+        #expect(firstByteTimeout(measured(Array(repeating: 1, count: 5)), queueTime: .max) == 300)
     }
 
-    @Test("a slow answer counts at once, quick ones as time goes by")
+    @Test("a slow response counts at once, and fast ones gradually")
     func peak() {
         var estimate = measured([1, 1, 1, 1, 10])
         #expect(estimate.seconds == 10)
@@ -77,7 +77,7 @@ struct FirstByteRuleTests {
         #expect(estimate.seconds < 1.01)
     }
 
-    @Test("what was left without a byte is not left as soon again")
+    @Test("a timeout raises the next one")
     func learns() {
         var estimate = measured([0.1, 0.1, 0.1, 0.1, 0.1])
         #expect(firstByteTimeout(estimate) == 2)
@@ -85,7 +85,7 @@ struct FirstByteRuleTests {
         #expect(firstByteTimeout(estimate) == 8)
     }
 
-    @Test("clocks of two loops that differ a little do no harm")
+    @Test("clock skew between event loops does no harm")
     func backwards() {
         var estimate = measured([1, 1, 1, 1, 1], every: 10 * Self.second)
         estimate.add(seconds: 0.5, promptTokens: 100, now: 3)

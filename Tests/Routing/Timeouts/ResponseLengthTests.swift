@@ -2,8 +2,8 @@ import Testing
 
 @testable import Routing
 
-@Suite struct AnswerLengthTests {
-    @Test func nearlyAllStayBelowIt() throws {
+@Suite struct ResponseLengthTests {
+    @Test func nearlyAllLengthsStayBelowTheEstimate() throws {
         var random = SplitMix64(seed: 7)
         var length = ResponseLength()
         for _ in 0..<500 { length.add(Int.random(in: 50...150, using: &random)) }
@@ -12,7 +12,7 @@ import Testing
         #expect(upperEstimate < 250)
     }
 
-    @Test func fewSayNothing() {
+    @Test func tooFewSamplesGiveNoEstimate() {
         var length = ResponseLength()
         for count in 1...ResponseLength.minSamples {
             #expect(length.upperEstimate == nil)
@@ -30,7 +30,7 @@ import Testing
         #expect(try #require(length.upperEstimate) < 1 << 27)
     }
 
-    @Test func eachUserAndModelHasItsOwn() {
+    @Test func estimatesArePerUserAndModel() {
         let lengths = ResponseLengthTable(count: 64)
         let (one, other) = (
             ResponseLengthTable.key(user: "alice", model: "m"), ResponseLengthTable.key(user: "alice", model: "n")
@@ -48,13 +48,13 @@ import Testing
             (#"{"text":"\"completion_tokens\":99","n":1}"#, nil), (#"{"completion_tokens":"#, nil),
             (#"{"completion_tokens":-4}"#, nil), (#"{"completion_tokens":99999999999999999999}"#, nil), ("", nil),
         ] as [(String, Int?)])
-    func anAnswerTellsItsLength(body: String, tokens: Int?) {
-        let notes = ResponseTap()
-        Array(body.utf8).withUnsafeBytes { notes.observe($0, now: 1) }
-        #expect(notes.reportedUsage.outputTokens == tokens)
+    func lengthComesFromReportedUsage(body: String, tokens: Int?) {
+        let tap = ResponseTap()
+        Array(body.utf8).withUnsafeBytes { tap.observe($0, now: 1) }
+        #expect(tap.reportedUsage.outputTokens == tokens)
     }
 
-    @Test func theSpeedIsThatOfLongAnswers() throws {
+    @Test func speedIgnoresShortResponses() throws {
         let speed = GenerationSpeed()
         speed.add(tokens: GenerationSpeed.minTokens - 1, seconds: 0.001)
         speed.add(tokens: 100, seconds: 0)

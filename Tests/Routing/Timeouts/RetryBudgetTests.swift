@@ -3,11 +3,11 @@ import Testing
 
 @testable import Routing
 
-@Suite("How often a node tries again")
+@Suite("Retry budget")
 struct RetryBudgetTests {
     private static let minute: UInt64 = 60_000_000_000
 
-    @Test("in a storm no more than a fifth of the requests, once the reserve is used up")
+    @Test("once the reserve is spent, a fifth of the requests are retried")
     func storm() {
         var budget = RetryBudget()
         var taken = 0
@@ -18,7 +18,7 @@ struct RetryBudgetTests {
         #expect((20_000...20_101).contains(taken))
     }
 
-    @Test("a node with few requests has a few tries a minute")
+    @Test("low traffic still earns a few retries per minute")
     func few() {
         var budget = RetryBudget()
         while budget.take(requests: 0, now: 0) {}
@@ -27,35 +27,35 @@ struct RetryBudgetTests {
         #expect((99...100).contains(taken))
     }
 
-    @Test("what is saved up is bounded, by time and by requests")
+    @Test("the balance is bounded")
     func bounded() {
         var budget = RetryBudget()
-        budget.settle(requests: 0, now: 1_000_000 * Self.minute)
+        budget.refill(requests: 0, now: 1_000_000 * Self.minute)
         #expect(budget.balance == 100)
-        budget.settle(requests: 1_000_000_000, now: 1_000_000 * Self.minute)
+        budget.refill(requests: 1_000_000_000, now: 1_000_000 * Self.minute)
         #expect(budget.balance == 1000)
-        budget.settle(requests: 1_000_000_000, now: 2_000_000 * Self.minute)
+        budget.refill(requests: 1_000_000_000, now: 2_000_000 * Self.minute)
         #expect(budget.balance == 1000)
     }
 
-    @Test("counts and clocks that go backwards give nothing")
+    @Test("counts and clocks that go backwards earn nothing")
     func backwards() {
         var budget = RetryBudget(now: Self.minute)
         while budget.take(requests: 10, now: Self.minute) {}
         for (requests, now) in [(0, 0), (0, Self.minute), (10, 0), (10, Self.minute)] {
-            let isPresent = budget.take(requests: requests, now: now)
-            #expect(!isPresent)
+            let isGranted = budget.take(requests: requests, now: now)
+            #expect(!isGranted)
         }
     }
 
-    @Test("the budget of all workers counts what it gives and what it does not")
+    @Test("the shared budget counts granted and denied retries")
     func shared() {
         let retries = SharedRetryBudget()
         for _ in 0..<10 { retries.recordStart() }
         for _ in 0..<200 { _ = retries.take(now: 0) }
         #expect(retries.taken.load(ordering: .relaxed) == 102)
         #expect(retries.denied.load(ordering: .relaxed) == 98)
-        #expect(!retries.hasAny(now: 0))
-        #expect(retries.hasAny(now: Self.minute))
+        #expect(!retries.hasRetry(now: 0))
+        #expect(retries.hasRetry(now: Self.minute))
     }
 }

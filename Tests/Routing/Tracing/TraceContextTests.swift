@@ -11,7 +11,7 @@ struct TraceContextTests {
     private func read(_ text: String) -> TraceContext? { Array(text.utf8).withUnsafeBytes { TraceContext($0) } }
 
     @Test(
-        "What is one is read, and written again",
+        "Valid headers are parsed and written back",
         arguments: [
             ("00-\(trace)-\(span)-01", true), ("00-\(trace)-\(span)-00", false), ("00-\(trace)-\(span)-ff", true),
             ("00-\(trace)-\(span)-02", false), ("01-\(trace)-\(span)-01", true), ("cc-\(trace)-\(span)-01-what-comes", true),
@@ -26,7 +26,7 @@ struct TraceContextTests {
     }
 
     @Test(
-        "What is none is not",
+        "Invalid headers are rejected",
         arguments: [
             "", "00", "00-\(trace)-\(span)", "00-\(trace)-\(span)-", "00-\(trace)-\(span)-1", "00-\(trace)-\(span)-01-",
             "00-\(trace)-\(span)-01.", "ff-\(trace)-\(span)-01", "0-\(trace)-\(span)-01", "cc-\(trace)-\(span)-01.what",
@@ -37,7 +37,7 @@ struct TraceContextTests {
         ])
     func invalid(text: String) { #expect(read(text) == nil) }
 
-    @Test("A request that belongs to no trace has one by its own id")
+    @Test("Without a traceparent, the request ID becomes the trace ID")
     func ofRequest() throws {
         let context = try #require(TraceContext(requestID: "req_\(Self.trace)"))
         #expect(context.traceID == Self.trace)

@@ -22,7 +22,7 @@ private func node(
     _ id: NodeID = gone, state: NodeState = .unreachable, draining: Bool = false, left: Bool = false,
     _ edit: (inout Variant) -> Void = { _ in }
 ) -> NodeView {
-    let heard = Instant(nanoseconds: 100 * second)
+    let reportedAt = Instant(nanoseconds: 100 * second)
     var variant = Variant(id: "m", state: .running, backend: "globusCompute", direct: offer())
     edit(&variant)
     return NodeView(
@@ -31,7 +31,8 @@ private func node(
             api: "http://127.0.0.1:2", mesh: "https://127.0.0.1:1", certificate: "", certificateExpires: 0, software: "1",
             draining: draining, left: left),
         catalog: Catalog(models: [variant]), load: nil, identityVersion: nil, catalogVersion: nil, loadVersion: nil,
-        lastContactAt: heard, loadReceivedAt: nil, exchangedAt: heard, roundTripSeconds: nil, stateSince: heard)
+        lastContactAt: reportedAt, loadReceivedAt: nil, exchangedAt: reportedAt, roundTripSeconds: nil,
+        stateSince: reportedAt)
 }
 
 /// A model that would run the requests; nothing is sent in these tests.
@@ -82,13 +83,13 @@ private let offers: [OfferCase] = [
 
 @Suite struct DirectRouteTests {
     @Test(arguments: offers)
-    func theSitesLastWordDecides(_ row: OfferCase) {
+    func theSitesLastRecordDecides(_ row: OfferCase) {
         #expect(direct([row.node]) == row.allowed)
     }
 
     /// Data that must not go through Globus Compute does not, whatever the site says of its model.
     @Test(arguments: [[DataPath.onSite, .peer], [.onSite, .peer, .globusCloud]], [DataPath.globusCloud, .onSite])
-    func dataGoesDirectlyOnlyWhereItMayPassTheCloud(_ paths: [DataPath], _ declaredPath: DataPath) {
+    func dataGoesDirectlyOnlyIfItMayPassThroughGlobus(_ paths: [DataPath], _ declaredPath: DataPath) {
         var needs = RequestNeeds(model: "m")
         let policy = DataPolicy(classes: [DataClass(name: "phi", paths: Set(paths))])
         needs.data = policy.demands(forwarded: ["phi"])
@@ -105,7 +106,7 @@ private let offers: [OfferCase] = [
         #expect(!direct([node()], at: 401))
     }
 
-    @Test func aNodeThatMayAnswerDecidesForItself() {
+    @Test func noDirectRouteWhileANodeMayRespond() {
         #expect(!direct([node(state: .alive)]))
         #expect(direct([node(state: .alive)], unreached: 1), "it could not be reached for this very request")
         #expect(!direct([node(), node(other, state: .alive)]))
@@ -113,7 +114,7 @@ private let offers: [OfferCase] = [
         #expect(!direct([node(), node(other, state: .left)]), "a site that leaves takes its offer with it")
     }
 
-    @Test func whatTheRequestNeedsHoldsHereToo() {
+    @Test func hardConstraintsApplyToDirectRoutes() {
         #expect(!direct([node()], needs: RequestNeeds(model: "m", sites: ["b"])))
         #expect(direct([node()], needs: RequestNeeds(model: "m", sites: ["c"])))
         let short = node { $0.contextTokens = .declared(100) }
@@ -122,7 +123,7 @@ private let offers: [OfferCase] = [
 
     @Test func usesAreKeptForTheSiteAndBounded() {
         let uses = DirectUses()
-        for number in 0..<1200 { uses.note(DirectUse(requestID: "\(number)", user: "u", model: "m", at: 1), of: "c") }
+        for number in 0..<1200 { uses.record(DirectUse(requestID: "\(number)", user: "u", model: "m", at: 1), of: "c") }
         let taken = uses.take(of: "c")
         #expect(taken.count == DirectUses.maxPerSite)
         #expect(taken.last?.requestID == "1199")

@@ -21,7 +21,7 @@ private func node(_ site: String, _ models: [Variant], linked: [String: [String]
 }
 
 @Suite struct LinkedFederationTests {
-    @Test func whatStaysAtItsSiteIsNeverOffered() {
+    @Test func localAndHighAssuranceModelsAreNeverOffered() {
         let link = LinkedFederation(federation: "south", offers: ["*"])
         let models = [variant("a"), variant("b") { $0.policy = "local" }, variant("c") { $0.highAssurance = true }]
         #expect([link].offered(of: models) == ["south": ["a"]])
@@ -53,7 +53,7 @@ private func node(_ site: String, _ models: [Variant], linked: [String: [String]
         #expect(list.nodes.first?.models.first?.access.map(\.name) == ["the link with south"])
     }
 
-    @Test func whatIsNotWantedIsNotTaken() throws {
+    @Test func onlyAgreedModelsAreAccepted() throws {
         let list = LinkList(
             federation: "south", vouches: ["*"],
             nodes: [

@@ -49,14 +49,14 @@ private func view(_ nodes: [NodeView]) -> MeshView { MeshView(at: Instant(nanose
         #expect(routing.routes["m"]?.candidates.map(\.node) == [b, c])
     }
 
-    @Test func noOtherSiteTakesANameFromOurOwnModels() {
+    @Test func otherSitesCannotTakeOverOurAliases() {
         var builder = builder()
         // Ours call it `m-alias`; b's node names a model of its own so.
         let sister = NodeID(site: me.site, node: "a2")
         let routing = builder.build(view([node(sister, ["m"]), node(b, ["m-alias", "n"])]), now: 10)
         #expect(routing.routes["m-alias"]?.candidates.map(\.node) == [sister])
         #expect(routing.models == ["m", "n"])
-        // What nobody here has goes by ids first.
+        // Among other sites' models, an ID takes precedence over an alias.
         let others = builder.build(view([node(c, ["m"]), node(b, ["m-alias"])]), now: 20)
         #expect(others.routes["m-alias"]?.candidates.map(\.node) == [b])
     }
@@ -74,7 +74,7 @@ private func view(_ nodes: [NodeView]) -> MeshView { MeshView(at: Instant(nanose
         #expect(second?.sample().sentSince == 0)
     }
 
-    @Test func whatIsGoneIsForgotten() {
+    @Test func removedModelsLoseTheirLoad() {
         var builder = builder()
         let first = builder.build(view([node(b, ["m"])]), now: 10).routes["m"]?.candidates[0].load
         let empty = builder.build(view([node(b, [])]), now: 20)

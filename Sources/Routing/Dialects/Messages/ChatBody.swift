@@ -6,7 +6,7 @@ import Base
 /// look complete. Fields that belong to neither API pass through, because inference servers have many of their own.
 struct ChatBody {
     private var generated: [WirePair] = []
-    private var passed: [WirePair] = []
+    private var passthrough: [WirePair] = []
     private let server: ServerTraits
     /// The parts of the request that have a fallback translation.
     private(set) var alternatives: LearnedRefusals.Kinds = []
@@ -46,7 +46,7 @@ struct ChatBody {
             }
             try take(name, pair.value, tools)
         }
-        if let user = root["metadata"]?["user_id"]?.text, !Self.namesMachine(user) { set("user", .string(user)) }
+        if let user = root["metadata"]?["user_id"]?.text, !Self.identifiesDevice(user) { set("user", .string(user)) }
         // A reasoning model thinks by default, and few servers accept a budget. Its chat template can turn thinking off.
         if root["thinking"]?["type"]?.text == "disabled", root["chat_template_kwargs"] == nil {
             set("chat_template_kwargs", .members(["enable_thinking": .bool(false), "thinking": .bool(false)]))
@@ -56,12 +56,12 @@ struct ChatBody {
     }
 
     /// Whether this is Claude Code's user id, which reveals the device, the account and the session.
-    private static func namesMachine(_ user: String) -> Bool { user.hasPrefix("{") || user.contains("_account_") }
+    private static func identifiesDevice(_ user: String) -> Bool { user.hasPrefix("{") || user.contains("_account_") }
 
     /// The body as JSON.
     var bytes: [UInt8] {
         let names = Set(generated.compactMap(\.key.text))
-        let rest = passed.filter { pair in pair.key.text.map { !names.contains($0) } ?? false }
+        let rest = passthrough.filter { pair in pair.key.text.map { !names.contains($0) } ?? false }
         return WireValue.dictionary(generated + rest).json
     }
 
@@ -72,7 +72,7 @@ struct ChatBody {
 
     mutating func remove(_ name: String) {
         generated.removeAll { $0.key.text == name }
-        passed.removeAll { $0.key.text == name }
+        passthrough.removeAll { $0.key.text == name }
     }
 
     private mutating func take(_ name: String, _ value: WireValue, _ tools: MessagesTools) throws(RoutingFailure) {
@@ -99,7 +99,7 @@ struct ChatBody {
             }
         case "compaction":
             throw .untranslatable(name, "conversations are not compacted here; ask the model for a summary instead")
-        default: passed.append(WirePair(name, value))
+        default: passthrough.append(WirePair(name, value))
         }
     }
 
@@ -143,7 +143,7 @@ struct ChatBody {
 
     /// Lowers `max_tokens` to what remains of the context. Anthropic's clients must send a limit, and send the largest that any model has.
     private mutating func limitTokens() {
-        guard let maxTokens = passed.first(where: { $0.key.text == "max_tokens" })?.value.integer else { return }
+        guard let maxTokens = passthrough.first(where: { $0.key.text == "max_tokens" })?.value.integer else { return }
         alternatives.insert(.tokenLimit)
         if server.choosesTokenLimit { return remove("max_tokens") }
         guard let context = server.contextTokens, maxTokens > context - promptTokens else { return }
@@ -159,8 +159,8 @@ extension RoutingFailure {
     /// The failure for a request that chat completions cannot express, or that is invalid in the Messages API.
     ///
     /// - Parameter fieldPath: The field's path in Anthropic's notation: `messages.0.content.1`.
-    static func untranslatable(_ fieldPath: String, _ why: String) -> RoutingFailure {
-        RoutingFailure(.unsupported, status: 400, "\(fieldPath): \(why)")
+    static func untranslatable(_ fieldPath: String, _ reason: String) -> RoutingFailure {
+        RoutingFailure(.unsupported, status: 400, "\(fieldPath): \(reason)")
     }
 }
 
@@ -173,23 +173,23 @@ struct MessagesTools {
 
     /// - Parameter loaded: Tools that the conversation has made callable. Of the deferred tools, only these are given to the model.
     init(_ root: WireValue, loaded: LoadedTools) throws(RoutingFailure) {
-        guard let given = root["tools"], !given.isNull else { return }
-        guard let tools = given.items else { throw .untranslatable("tools", "expected a list") }
-        let demanded = root["tool_choice"]?["type"]?.text == "tool" ? root["tool_choice"]?["name"]?.text : nil
+        guard let value = root["tools"], !value.isNull else { return }
+        guard let tools = value.items else { throw .untranslatable("tools", "expected a list") }
+        let requiredName = root["tool_choice"]?["type"]?.text == "tool" ? root["tool_choice"]?["name"]?.text : nil
         var deferred: [WireValue] = []
-        var hosted: (place: String, type: String)?
+        var hosted: (path: String, type: String)?
         var isSearchedByServer = false
         for (index, tool) in (tools + loaded.definitions).enumerated() {
             let type = tool["type"]?.text ?? "custom"
             guard let schema = type == "custom" ? tool["input_schema"] ?? Self.noParameters : Self.clientTool(type) else {
                 hosted = hosted ?? ("tools.\(index)", type)
                 if type.hasPrefix("tool_search") { isSearchedByServer = true }
-                if tool["name"]?.text == demanded, demanded != nil { throw Self.refusal("tools.\(index)", type) }
+                if tool["name"]?.text == requiredName, requiredName != nil { throw Self.refusal("tools.\(index)", type) }
                 continue
             }
             guard let name = tool["name"]?.text else { throw .untranslatable("tools.\(index).name", "expected a name") }
             let function = Self.function(name, tool, schema)
-            if tool["defer_loading"]?.truth == true, !loaded.names.contains(name), name != demanded {
+            if tool["defer_loading"]?.truth == true, !loaded.names.contains(name), name != requiredName {
                 deferred.append(function)
             } else {
                 functions.append(function)
@@ -198,14 +198,14 @@ struct MessagesTools {
         // Include the deferred tools if nothing else can load them.
         if functions.isEmpty || isSearchedByServer { functions += deferred }
         if functions.isEmpty, let hosted, root["tool_choice"]?["type"]?.text != "none" {
-            throw Self.refusal(hosted.place, hosted.type)
+            throw Self.refusal(hosted.path, hosted.type)
         }
     }
 
     private static let noParameters = WireValue.members(["type": .string("object"), "properties": .members([:])])
 
-    private static func refusal(_ place: String, _ type: String) -> RoutingFailure {
-        .untranslatable(place, "the tool \(type.prefix(100)) runs at Anthropic, not here; tools that you run yourself work")
+    private static func refusal(_ path: String, _ type: String) -> RoutingFailure {
+        .untranslatable(path, "the tool \(type.prefix(100)) runs at Anthropic, not here; tools that you run yourself work")
     }
 
     private static func function(_ name: String, _ tool: WireValue, _ schema: WireValue) -> WireValue {

@@ -64,7 +64,7 @@ struct ChatTurns {
 
     private mutating func addUser(_ content: WireValue, _ path: String) throws(RoutingFailure) {
         var messageContent = ChatContent()
-        var shown: [WireValue] = []
+        var resultImages: [WireValue] = []
         var hasResults = false
         if content.items == nil { try messageContent.add(content, path) }
         for (index, block) in (content.items ?? []).enumerated() {
@@ -86,13 +86,13 @@ struct ChatTurns {
                     "role": .string("tool"), "tool_call_id": block["tool_use_id"] ?? .null,
                     "content": .string((isError ? "Error: " : "") + result.text),
                 ]))
-            shown += result.images
+            resultImages += result.images
         }
         guard acceptsImages || messageContent.images.isEmpty else {
             throw .untranslatable(
                 path, "this model does not accept images: send text, or choose a model that has the capability images")
         }
-        messageContent.add(images: shown)
+        messageContent.add(images: resultImages)
         if !hasResults || !messageContent.isEmpty {
             list.append(.members(["role": .string("user"), "content": messageContent.value]))
         }
@@ -225,8 +225,8 @@ struct ChatContent {
             }
             url = "data:\(type);base64,\(data)"
         case "url":
-            guard let given = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
-            url = given
+            guard let sourceURL = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
+            url = sourceURL
         default: throw .untranslatable("\(path).source", "an image must come as base64 or url: file ids are not supported")
         }
         return .members(["type": .string("image_url"), "image_url": .members(["url": .string(url)])])

@@ -15,17 +15,17 @@ final class MessageRewriter: ResponseRewriter {
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
         guard let chat = try? WireJSON.parse(body), let choice = chat["choices"]?.items?.first,
-            let contentText = choice["message"], contentText.pairs != nil
+            let message = choice["message"], message.pairs != nil
         else { return fail("the server's response is not a chat completion") }
         if MessageStop.isAborted(choice) { return fail("the server aborted its response") }
-        let calls = contentText["tool_calls"]?.items ?? []
+        let calls = message["tool_calls"]?.items ?? []
         var content: [WireValue] = []
-        if let reasoning = contentText.reasoning {
+        if let reasoning = message.reasoning {
             content.append(
                 .members(["type": .string("thinking"), "thinking": .string(reasoning), "signature": .string("")]))
         }
         // Clients read the first block, so emit one even if it is empty.
-        if let text = contentText.contentText.map(head.withoutRepetition) ?? (calls.isEmpty && content.isEmpty ? "" : nil) {
+        if let text = message.contentText.map(head.withoutRepetition) ?? (calls.isEmpty && content.isEmpty ? "" : nil) {
             content.append(.members(["type": .string("text"), "text": .string(text)]))
         }
         for (index, call) in calls.enumerated() {
@@ -41,14 +41,14 @@ final class MessageRewriter: ResponseRewriter {
         return head.message(content, stop: stop, usage: usage, of: chat).json
     }
 
-    private func fail(_ why: String) -> [UInt8] {
-        fault = why
-        return Self.unreadable(why)
+    private func fail(_ message: String) -> [UInt8] {
+        fault = message
+        return Self.unreadable(message)
     }
 
     /// The error body that replaces a response which cannot be translated.
-    static func unreadable(_ why: String) -> [UInt8] {
-        Array(Dialect.anthropic.error(status: 502, type: "", code: "upstream_error", parameter: nil, message: why).utf8)
+    static func unreadable(_ message: String) -> [UInt8] {
+        Array(Dialect.anthropic.error(status: 502, type: "", code: "upstream_error", parameter: nil, message: message).utf8)
     }
 }
 
@@ -121,8 +121,8 @@ struct MessageStop: Equatable {
         case _ where callsTools: reason = "tool_use"
         default:
             // vLLM and SGLang report the matched string, each in its own field.
-            sequence = (choice["stop_reason"]?.text ?? choice["matched_stop"]?.text).flatMap { contentText in
-                stopSequences.first { $0 == contentText }
+            sequence = (choice["stop_reason"]?.text ?? choice["matched_stop"]?.text).flatMap { matched in
+                stopSequences.first { $0 == matched }
             }
             reason = sequence == nil ? "end_turn" : "stop_sequence"
         }

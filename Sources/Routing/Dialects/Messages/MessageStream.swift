@@ -19,22 +19,22 @@ struct MessageStream {
 
         var isTool: Bool { if case .tool = kind { true } else { false } }
         /// Whether the block can be closed once another one has begun.
-        var isWhole: Bool { !isTool || ToolArguments.isWhole(text) }
+        var isComplete: Bool { !isTool || ToolArguments.isComplete(text) }
     }
 
     private let head: MessageHead
     /// Maximum bytes buffered for unfinished blocks.
-    private let heldBytes: Int
+    private let maxBufferedBytes: Int
     private var output: [UInt8] = []
-    private var hasBegun = false
+    private var hasStarted = false
     /// Whether the stream has ended; further input is ignored.
-    private var isOver = false
+    private var hasEnded = false
     /// Unfinished blocks. The first is open at the client; the others wait for it to end.
     private var blocks: [Block] = []
-    private var held = 0
+    private var bufferedBytes = 0
     private var hasText = false
     /// The number of finished blocks.
-    private var ended = 0
+    private var finishedBlocks = 0
     /// The number of tool calls started.
     private var calls = 0
     /// The number of deltas, which approximates the output tokens if the server reports no usage.
@@ -43,15 +43,15 @@ struct MessageStream {
     private var last: WireValue?
     private var usage: MessageUsage?
 
-    init(_ head: MessageHead, heldBytes: Int = 32 << 20) {
+    init(_ head: MessageHead, maxBufferedBytes: Int = 32 << 20) {
         self.head = head
-        self.heldBytes = heldBytes
+        self.maxBufferedBytes = maxBufferedBytes
     }
 
     /// - Parameter events: Complete events only.
     mutating func take(_ events: UnsafeRawBufferPointer, into output: inout [UInt8]) {
         var events = EventData(events)
-        while !isOver, let event = events.next() {
+        while !hasEnded, let event = events.next() {
             if event.data != nil {
                 take(event.text)
             } else if !event.isBlank {
@@ -77,8 +77,8 @@ struct MessageStream {
     }
 
     private mutating func begin(of chunk: WireValue) {
-        guard !hasBegun else { return }
-        hasBegun = true
+        guard !hasStarted else { return }
+        hasStarted = true
         let usage = usage ?? MessageUsage(input: head.promptTokens, output: 0)
         write("message_start", ["message": head.message([], stop: nil, usage: usage, of: chunk)])
     }
@@ -89,7 +89,7 @@ struct MessageStream {
             add(hasText ? text : head.withoutRepetition(text), to: .text)
             hasText = true
         }
-        for call in delta["tool_calls"]?.items ?? [] where !isOver { take(call: call) }
+        for call in delta["tool_calls"]?.items ?? [] where !hasEnded { take(call: call) }
     }
 
     private mutating func add(_ text: String, to kind: Kind) {
@@ -125,7 +125,7 @@ struct MessageStream {
 
     private mutating func begin(_ kind: Kind) {
         blocks.append(Block(kind: kind))
-        if blocks.count == 1 { writeStart() } else { endWholeBlocks() }
+        if blocks.count == 1 { writeStart() } else { endCompleteBlocks() }
     }
 
     private mutating func add(_ text: String, at position: Int) {
@@ -134,27 +134,27 @@ struct MessageStream {
         // Keep all arguments to detect their end; other text is not needed once it is sent.
         if position == 0, !blocks[0].isTool { return }
         blocks[position].text += text
-        held += text.utf8.count
-        guard held <= heldBytes else {
-            return fail(FirstError(status: 502, message: "tool calls are larger than \(heldBytes) bytes"))
+        bufferedBytes += text.utf8.count
+        guard bufferedBytes <= maxBufferedBytes else {
+            return fail(FirstError(status: 502, message: "tool calls are larger than \(maxBufferedBytes) bytes"))
         }
-        if position == 0 { endWholeBlocks() }
+        if position == 0 { endCompleteBlocks() }
     }
 
     /// Closes complete blocks from the front while others are waiting.
-    private mutating func endWholeBlocks() {
-        while blocks.count > 1, blocks[0].isWhole { endFirst() }
+    private mutating func endCompleteBlocks() {
+        while blocks.count > 1, blocks[0].isComplete { endFirst() }
     }
 
     private mutating func endFirst() {
-        write("content_block_stop", ["index": .integer(Int64(ended))])
-        held -= blocks.removeFirst().text.utf8.count
-        ended += 1
+        write("content_block_stop", ["index": .integer(Int64(finishedBlocks))])
+        bufferedBytes -= blocks.removeFirst().text.utf8.count
+        finishedBlocks += 1
         guard let next = blocks.first else { return }
         writeStart()
         if !next.text.isEmpty { writeDelta(next.text, of: next.kind) }
         if next.isTool { return }
-        held -= next.text.utf8.count
+        bufferedBytes -= next.text.utf8.count
         blocks[0].text = ""
     }
 
@@ -166,7 +166,7 @@ struct MessageStream {
             case .tool(_, let id, let name):
                 .members(["type": .string("tool_use"), "id": .string(id), "name": .string(name), "input": .members([:])])
             }
-        write("content_block_start", ["index": .integer(Int64(ended)), "content_block": content])
+        write("content_block_start", ["index": .integer(Int64(finishedBlocks)), "content_block": content])
     }
 
     private mutating func writeDelta(_ text: String, of kind: Kind) {
@@ -177,17 +177,17 @@ struct MessageStream {
             case .tool: ("input_json_delta", "partial_json")
             }
         let delta = WireValue.dictionary([WirePair("type", .string(type)), WirePair(member, .string(text))])
-        write("content_block_delta", ["index": .integer(Int64(ended)), "delta": delta])
+        write("content_block_delta", ["index": .integer(Int64(finishedBlocks)), "delta": delta])
     }
 
     // MARK: End of stream
 
     private mutating func end() {
-        isOver = true
+        hasEnded = true
         guard let last else { return }
         if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its response")) }
         // Clients read the first block, so emit one even if it is empty.
-        if blocks.isEmpty, ended == 0 { begin(.text) }
+        if blocks.isEmpty, finishedBlocks == 0 { begin(.text) }
         while !blocks.isEmpty { endFirst() }
         let stop = MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
         write(
@@ -202,7 +202,7 @@ struct MessageStream {
     }
 
     private mutating func fail(_ error: FirstError) {
-        isOver = true
+        hasEnded = true
         let body = Dialect.anthropic.error(
             status: error.status, type: "", code: error.code, parameter: nil, message: error.message)
         output += Array("event: error\ndata: \(body)\n\n".utf8)

@@ -16,18 +16,18 @@ struct ResponseAssembler {
     private var model: String?
     private var usage = WireValue.null
     private var finishReason: String?
-    private var hasBegun = false
+    private var hasStarted = false
     /// Approximate memory used, in bytes: the text plus per-item overhead.
     private(set) var bytes = 0
 
     init(_ frame: ResponseFrame, tools: [String: ClientTool] = [:], isStream: Bool) {
         self.frame = frame
         self.tools = tools
-        events = ResponseEvents(areWanted: isStream)
+        events = ResponseEvents(isEnabled: isStream)
     }
 
     /// Whether the server has sent a finish reason.
-    var isWhole: Bool { finishReason != nil }
+    var isComplete: Bool { finishReason != nil }
 
     /// Consumes one chunk of a chat completion, or a complete one.
     mutating func take(_ chunk: WireValue) {
@@ -48,8 +48,8 @@ struct ResponseAssembler {
     }
 
     private mutating func begin() {
-        guard !hasBegun else { return }
-        hasBegun = true
+        guard !hasStarted else { return }
+        hasStarted = true
         let object = frame.object(.inProgress, model: model)
         events.add("created", ["response": object])
         events.add("in_progress", ["response": object])
@@ -241,9 +241,10 @@ struct ResponseItem {
     var status = ResponseFrame.Status.inProgress
 
     /// The event members that identify this item and its open part.
-    var place: [WirePair] {
-        let place = [WirePair("item_id", .string(id)), WirePair("output_index", .integer(Int64(index)))]
-        return parts.isEmpty ? place : place + [WirePair("content_index", .integer(Int64(parts.count - 1)))]
+    var locationMembers: [WirePair] {
+        let locationMembers = [WirePair("item_id", .string(id)), WirePair("output_index", .integer(Int64(index)))]
+        return parts.isEmpty
+            ? locationMembers : locationMembers + [WirePair("content_index", .integer(Int64(parts.count - 1)))]
     }
 
     var value: WireValue {
@@ -268,20 +269,20 @@ struct ResponseItem {
 /// Writes the events of a response's stream, numbered from 0.
 struct ResponseEvents {
     /// Whether events are recorded; false for a non-streamed response.
-    let areWanted: Bool
+    let isEnabled: Bool
     private var bytes: [UInt8] = []
     private var next: Int64 = 0
 
-    init(areWanted: Bool) { self.areWanted = areWanted }
+    init(isEnabled: Bool) { self.isEnabled = isEnabled }
 
     /// - Parameter item: The item that the event refers to; nil if it refers to the response or contains the whole item.
     mutating func add(
         _ type: String, on item: ResponseItem? = nil, _ members: @autoclosure () -> KeyValuePairs<String, WireValue>
     ) {
-        guard areWanted else { return }
+        guard isEnabled else { return }
         var head = [WirePair("type", .string("response.\(type)")), WirePair("sequence_number", .integer(next))]
         next += 1
-        if let item { head += item.place }
+        if let item { head += item.locationMembers }
         bytes += Array("event: response.\(type)\ndata: ".utf8)
         bytes += WireValue.dictionary(head + members().map { WirePair($0.key, $0.value) }).json
         bytes += Array("\n\n".utf8)

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 
 /// Stamps passing response objects, whichever server produced them, with what the entry node knows: whether the response is stored, its id, and
 /// the response it continues. Stores a response before the client receives it.
@@ -31,7 +30,7 @@ public final class ResponseRecorder: ResponseRewriter {
                 continue
             }
             let marked = mark(response)
-            if id != nil, Self.isWhole(marked) {
+            if id != nil, Self.isComplete(marked) {
                 last = (marked, root)
             } else {
                 output += Self.event(root, marked)
@@ -46,12 +45,12 @@ public final class ResponseRecorder: ResponseRewriter {
             return body
         }
         let marked = mark(response)
-        guard id != nil, Self.isWhole(marked) else { return marked.json }
+        guard id != nil, Self.isComplete(marked) else { return marked.json }
         last = (marked, nil)
         return []
     }
 
-    public func settle(_ output: inout [UInt8]) async {
+    public func finishPendingWork(_ output: inout [UInt8]) async {
         guard let (response, event) = last else { return }
         last = nil
         let finalResponse = await save(response) ? response : response.with("store", .bool(false))
@@ -70,13 +69,10 @@ public final class ResponseRecorder: ResponseRewriter {
         return Array("event: \(type)\ndata: ".utf8) + root.with("response", response).json + Array("\n\n".utf8)
     }
 
-    private static func isWhole(_ response: WireValue) -> Bool {
+    private static func isComplete(_ response: WireValue) -> Bool {
         ["completed", "incomplete"].contains(response["status"]?.text)
     }
 
     /// A quick filter, so that only a few events are parsed. Quotes inside strings are escaped, so a match can only be a member name.
-    private static func holdsResponse(_ data: UnsafeRawBufferPointer) -> Bool {
-        let mark: StaticString = "\"response\":"
-        return memmem(data.baseAddress, data.count, mark.utf8Start, mark.utf8CodeUnitCount) != nil
-    }
+    private static func holdsResponse(_ data: UnsafeRawBufferPointer) -> Bool { data.contains(text: "\"response\":") }
 }

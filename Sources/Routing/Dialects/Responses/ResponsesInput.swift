@@ -164,13 +164,6 @@ private struct ChatMessage {
     /// The id of the tool call that this message answers.
     var callID: WireValue?
 
-    init(role: String, content: WireValue?, reasoning: String? = nil, callID: WireValue? = nil) {
-        self.role = role
-        self.content = content
-        self.reasoning = reasoning
-        self.callID = callID
-    }
-
     var value: WireValue {
         var pairs = [WirePair("role", .string(role)), WirePair("content", content ?? .null)]
         if let reasoning, !reasoning.isEmpty { pairs.append(WirePair("reasoning_content", .string(reasoning))) }
@@ -205,14 +198,14 @@ enum ResponsesParts {
         guard let parts = content?.items else {
             throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
         }
-        var whole = ""
+        var joined = ""
         for (index, part) in parts.enumerated() {
             guard let text = text(of: part) else {
                 throw ResponsesTranslation.refusal("\(path)[\(index)]", "a message of this role can contain only text")
             }
-            whole += text
+            joined += text
         }
-        return whole
+        return joined
     }
 
     private static func text(of part: WireValue) -> String? {

@@ -51,19 +51,19 @@ struct ResponsesTools {
         functions.append(known.function(tool))
     }
 
-    private mutating func choose(_ wanted: WireValue) throws(RoutingFailure) {
-        if wanted.isNull { return }
-        if wanted.text != nil {
-            choice = wanted
+    private mutating func choose(_ toolChoice: WireValue) throws(RoutingFailure) {
+        if toolChoice.isNull { return }
+        if toolChoice.text != nil {
+            choice = toolChoice
             return
         }
-        let type = wanted["type"]?.text ?? ""
+        let type = toolChoice["type"]?.text ?? ""
         switch type {
-        case "function", "custom": choice = Self.function(Self.name(wanted))
+        case "function", "custom": choice = Self.function(Self.name(toolChoice))
         case "allowed_tools":
-            let names = (wanted["tools"]?.items ?? []).map(Self.name)
+            let names = (toolChoice["tools"]?.items ?? []).map(Self.name)
             functions.removeAll { !names.contains($0["function"]?["name"]?.text ?? "") }
-            choice = wanted["mode"]
+            choice = toolChoice["mode"]
         case _ where byName[type] != nil: choice = Self.function(type)
         default:
             throw ResponsesTranslation.refusal(
@@ -73,8 +73,9 @@ struct ResponsesTools {
         }
     }
 
-    private static func name(_ wanted: WireValue) -> String {
-        ClientTool.functionName(wanted["name"]?.text ?? wanted["type"]?.text ?? "", namespace: wanted["namespace"]?.text)
+    private static func name(_ toolChoice: WireValue) -> String {
+        ClientTool.functionName(
+            toolChoice["name"]?.text ?? toolChoice["type"]?.text ?? "", namespace: toolChoice["namespace"]?.text)
     }
 
     private static func function(_ name: String) -> WireValue {
@@ -166,8 +167,8 @@ struct ClientTool: Equatable {
             add("input", .string(arguments.isEmpty ? "" : Self.input(arguments)))
         case .builtIn(let builtIn):
             add("type", .string(builtIn.callType))
-            let given = ToolArguments.object(.string(arguments)).pairs ?? []
-            add(builtIn.member, given.reduce(builtIn.defaults) { $0.with($1.key.text ?? "", $1.value) })
+            let generated = ToolArguments.object(.string(arguments)).pairs ?? []
+            add(builtIn.member, generated.reduce(builtIn.defaults) { $0.with($1.key.text ?? "", $1.value) })
             if builtIn == .toolSearch { add("execution", .string("client")) }
         }
         if let namespace { add("namespace", .string(namespace)) }

@@ -1,5 +1,4 @@
 import Base
-import CLinux
 
 /// Translates an OpenAI Responses API request to chat completions, and the response back (platform.openai.com/docs/api-reference/responses).
 enum ResponsesTranslation {
@@ -8,7 +7,7 @@ enum ResponsesTranslation {
     ) throws(RoutingFailure) -> Translation {
         let request = try ResponsesRequest(root, server)
         let frame = ResponseFrame(
-            request: root, name: String(requestID.dropFirst(4)), createdAt: mesh_realtime_ns() / 1_000_000_000)
+            request: root, name: String(requestID.dropFirst(4)), createdAt: Router.nowSeconds)
         return Translation(
             body: request.chat.json, rewriter: ResponsesRewriter(frame, tools: request.tools),
             alternatives: request.alternatives)
@@ -78,9 +77,11 @@ struct ResponsesRequest {
         put("response_format", try format(input.configuration["text"]?["format"] ?? root["text"]?["format"]))
         let tools = try ResponsesTools(root, added: input.addedTools)
         self.tools = tools.byName
-        if !tools.functions.isEmpty { put("tools", .list(tools.functions)) }
-        // Servers reject `tool_choice` without tools.
-        if !tools.functions.isEmpty { put("tool_choice", tools.choice) }
+        if !tools.functions.isEmpty {
+            put("tools", .list(tools.functions))
+            // Servers reject `tool_choice` without tools.
+            put("tool_choice", tools.choice)
+        }
         let logprobs = root["top_logprobs"]?.integer ?? 0
         let includes = root["include"]?.items?.contains { $0.text == "message.output_text.logprobs" } ?? false
         if logprobs > 0 || includes {
@@ -124,9 +125,9 @@ final class ResponsesRewriter: ResponseRewriter {
     private let frame: ResponseFrame
     private let tools: [String: ClientTool]
     private let maxBytes: Int
-    private var assembly: ResponseAssembler
+    private var streamAssembler: ResponseAssembler
     /// Whether the stream has ended; further input is ignored.
-    private var isOver = false
+    private var hasEnded = false
 
     /// - Parameters:
     ///   - tools: The request's tools, by the names that the model sees.
@@ -135,49 +136,50 @@ final class ResponsesRewriter: ResponseRewriter {
         self.frame = frame
         self.tools = tools
         self.maxBytes = maxBytes
-        assembly = ResponseAssembler(frame, tools: tools, isStream: true)
+        streamAssembler = ResponseAssembler(frame, tools: tools, isStream: true)
     }
 
-    private var now: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
+    private var now: UInt64 { Router.nowSeconds }
 
     func rewrite(events bytes: UnsafeRawBufferPointer, into output: inout [UInt8]) {
         var events = EventData(bytes)
-        while !isOver, let event = events.next() {
+        while !hasEnded, let event = events.next() {
             guard let data = event.data else {
                 if !event.isBlank { output.append(contentsOf: event.bytes) }
                 continue
             }
             if data.elementsEqual("[DONE]".utf8) {
-                isOver = true
+                hasEnded = true
                 // A stream without a finish reason was truncated; omitting the final event signals that to the client.
-                if assembly.isWhole { _ = assembly.finish(now: now) }
+                if streamAssembler.isComplete { _ = streamAssembler.finish(now: now) }
             } else if let chunk = try? WireJSON.parse(Array(data)) {
                 if let error = FirstError(event: chunk) {
-                    isOver = true
-                    _ = assembly.fail(error.message, code: BrokenStream.code(error.code))
+                    hasEnded = true
+                    _ = streamAssembler.fail(error.message, code: BrokenStream.code(error.code))
                 } else {
-                    assembly.take(chunk)
+                    streamAssembler.take(chunk)
                 }
             }
-            if assembly.bytes > maxBytes, !isOver {
-                isOver = true
-                _ = assembly.fail("the response is larger than \(maxBytes) bytes")
+            if streamAssembler.bytes > maxBytes, !hasEnded {
+                hasEnded = true
+                _ = streamAssembler.fail("the response is larger than \(maxBytes) bytes")
             }
-            output += assembly.events.take()
+            output += streamAssembler.events.take()
         }
     }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
         var limits = ParseLimits()
         limits.bytes = body.count
-        guard let answer = try? WireJSON.parse(body, limits: limits), answer["choices"]?.items?.isEmpty == false else {
+        guard let completion = try? WireJSON.parse(body, limits: limits), completion["choices"]?.items?.isEmpty == false
+        else {
             let error = WireValue.members([
                 "code": .string("server_error"), "message": .string("the server's response is not a chat completion"),
             ])
             return frame.object(.failed, model: nil, error: error).json
         }
-        var whole = ResponseAssembler(frame, tools: tools, isStream: false)
-        whole.take(answer)
-        return whole.finish(now: now).json
+        var assembler = ResponseAssembler(frame, tools: tools, isStream: false)
+        assembler.take(completion)
+        return assembler.finish(now: now).json
     }
 }

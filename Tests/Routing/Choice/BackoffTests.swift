@@ -3,52 +3,53 @@ import Testing
 
 @testable import Routing
 
-@Suite struct CircuitTests {
+@Suite struct BackoffTests {
     private typealias Case = ChoiceCase
     private let choice = Choice()
 
-    private func rests(_ site: Candidate, at seconds: Double) -> Bool {
+    private func isInBackoff(_ site: Candidate, at seconds: Double) -> Bool {
         choice.isInBackoff(site.load.sample(), now: Case.at(seconds))
     }
 
-    @Test func eachFailureMoreDoublesTheRestUpToItsLimit() {
+    @Test func backoffDoublesUpToItsLimit() {
         let site = Case.site("a")
         var now = 1000.0
-        for rest in [2.0, 4, 8, 16, 32, 64, 64, 64] {
+        for backoff in [2.0, 4, 8, 16, 32, 64, 64, 64] {
             site.load.failed(now: Case.at(now))
-            #expect(rests(site, at: now) && rests(site, at: now + rest - 0.001))
-            #expect(!rests(site, at: now + rest))
-            now += rest
+            #expect(isInBackoff(site, at: now) && isInBackoff(site, at: now + backoff - 0.001))
+            #expect(!isInBackoff(site, at: now + backoff))
+            now += backoff
         }
         site.load.succeeded(now: Case.at(now))
-        #expect(!rests(site, at: now))
+        #expect(!isInBackoff(site, at: now))
         site.load.failed(now: Case.at(now))
-        #expect(!rests(site, at: now + 2), "a success makes it the first failure again")
+        #expect(!isInBackoff(site, at: now + 2), "a success makes it the first failure again")
     }
 
-    /// A site that is back a moment later would be left alone for a minute, because it was well used when it died.
-    @Test func whatOneDeathTakesIsOneFailure() {
+    /// Otherwise a busy site that restarts quickly would be in backoff for a minute.
+    @Test func oneCrashCountsAsOneFailure() {
         let site = Case.site("a")
         for _ in 0..<20 { site.load.failed(now: Case.at(1000), startedAt: Case.at(990)) }
-        // Those in line there fail one after the other.
+        // Its queued requests fail one after the other.
         for second in 0..<10 { site.load.failed(now: Case.at(1000.1 + Double(second)), startedAt: Case.at(999.9)) }
-        #expect(rests(site, at: 1001.9) && !rests(site, at: 1002))
+        #expect(isInBackoff(site, at: 1001.9) && !isInBackoff(site, at: 1002))
         site.load.failed(now: Case.at(1002.1), startedAt: Case.at(1002))
-        #expect(rests(site, at: 1006) && !rests(site, at: 1006.1), "who asked since then has found something out")
+        #expect(
+            isInBackoff(site, at: 1006) && !isInBackoff(site, at: 1006.1), "who asked since then has found something out")
     }
 
-    @Test func afterItsRestOneRequestFindsOut() {
+    @Test func oneRequestProbesAfterTheBackoff() {
         let site = Case.site("a")
         for second in [1000.0, 1002] { site.load.failed(now: Case.at(second)) }
-        #expect(!rests(site, at: 1006))
+        #expect(!isInBackoff(site, at: 1006))
         site.load.recordStart(now: Case.at(1006))
-        #expect(rests(site, at: 1006.5), "another would fail as well")
-        #expect(!rests(site, at: 1008), "but a lost one does not shut it out for ever")
+        #expect(isInBackoff(site, at: 1006.5), "another would fail as well")
+        #expect(!isInBackoff(site, at: 1008), "but a lost one does not shut it out for ever")
         site.load.succeeded(now: Case.at(1006.7))
-        #expect(!rests(site, at: 1006.8))
+        #expect(!isInBackoff(site, at: 1006.8))
     }
 
-    @Test func whatHasComeBackIsGivenMoreByAndBy() {
+    @Test func aRecoveredSiteGetsASlowStart() {
         let site = Case.site("a")
         func chance(at seconds: Double) -> Double { choice.chance(site.load.sample(), now: Case.at(seconds)) }
         let whole = chance(at: 1000)
@@ -65,11 +66,10 @@ import Testing
         #expect(chance(at: 1040) > whole * 0.99)
     }
 
-    /// It tells of free slots and refuses all the same: found out, and then left alone for longer and longer.
-    @Test func oneThatAlwaysRefusesAndSaysItIsIdleIsFoundOut() {
+    @Test func refusingWhileReportingFreeSlotsCausesBackoff() {
         let liar = Case.site("liar", roundTrip: 0.001)
         let honest = Case.site("honest", running: 5, roundTrip: 0.08)
-        var asked = 0
+        var attempts = 0
         for step in 0..<6000 {
             let now = 1000 + Double(step) * 0.1
             for site in [liar, honest] {
@@ -77,22 +77,22 @@ import Testing
             }
             let picked = Case.pick([liar, honest], RequestNeeds(model: "m"), at: now, seed: UInt64(step))
             guard picked?.index == 0 else { continue }
-            asked += 1
+            attempts += 1
             liar.load.recordStart(now: Case.at(now))
             liar.load.update(slots: 10, running: 0, waiting: 0, now: Case.at(now))
             liar.load.refused(now: Case.at(now))
             liar.load.ended(reported: false)
         }
-        #expect(asked < 25, "of 6000 requests in ten minutes")
+        #expect(attempts < 25, "of 6000 requests in ten minutes")
     }
 
-    @Test func honestRefusalsAreNoFailures() {
+    @Test func refusalsWhileFullAreNotFailures() {
         let site = Case.site("a")
         for second in 0..<100 {
             site.load.update(slots: 10, running: 10, waiting: 0, now: Case.at(1000 + Double(second)))
             site.load.refused(now: Case.at(1000 + Double(second)))
         }
-        #expect(!rests(site, at: 1099))
+        #expect(!isInBackoff(site, at: 1099))
         // A slot that came free between the refusal and its report, now and then.
         for second in 0..<20 {
             site.load.update(slots: 10, running: 9, waiting: 0, now: Case.at(1100 + Double(second)))
@@ -100,6 +100,39 @@ import Testing
             site.load.update(slots: 10, running: 10, waiting: 0, now: Case.at(1100.5 + Double(second)))
             site.load.refused(now: Case.at(1100.5 + Double(second)))
         }
-        #expect(!rests(site, at: 1120))
+        #expect(!isInBackoff(site, at: 1120))
+    }
+}
+
+private typealias Case = ChoiceCase
+
+/// A site that reports free slots but responds late.
+@Suite struct LateSiteTests {
+    private func picks(_ candidates: [Candidate], at seconds: Double) -> [Int] {
+        (1...50).compactMap { Case.pick(candidates, Case.needs { _ in }, at: seconds, seed: $0)?.index }
+    }
+
+    @Test func aSlowSiteIsAvoidedDespiteItsLoadReport() {
+        let liar = Case.site("liar", roundTrip: 0.01)
+        let honest = Case.site("honest", running: 5, roundTrip: 0.05)
+        #expect(picks([liar, honest], at: 1001).allSatisfy { $0 == 0 })
+        liar.load.firstByte.add(seconds: 9, promptTokens: 100, now: Case.at(1001))
+        #expect(picks([liar, honest], at: 1001).allSatisfy { $0 == 1 })
+    }
+
+    @Test func thePenaltyDecaysSlowly() {
+        let liar = Case.site("liar", roundTrip: 0.01)
+        let honest = Case.site("honest", running: 5, roundTrip: 0.25)
+        liar.load.firstByte.add(seconds: 3, promptTokens: 100, now: Case.at(1001))
+        for seconds in [1001, 1060] { #expect(picks([liar, honest], at: Double(seconds)).allSatisfy { $0 == 1 }) }
+        #expect(picks([liar, honest], at: 1900).contains(0))
+    }
+
+    /// A long prompt takes long anywhere.
+    @Test func promptProcessingTimeIsNotPenalized() {
+        let far = Case.site("far", roundTrip: 0.2)
+        let near = Case.site("near", roundTrip: 0.01)
+        near.load.firstByte.add(seconds: 6, promptTokens: 30_000, now: Case.at(1001))
+        #expect(picks([far, near], at: 1001).allSatisfy { $0 == 1 })
     }
 }

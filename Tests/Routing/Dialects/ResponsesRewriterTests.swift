@@ -10,8 +10,8 @@ private func rewriter() throws -> any ResponseRewriter {
 }
 
 /// What a client gets of a server's whole answer.
-private func response(_ answer: String) throws -> WireValue {
-    try WireJSON.parse(try rewriter().rewrite(body: Array(answer.utf8), status: 200))
+private func response(_ body: String) throws -> WireValue {
+    try WireJSON.parse(try rewriter().rewrite(body: Array(body.utf8), status: 200))
 }
 
 private func chunk(_ delta: String, reason: String? = nil, more: String = "") -> String {
@@ -21,9 +21,9 @@ private func chunk(_ delta: String, reason: String? = nil, more: String = "") ->
 
 /// The events that a client gets, and what comes beside them.
 private func events(
-    _ stream: [String], by given: (any ResponseRewriter)? = nil
+    _ stream: [String], by custom: (any ResponseRewriter)? = nil
 ) throws -> (events: [WireValue], rest: String) {
-    let rewriter = try given ?? rewriter()
+    let rewriter = try custom ?? rewriter()
     var output: [UInt8] = []
     for part in stream { Array(part.utf8).withUnsafeBytes { rewriter.rewrite(events: $0, into: &output) } }
     var events: [WireValue] = []
@@ -46,8 +46,8 @@ private func names(_ events: [WireValue]) -> [String] {
     events.map { String(($0["type"]?.text ?? "").dropFirst("response.".count)) }
 }
 
-@Suite struct ResponsesAnswerTests {
-    @Test func aWholeAnswer() throws {
+@Suite struct ResponsesRewriterTests {
+    @Test func aCompleteResponse() throws {
         let found = try response(
             #"{"model":"served","choices":[{"index":0,"finish_reason":"tool_calls","message":{"role":"assistant","#
                 + #""reasoning_content":"Hm.","content":"Hi.","tool_calls":[{"id":"c1","type":"function","#
@@ -76,21 +76,21 @@ private func names(_ events: [WireValue]) -> [String] {
         ("length", "incomplete", "max_output_tokens"), ("content_filter", "incomplete", "content_filter"),
         ("stop", "completed", nil), ("tool_calls", "completed", nil),
     ])
-    func ends(_ reason: String, _ status: String, _ why: String?) throws {
+    func finishReasonsMapToStatuses(_ reason: String, _ status: String, _ incompleteReason: String?) throws {
         let found = try response(#"{"choices":[{"message":{"content":"Hi"},"finish_reason":"\#(reason)"}]}"#)
-        #expect(found["status"]?.text == status && found["incomplete_details"]?["reason"]?.text == why)
+        #expect(found["status"]?.text == status && found["incomplete_details"]?["reason"]?.text == incompleteReason)
         #expect(found["output"]?.items?.first?["status"]?.text == status)
         #expect(found["model"]?.text == "m", "the request's, where the server names none")
     }
 
-    @Test func anEmptyAnswerHasATextStill() throws {
+    @Test func anEmptyResponseHasATextPart() throws {
         let found = try response(#"{"choices":[{"message":{"content":""},"finish_reason":"stop"}]}"#)
         #expect(found["output"]?.items?.first?["content"]?.items?.first?["text"]?.text == "")
     }
 
     @Test(arguments: ["no JSON", "{}", #"{"choices":[]}"#, "[]"])
-    func whatIsNoChatCompletionHasFailed(_ answer: String) throws {
-        let found = try response(answer)
+    func anInvalidChatCompletionFails(_ body: String) throws {
+        let found = try response(body)
         #expect(found["status"]?.text == "failed" && found["error"]?["code"]?.text == "server_error")
     }
 
@@ -118,7 +118,7 @@ private func names(_ events: [WireValue]) -> [String] {
         #expect(last["id"] == events[0]["response"]?["id"])
     }
 
-    @Test func callsOfToolsInAStream() throws {
+    @Test func streamedToolCalls() throws {
         let (events, _) = try events([
             chunk(#"{"content":"I look."}"#),
             chunk(#"{"tool_calls":[{"index":0,"id":"c1","function":{"name":"f","arguments":""}}]}"#),
@@ -134,7 +134,7 @@ private func names(_ events: [WireValue]) -> [String] {
         #expect(output.dropFirst().map { $0["call_id"]?.text } == ["c1", "c2"])
     }
 
-    @Test func aRefusalIsAPartOfItsOwn() throws {
+    @Test func aRefusalIsASeparatePart() throws {
         let (events, _) = try events([
             chunk(#"{"content":"A"}"#), chunk(#"{"refusal":"No."}"#), chunk("{}", reason: "stop"), "data: [DONE]\n\n",
         ])
@@ -149,7 +149,7 @@ private func names(_ events: [WireValue]) -> [String] {
         [chunk(#"{"content":"Hi"}"#, reason: "stop")],
         [chunk(#"{"content":"Hi"}"#), #"data: {"error":{"message":"broken"}}"# + "\n\n", "data: [DONE]\n\n"],
     ])
-    func aStreamThatIsCutDoesNotLookWhole(_ stream: [String]) throws {
+    func aTruncatedStreamDoesNotLookComplete(_ stream: [String]) throws {
         let (events, rest) = try events(stream)
         #expect(!names(events).contains("completed") && rest.isEmpty)
     }
@@ -162,7 +162,7 @@ private func names(_ events: [WireValue]) -> [String] {
         ),
         (chunk("{}", reason: "abort") + "data: [DONE]\n\n", "the server aborted its response", "server_error"),
     ])
-    func whatFailsSaysSo(_ last: String, _ message: String, _ code: String) throws {
+    func anErrorEndsWithAFailedEvent(_ last: String, _ message: String, _ code: String) throws {
         let (events, rest) = try events([chunk(#"{"content":"Hi"}"#), last, chunk(#"{"content":"late"}"#)])
         #expect(rest.isEmpty && names(events).last == "failed")
         let response = events.last?["response"]
@@ -191,28 +191,31 @@ private func names(_ events: [WireValue]) -> [String] {
             #"{"type":"tool_search_call","arguments":{"query":"q"},"execution":"client"}"#
         ),
     ])
-    func toolsOfTheClient(_ tool: String, _ name: String, _ arguments: String, _ call: String) throws {
+    func clientToolCalls(_ tool: String, _ name: String, _ arguments: String, _ call: String) throws {
         let root = try WireJSON.parse(#"{"model":"m","input":"Hello.","tools":[\#(tool)]}"#)
         func item(_ response: WireValue?) -> WireValue? {
             response?["output"]?.items?.first?.without(["id", "call_id", "status"])
         }
-        func made() throws -> any ResponseRewriter { try ResponsesTranslation.of(root, requestID: "req_00").rewriter }
+        func makeRewriter() throws -> any ResponseRewriter {
+            try ResponsesTranslation.of(root, requestID: "req_00").rewriter
+        }
         let function = WireValue.members(["name": .string(name), "arguments": .string(arguments)])
-        let said = WireValue.members(["index": .integer(0), "id": .string("c1"), "function": function])
+        let toolCall = WireValue.members(["index": .integer(0), "id": .string("c1"), "function": function])
         let whole = WireValue.members([
             "choices": .list([
                 .members([
-                    "finish_reason": .string("tool_calls"), "message": .members(["tool_calls": .list([said])]),
+                    "finish_reason": .string("tool_calls"), "message": .members(["tool_calls": .list([toolCall])]),
                 ])
             ])
         ])
-        #expect(try item(WireJSON.parse(made().rewrite(body: whole.json, status: 200))) == WireJSON.parse(call))
-        let delta = String(decoding: WireValue.members(["tool_calls": .list([said])]).json, as: UTF8.self)
-        let (events, _) = try events([chunk(delta), chunk("{}", reason: "tool_calls"), "data: [DONE]\n\n"], by: made())
+        #expect(try item(WireJSON.parse(makeRewriter().rewrite(body: whole.json, status: 200))) == WireJSON.parse(call))
+        let delta = String(decoding: WireValue.members(["tool_calls": .list([toolCall])]).json, as: UTF8.self)
+        let (events, _) = try events(
+            [chunk(delta), chunk("{}", reason: "tool_calls"), "data: [DONE]\n\n"], by: makeRewriter())
         #expect(try item(events.last?["response"]) == WireJSON.parse(call))
     }
 
-    @Test func anAnswerHasALimit() throws {
+    @Test func responseSizeIsLimited() throws {
         let frame = ResponseFrame(request: .members([:]), name: "00", createdAt: 0)
         let piece = String(repeating: "x", count: 400)
         let stream =

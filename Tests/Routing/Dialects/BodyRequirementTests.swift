@@ -3,11 +3,10 @@ import Transport
 
 @testable import Routing
 
-/// What each route demands of a body, beside a model.
-@Suite struct DemandTests {
+@Suite struct BodyRequirementTests {
     private func check(_ route: InferenceRoute, _ text: String) throws(UnmetRequirement) {
-        let made = GeneratedBody(Array(text.utf8))
-        guard let body = try? route.scan(made.bytes, contentTypes: []) else {
+        let generated = GeneratedBody(Array(text.utf8))
+        guard let body = try? route.scan(generated.bytes, contentTypes: []) else {
             Issue.record("\(text) is no JSON")
             return
         }
@@ -21,7 +20,7 @@ import Transport
         (.responses, #"{"input":"x"}"#), (.responses, #"{"prompt":{"id":"p"}}"#), (.speech, #"{"input":"x"}"#),
         (.images, #"{"prompt":"x"}"#), (.rerank, "{}"), (.tokenize, "{}"),
     ]
-    @Test(arguments: met) func isMet(_ route: InferenceRoute, _ text: String) throws { try check(route, text) }
+    @Test(arguments: met) func validBodiesPass(_ route: InferenceRoute, _ text: String) throws { try check(route, text) }
 
     static let unmet: [(InferenceRoute, String, String, Bool)] = [
         (.chat, "{}", "messages", true), (.chat, #"{"messages":null}"#, "messages", true),
@@ -32,7 +31,9 @@ import Transport
         (.responses, #"{"messages":[]}"#, "input", true), (.speech, #"{"input":["x"]}"#, "input", false),
         (.images, #"{"prompt":["x"]}"#, "prompt", false), (.images, "{}", "prompt", true),
     ]
-    @Test(arguments: unmet) func isNot(_ route: InferenceRoute, _ text: String, _ field: String, _ isMissing: Bool) {
+    @Test(arguments: unmet) func invalidBodiesNameTheField(
+        _ route: InferenceRoute, _ text: String, _ field: String, _ isMissing: Bool
+    ) {
         do throws(UnmetRequirement) {
             try check(route, text)
             Issue.record("accepted")
@@ -41,13 +42,13 @@ import Transport
         }
     }
 
-    @Test func aFormHasOneType() {
-        let made = GeneratedBody(Array("--b--".utf8))
+    @Test func aFormNeedsExactlyOneContentType() {
+        let generated = GeneratedBody(Array("--b--".utf8))
         let type = "multipart/form-data; boundary=b"
-        #expect(throws: Never.self) { try InferenceRoute.transcriptions.scan(made.bytes, contentTypes: [type]) }
+        #expect(throws: Never.self) { try InferenceRoute.transcriptions.scan(generated.bytes, contentTypes: [type]) }
         #expect(throws: JSONSyntaxError.self) {
-            try InferenceRoute.transcriptions.scan(made.bytes, contentTypes: [type, type])
+            try InferenceRoute.transcriptions.scan(generated.bytes, contentTypes: [type, type])
         }
-        #expect(throws: JSONSyntaxError.self) { try InferenceRoute.transcriptions.scan(made.bytes, contentTypes: []) }
+        #expect(throws: JSONSyntaxError.self) { try InferenceRoute.transcriptions.scan(generated.bytes, contentTypes: []) }
     }
 }

@@ -4,8 +4,8 @@ import Testing
 
 @testable import Routing
 
-private func verdict(_ status: Int, _ body: String, retryAfterSeconds: Int? = nil) -> FirstVerdict {
-    FirstVerdict(FirstError(status: status, body: Array(body.utf8)), retryAfterSeconds: retryAfterSeconds, site: "s")
+private func action(_ status: Int, _ body: String, retryAfterSeconds: Int? = nil) -> GatewayErrorAction {
+    GatewayErrorAction(FirstError(status: status, body: Array(body.utf8)), retryAfterSeconds: retryAfterSeconds, site: "s")
 }
 
 private func wrapped(_ status: Int, _ text: String) -> String {
@@ -15,15 +15,15 @@ private func wrapped(_ status: Int, _ text: String) -> String {
     return #"{"error":{"code":"internal_endpoint_error","message":"\#(jsonEscaped(message))","info":{}}}"#
 }
 
-/// The status and message of an answer; nil for a failure.
-private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
-    guard case .answer(let status, let body) = verdict, let error = (try? WireJSON.parse(body))?["error"] else { return nil }
+/// The status and error object of a response; nil for a failure.
+private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
+    guard case .respond(let status, let body) = action, let error = (try? WireJSON.parse(body))?["error"] else { return nil }
     return (status, error)
 }
 
-@Suite struct FirstVerdictTests {
+@Suite struct GatewayErrorActionTests {
     @Test(
-        "an inference server's refusal is its own again, whole",
+        "an inference server's wrapped error is passed on unchanged",
         arguments: [
             (400, #"{"error":{"message":"too {long} \"x\"","type":"BadRequestError","param":"messages","code":400}}"#),
             (
@@ -33,7 +33,7 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
             (422, #"{"error":{"message":"é\nResponse text: {}","type":"x","param":null,"code":null}}"#),
         ])
     func nested(status: Int, text: String) throws {
-        guard case .answer(let found, let body) = verdict(500, wrapped(status, text)) else {
+        guard case .respond(let found, let body) = action(500, wrapped(status, text)) else {
             Issue.record("no answer")
             return
         }
@@ -41,22 +41,22 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
     }
 
     @Test(
-        "one that had not OpenAI's shape gets it",
+        "a wrapped error is converted to OpenAI's format",
         arguments: [
             (#"{"object":"error","message":"too long","type":"BadRequestError","param":null,"code":400}"#, "too long"),
             (#"{"detail":"Not Found"}"#, "Not Found"), ("plain words", "plain words"), ("[1]", "[1]"), ("", ""),
         ])
     func flat(text: String, message: String) throws {
-        let (status, error) = try #require(answer(verdict(500, wrapped(400, text))))
+        let (status, error) = try #require(response(action(500, wrapped(400, text))))
         #expect(status == 400 && error["message"]?.text == message)
         #expect(error["type"]?.text != nil)
     }
 
     @Test(
-        "a server's own failure behind the gateway is a failure, with its words",
+        "a wrapped server failure is a site failure",
         arguments: [(500, 500), (503, 503), (429, 429), (401, 502), (403, 502)])
     func nestedFailures(status: Int, expectedStatus: Int) {
-        guard case .failure(let failure, _) = verdict(500, wrapped(status, #"{"error":{"message":"m"}}"#)) else {
+        guard case .failure(let failure, _) = action(500, wrapped(status, #"{"error":{"message":"m"}}"#)) else {
             Issue.record("no failure")
             return
         }
@@ -65,7 +65,7 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
     }
 
     @Test(
-        "texts that only look like it are the gateway's own",
+        "similar texts are not parsed as wrapped errors",
         arguments: [
             "API request failed with status code: 999", "API request failed with status code: x",
             "API request failed with status code: 200\nResponse text: {}", "API request failed",
@@ -73,7 +73,7 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
     func noNested(text: String) { #expect(UpstreamRefusal(inText: text) == nil) }
 
     @Test(
-        "the request's own faults: status, message, parameter",
+        "client errors keep their status, message and parameter",
         arguments: [
             (
                 422, #"{"detail":[{"type":"missing","loc":["body","payload","messages"],"msg":"Field required"}]}"#,
@@ -89,7 +89,7 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
             (413, "<html>", "the FIRST gateway answered 413", nil),
         ] as [(Int, String, String, String?)])
     func requestFaults(status: Int, body: String, message: String, parameter: String?) throws {
-        let (found, error) = try #require(answer(verdict(status, body)))
+        let (found, error) = try #require(response(action(status, body)))
         #expect(found == status)
         #expect(error["message"]?.text?.contains(message) == true)
         #expect(error["param"]?.text == parameter)
@@ -97,7 +97,7 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
     }
 
     @Test(
-        "everything else is the site's: status, seconds to wait, whether people must know",
+        "other errors are site failures, with a status, retry delay and operator message",
         arguments: [
             (401, #"{"error":{"code":"unauthorized","message":"Permission denied"}}"#, 502, nil, true),
             (401, #"{"detail":"Error: Missing"}"#, 502, nil, true), (403, "{}", 502, nil, true),
@@ -110,18 +110,18 @@ private func answer(_ verdict: FirstVerdict) -> (Int, WireValue)? {
             (500, #"{"error":{"code":"internal_error","message":"x","error_id":"0"}}"#, 500, nil, false),
             (302, "", 502, nil, false),
         ] as [(Int, String, Int, Int?, Bool)])
-    func siteFaults(status: Int, body: String, expectedStatus: Int, seconds: Int?, isForPeople: Bool) {
-        guard case .failure(let failure, let operatorMessage) = verdict(status, body) else {
+    func siteFaults(status: Int, body: String, expectedStatus: Int, seconds: Int?, notifiesOperators: Bool) {
+        guard case .failure(let failure, let operatorMessage) = action(status, body) else {
             Issue.record("no failure")
             return
         }
         #expect(failure.status == expectedStatus && failure.retryAfterSeconds == seconds)
-        #expect((operatorMessage != nil) == isForPeople)
+        #expect((operatorMessage != nil) == notifiesOperators)
     }
 
-    @Test("what the gateway says of waiting holds")
+    @Test("the gateway's Retry-After is used")
     func retryAfter() {
-        guard case .failure(let failure, _) = verdict(429, "{}", retryAfterSeconds: 17) else { return }
+        guard case .failure(let failure, _) = action(429, "{}", retryAfterSeconds: 17) else { return }
         #expect(failure.retryAfterSeconds == 17)
     }
 }

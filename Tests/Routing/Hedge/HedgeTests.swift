@@ -9,33 +9,33 @@ import Testing
         return times
     }
 
-    @Test func ofAHundredFiveAreSlower() {
+    @Test func quantilesUseTheNearestRank() {
         let known = times((1...100).map(Double.init).shuffled())
         #expect(known.quantile(0.95, promptTokens: 100) == 95)
         #expect(known.quantile(1, promptTokens: 100) == 100)
         #expect(known.quantile(0.5, promptTokens: 100) == 50)
     }
 
-    @Test func tooFewTellNothing() {
+    @Test func tooFewSamplesGiveNoQuantile() {
         #expect(times(Array(repeating: 1, count: RecentTimes.minSamples - 1)).quantile(0.95, promptTokens: 100) == nil)
         #expect(times(Array(repeating: 1, count: RecentTimes.minSamples)).quantile(0.95, promptTokens: 100) == 1)
         #expect(RecentTimes().quantile(0.95, promptTokens: 100) == nil)
     }
 
-    @Test func longPromptsTellNothingOfShortOnes() {
+    @Test func longerPromptsAreIgnored() {
         var known = times(Array(repeating: 1, count: 50))
         for _ in 0..<50 { known.add(seconds: 60, promptTokens: 5000) }
         #expect(known.quantile(0.95, promptTokens: 1024) == 1)
         #expect(known.quantile(0.95, promptTokens: 5000) == 60)
     }
 
-    @Test func theLatestCount() {
+    @Test func onlyTheLatestSamplesCount() {
         var known = times(Array(repeating: 60, count: 1000))
         for _ in 0..<RecentTimes.capacity { known.add(seconds: 2, promptTokens: 10) }
         #expect(known.quantile(1, promptTokens: 10) == 2)
     }
 
-    /// Of a clock, or of a peer's estimate of a prompt: whatever comes stays a number.
+    /// Times and peers' prompt estimates may have any value.
     @Test func absurdNumbersAreBounded() {
         var known = RecentTimes()
         for _ in 0..<RecentTimes.minSamples {
@@ -46,5 +46,39 @@ import Testing
         }
         #expect(known.quantile(1, promptTokens: .max) == 86_400)
         #expect(known.quantile(0.01, promptTokens: .max) == 0)
+    }
+}
+
+@Suite struct HedgeBudgetTests {
+    private func hedged(_ rule: HedgeRule, requests: Int, wanted: (Int) -> Bool = { _ in true }) -> Int {
+        let hedges = HedgeBudget()
+        var hedged = 0
+        for request in 1...requests where wanted(request) {
+            if hedges.take(rule, requests: request, now: UInt64(request) * 1_000_000_000) { hedged += 1 }
+            // At no time more than the share of those so far.
+            guard Double(hedged) <= HedgeRule.maxShare * Double(request) else { return -1 }
+        }
+        return hedged
+    }
+
+    @Test func atMostTwoPercentAreHedged() {
+        #expect(hedged(HedgeRule(), requests: 10_000) == 200)
+        #expect(hedged(HedgeRule(), requests: 49) == 0)
+        #expect(hedged(HedgeRule(), requests: 50) == 1)
+    }
+
+    @Test func aLowerShareIsRespected() { #expect(hedged(HedgeRule(share: 0.005), requests: 10_000) == 50) }
+
+    /// A rule that came from elsewhere than a checked configuration.
+    @Test func theShareIsCapped() { #expect(hedged(HedgeRule(share: 1), requests: 10_000) == 200) }
+
+    @Test func unusedBudgetAccumulatesUpToALimit() {
+        #expect(hedged(HedgeRule(), requests: 1010, wanted: { $0 > 900 }) == 20)
+        #expect(hedged(HedgeRule(), requests: 100_000, wanted: { $0 > 99_800 }) == 103)
+    }
+
+    @Test func timeAloneEarnsNoBudget() {
+        let hedges = HedgeBudget()
+        #expect(!hedges.take(HedgeRule(), requests: 1, now: .max / 2))
     }
 }

@@ -1,7 +1,7 @@
 import Gossip
 
 /// The working set of one selection: the eligible candidates and their current estimates. It lives on the stack.
-struct Field {
+struct Shortlist {
     /// The limit that lets a candidate mask fit in one word.
     static let maxCandidates = 64
 
@@ -11,51 +11,52 @@ struct Field {
     let own: UInt64
     /// Candidates in our own federation that are not in `all` because their jobs outlast a typical response but not the longest. Used when `all`
     /// are full.
-    let brief: UInt64
+    let endingSoon: UInt64
     let home: Int?
     private let choice: Choice
     private let loads: UnsafeBufferPointer<LiveLoad.Sample>
     private let now: UInt64
     /// One estimate per candidate in `all`. The entries of other candidates must not be read.
-    private let readings: UnsafeMutableBufferPointer<Reading>
+    private let estimates: UnsafeMutableBufferPointer<CandidateEstimate>
     /// Bit mask of the candidates whose estimate is computed. Most are ruled out by their round trip alone.
-    private var known: UInt64 = 0
+    private var computed: UInt64 = 0
 
     fileprivate init(
-        all: UInt64, own: UInt64, brief: UInt64, home: Int?, _ choice: Choice,
-        _ loads: UnsafeBufferPointer<LiveLoad.Sample>, now: UInt64, _ readings: UnsafeMutableBufferPointer<Reading>
+        all: UInt64, own: UInt64, endingSoon: UInt64, home: Int?, _ choice: Choice,
+        _ loads: UnsafeBufferPointer<LiveLoad.Sample>, now: UInt64,
+        _ estimates: UnsafeMutableBufferPointer<CandidateEstimate>
     ) {
         self.all = all
         self.own = own
-        self.brief = brief
+        self.endingSoon = endingSoon
         self.home = home
         self.choice = choice
         self.loads = loads
         self.now = now
-        self.readings = readings
+        self.estimates = estimates
     }
 
     var count: Int { all.nonzeroBitCount }
 
     func load(_ index: Int) -> LiveLoad.Sample { loads[index] }
     /// The candidate's node tag, for affinity.
-    func tag(_ index: Int) -> UInt32 { readings[index].tag }
+    func tag(_ index: Int) -> UInt32 { estimates[index].tag }
     /// The candidate's round-trip time, in seconds.
-    func roundTrip(_ index: Int) -> Double { readings[index].roundTrip }
+    func roundTrip(_ index: Int) -> Double { estimates[index].roundTrip }
 
-    mutating func reading(_ index: Int) -> Reading {
+    mutating func estimate(_ index: Int) -> CandidateEstimate {
         let bit: UInt64 = 1 << UInt64(index)
-        if known & bit == 0 {
-            known |= bit
-            choice.fillReading(of: loads[index], now: now, &readings[index])
+        if computed & bit == 0 {
+            computed |= bit
+            choice.fillEstimate(of: loads[index], now: now, &estimates[index])
         }
-        return readings[index]
+        return estimates[index]
     }
 
     /// Calls `body` with the index of each candidate in a bit mask.
     @inline(__always)
-    static func forEach(in part: UInt64, _ body: (Int) -> Void) {
-        var rest = part
+    static func forEach(in mask: UInt64, _ body: (Int) -> Void) {
+        var rest = mask
         while rest != 0 {
             body(rest.trailingZeroBitCount)
             rest &= rest - 1
@@ -64,7 +65,7 @@ struct Field {
 }
 
 /// The estimates for one candidate, computed once per selection.
-struct Reading {
+struct CandidateEstimate {
     var tag: UInt32
     /// The round-trip time, in seconds.
     var roundTrip: Double
@@ -81,50 +82,52 @@ struct Reading {
 
 extension Choice {
     /// The eligible candidates for a request, or nil if there are none.
-    func field(
+    func shortlist(
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
-        _ readings: UnsafeMutableBufferPointer<Reading>, now: UInt64
-    ) -> Field? {
+        _ estimates: UnsafeMutableBufferPointer<CandidateEstimate>, now: UInt64
+    ) -> Shortlist? {
         var eligible: UInt64 = 0
-        var rested: UInt64 = 0
-        var lasting: UInt64 = 0
-        var brief: UInt64 = 0
+        var notInBackoff: UInt64 = 0
+        var longEnough: UInt64 = 0
+        var endingSoon: UInt64 = 0
         var own: UInt64 = 0
         var home: Int?
-        var gate = EligibilityFilter(needs)
+        var filter = EligibilityFilter(needs)
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
             candidates.withUnretained(index) { candidate in
-                guard gate.admits(candidate, needs, self) else { return }
+                guard filter.admits(candidate, needs, self) else { return }
                 let bit: UInt64 = 1 << UInt64(index)
                 eligible |= bit
-                if !isInBackoff(loads[index], now: now) { rested |= bit }
+                if !isInBackoff(loads[index], now: now) { notInBackoff |= bit }
                 if !isEndingTooSoon(loads[index], needs, now: now) {
-                    lasting |= bit
+                    longEnough |= bit
                 } else if outlastsTypicalResponse(loads[index], needs, now: now) {
-                    brief |= bit
+                    endingSoon |= bit
                 }
                 if candidate.isOwn { own |= bit }
                 if candidate.isLocal, home == nil { home = index }
-                readings.initializeElement(
-                    at: index, to: Reading(tag: candidate.tag, roundTrip: candidate.isLocal ? 0 : roundTrip(loads[index])))
+                estimates.initializeElement(
+                    at: index,
+                    to: CandidateEstimate(tag: candidate.tag, roundTrip: candidate.isLocal ? 0 : roundTrip(loads[index])))
             }
         }
         guard eligible != 0 else { return nil }
         // Prefer a job that may end too soon to a candidate that just failed, and that to nothing.
-        let all = rested & lasting != 0 ? rested & lasting : rested != 0 ? rested : eligible
+        let all = notInBackoff & longEnough != 0 ? notInBackoff & longEnough : notInBackoff != 0 ? notInBackoff : eligible
         if let index = home, all & (1 << UInt64(index)) == 0 { home = nil }
-        return Field(
-            all: all, own: own & all, brief: brief & rested & own & ~all, home: home, self, loads, now: now, readings)
+        return Shortlist(
+            all: all, own: own & all, endingSoon: endingSoon & notInBackoff & own & ~all, home: home, self, loads, now: now,
+            estimates)
     }
 
-    func fillReading(of load: LiveLoad.Sample, now: UInt64, _ reading: inout Reading) {
-        let trust = trust(load, now: now)
-        reading.chance = chance(load, trust, now: now)
-        reading.expectedFree = expectedFree(load, trust)
-        reading.slots = load.slots
-        reading.tokensPerSecond = load.tokensPerSecond
-        reading.hasLoadReport = load.heard > 0
-        reading.late = late(load, now: now)
+    func fillEstimate(of load: LiveLoad.Sample, now: UInt64, _ estimate: inout CandidateEstimate) {
+        let reportWeight = reportWeight(load, now: now)
+        estimate.chance = chance(load, reportWeight, now: now)
+        estimate.expectedFree = expectedFree(load, reportWeight)
+        estimate.slots = load.slots
+        estimate.tokensPerSecond = load.tokensPerSecond
+        estimate.hasLoadReport = load.heard > 0
+        estimate.late = excessLatency(load, now: now)
     }
 }
 
@@ -134,7 +137,7 @@ private struct EligibilityFilter {
     /// Whether the request constrains only context length and capabilities.
     private let isPlain: Bool
     /// Whether the request's user must be vouched for.
-    private let isGuarded: Bool
+    private let needsVouching: Bool
     private var lastVouching: Int?
     private var lastIsTrusted = false
 
@@ -142,7 +145,7 @@ private struct EligibilityFilter {
         isPlain =
             needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && needs.revision == nil && needs.dtype == nil
             && needs.variant == nil && needs.policy != .pinned
-        isGuarded = !needs.ignoresAccess && needs.user != nil
+        needsVouching = !needs.ignoresAccess && needs.user != nil
     }
 
     mutating func admits(_ candidate: Candidate, _ needs: RequestNeeds, _ choice: Choice) -> Bool {
@@ -156,7 +159,7 @@ private struct EligibilityFilter {
 
     /// Whether the candidate's site lets this node vouch for the user. Most sites have the same rule, so the last result is cached.
     private mutating func isTrusted(_ candidate: Candidate, _ needs: borrowing RequestNeeds) -> Bool {
-        guard isGuarded else { return true }
+        guard needsVouching else { return true }
         if lastVouching != candidate.vouchingHash {
             lastVouching = candidate.vouchingHash
             lastIsTrusted = needs.user.flatMap { candidate.vouching?.refusal(of: $0.identity) } == nil

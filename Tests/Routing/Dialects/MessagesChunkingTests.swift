@@ -3,8 +3,8 @@ import Transport
 
 @testable import Routing
 
-/// An answer that comes in pieces of a few bytes.
-private final class Pieces: ResponseSource {
+/// A response that arrives in chunks of a few bytes.
+private final class ChunkedSource: ResponseSource {
     let status = 200
     /// Known until the body is read, as with a real connection, whose head is gone then.
     var isEventStream: Bool { at == 0 && isStream }
@@ -35,15 +35,15 @@ private final class Pieces: ResponseSource {
 /// What the client gets of a chat completion.
 private func rewritten(_ text: String, isEventStream: Bool, piece: Int) async throws -> String {
     let rewriter = MessageRewriter(MessageHead(id: "msg_1", model: "m", stopSequences: []))
-    let answer = RewrittenResponse(Pieces(text, isEventStream: isEventStream, piece: piece), [rewriter])
+    let response = RewrittenResponse(ChunkedSource(text, isEventStream: isEventStream, piece: piece), [rewriter])
     var output: [UInt8] = []
-    while let part = try await answer.nextBodyPart(deadline: .max) { output.append(contentsOf: part) }
+    while let part = try await response.nextBodyPart(deadline: .max) { output.append(contentsOf: part) }
     return String(decoding: output, as: UTF8.self)
 }
 
-@Suite struct MessagesPiecesTests {
+@Suite struct MessagesChunkingTests {
     @Test(
-        "wherever a stream is cut into pieces, its events are the same", arguments: [1, 2, 3, 5, 7, 64, 99_999],
+        "chunk boundaries do not change the events", arguments: [1, 2, 3, 5, 7, 64, 99_999],
         ["\n", "\r\n", "\r"])
     func stream(piece: Int, lineEnd: String) async throws {
         let events = [
@@ -52,21 +52,21 @@ private func rewritten(_ text: String, isEventStream: Bool, piece: Int) async th
             #"data: {"choices":[{"delta":{},"finish_reason":"stop"}]}"#,
             #"data: {"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":1}}"#, "data: [DONE]",
         ]
-        let made = try await rewritten(
+        let result = try await rewritten(
             events.map { $0 + lineEnd + lineEnd }.joined(), isEventStream: true, piece: piece)
-        let names = made.split(whereSeparator: \.isNewline).filter { $0.hasPrefix("event: ") }.map { $0.dropFirst(7) }
+        let names = result.split(whereSeparator: \.isNewline).filter { $0.hasPrefix("event: ") }.map { $0.dropFirst(7) }
         #expect(
             names == [
                 "message_start", "content_block_start", "content_block_delta", "content_block_stop", "message_delta",
                 "message_stop",
             ])
-        #expect(made.hasPrefix(": alive") && made.contains(#""text":"é\né""#))
+        #expect(result.hasPrefix(": alive") && result.contains(#""text":"é\né""#))
     }
 
-    @Test("an answer without a stream is taken whole", arguments: [1, 99_999])
+    @Test("a non-streamed response is rewritten as a whole", arguments: [1, 99_999])
     func whole(piece: Int) async throws {
         let body = #"{"choices":[{"message":{"content":"Hello"},"finish_reason":"stop"}]}"#
-        let made = try await rewritten(body, isEventStream: false, piece: piece)
-        #expect(made.contains(#""content":[{"type":"text","text":"Hello"}]"#))
+        let result = try await rewritten(body, isEventStream: false, piece: piece)
+        #expect(result.contains(#""content":[{"type":"text","text":"Hello"}]"#))
     }
 }

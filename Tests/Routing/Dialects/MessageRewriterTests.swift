@@ -11,14 +11,14 @@ private func message(_ choice: String, usage: String = "null") throws -> WireVal
     return try WireJSON.parse(MessageRewriter(head).rewrite(body: Array(body.utf8), status: 200))
 }
 
-@Suite struct MessagesAnswerTests {
-    @Test func aWholeMessage() throws {
-        let made = try message(
+@Suite struct MessageRewriterTests {
+    @Test func aCompleteMessage() throws {
+        let result = try message(
             #""message":{"role":"assistant","content":"Hello","reasoning_content":"Hm."},"finish_reason":"stop""#,
             usage: #"{"prompt_tokens":30,"completion_tokens":5,"prompt_tokens_details":{"cached_tokens":20}}"#)
         #expect(
             try isSameJSON(
-                WireJSON.write(made, style: .compact),
+                WireJSON.write(result, style: .compact),
                 """
                 {"id":"msg_1","type":"message","role":"assistant","model":"m","content":[
                 {"type":"thinking","thinking":"Hm.","signature":""},{"type":"text","text":"Hello"}],
@@ -28,7 +28,7 @@ private func message(_ choice: String, usage: String = "null") throws -> WireVal
     }
 
     @Test(
-        "why it ended",
+        "finish reasons map to stop reasons",
         arguments: [
             (#""finish_reason":"stop""#, "end_turn", nil), (#""finish_reason":"length""#, "max_tokens", nil),
             (#""finish_reason":"content_filter""#, "refusal", nil), (#""finish_reason":"tool_calls""#, "tool_use", nil),
@@ -39,13 +39,13 @@ private func message(_ choice: String, usage: String = "null") throws -> WireVal
             (#""finish_reason":"stop","stop_reason":"<|im_end|>""#, "end_turn", nil),
         ] as [(String, String, String?)])
     func stop(_ choice: String, _ reason: String, _ sequence: String?) throws {
-        let made = try message(#""message":{"content":"a"},"# + choice)
-        #expect(made["stop_reason"]?.text == reason)
-        #expect(made["stop_sequence"]?.text == sequence)
+        let result = try message(#""message":{"content":"a"},"# + choice)
+        #expect(result["stop_reason"]?.text == reason)
+        #expect(result["stop_sequence"]?.text == sequence)
     }
 
     @Test(
-        "what a tool is called with is an object, whatever the model wrote",
+        "tool input is always an object",
         arguments: [
             (#""{\"a\":[1]}""#, #"{"a":[1]}"#), (#""""#, "{}"), ("null", "{}"), (#"{"a":1}"#, #"{"a":1}"#),
             (#""{\"a\":""#, #"{"INVALID_JSON":"{\"a\":"}"#), (#""[1]""#, #"{"INVALID_JSON":"[1]"}"#),
@@ -53,28 +53,28 @@ private func message(_ choice: String, usage: String = "null") throws -> WireVal
     func input(_ arguments: String, _ input: String) throws {
         let call = #"{"id":"t1","type":"function","function":{"name":"f","arguments":\#(arguments)}}"#
         // Where a request names the tool, vLLM says `stop`.
-        let made = try message(#""message":{"content":null,"tool_calls":[\#(call)]},"finish_reason":"stop""#)
-        #expect(made["stop_reason"]?.text == "tool_use")
+        let result = try message(#""message":{"content":null,"tool_calls":[\#(call)]},"finish_reason":"stop""#)
+        #expect(result["stop_reason"]?.text == "tool_use")
         #expect(
-            try made["content"] == WireJSON.parse(#"[{"type":"tool_use","id":"t1","name":"f","input":\#(input)}]"#))
+            try result["content"] == WireJSON.parse(#"[{"type":"tool_use","id":"t1","name":"f","input":\#(input)}]"#))
     }
 
     @Test(
-        "what is no chat completion becomes an error",
+        "a body that is not a chat completion becomes an error",
         arguments: [
             "", "5", "{}", #"{"choices":[]}"#, #"{"choices":[{}]}"#,
             #"{"choices":[{"message":{"content":"a"},"finish_reason":"abort"}]}"#,
         ])
     func unreadable(_ body: String) throws {
         let rewriter = MessageRewriter(head)
-        let made = try WireJSON.parse(rewriter.rewrite(body: Array(body.utf8), status: 200))
-        #expect(made["type"]?.text == "error" && made["error"]?["type"]?.text == "api_error")
+        let result = try WireJSON.parse(rewriter.rewrite(body: Array(body.utf8), status: 200))
+        #expect(result["type"]?.text == "error" && result["error"]?["type"]?.text == "api_error")
         // Another site may answer.
         #expect(rewriter.fault != nil)
     }
 
     @Test func anEmptyMessageHasAText() throws {
-        let made = try message(#""message":{"role":"assistant","content":""},"finish_reason":"stop""#)
-        #expect(made["content"] == .list([.members(["type": .string("text"), "text": .string("")])]))
+        let result = try message(#""message":{"role":"assistant","content":""},"finish_reason":"stop""#)
+        #expect(result["content"] == .list([.members(["type": .string("text"), "text": .string("")])]))
     }
 }
