@@ -3,7 +3,6 @@ import Base
 import CLinux
 import Configuration
 import Glibc
-import Gossip
 import Host
 import NodeCore
 import Routing
@@ -66,15 +65,15 @@ package final class BackendsCapability: Capability {
         callbacks.register(in: &registry)
         registerPin(in: &registry)
         registry.metrics.append(addMetrics)
-        registry.healthReports.append { $0.globusQueueSeconds = self.globus?.longestQueueSeconds }
+        registry.healthReports.append { $0.globusQueueSeconds = self.globus?.maxQueueSeconds }
         registry.readinessChecks.append {
-            let left = self.unprobed.withLock { $0.count }
-            return left > 0 ? "\(left) inference servers have not been probed yet" : nil
+            let remaining = self.unprobed.withLock { $0.count }
+            return remaining > 0 ? "\(remaining) inference servers have not been probed yet" : nil
         }
     }
 
     private func addMetrics(to page: inout MetricsPage) {
-        addAdmission(router.ownModels, to: &page)
+        addAdmissionMetrics(router.ownModels, to: &page)
         globus?.addMetrics(to: &page)
     }
 
@@ -106,8 +105,8 @@ package final class BackendsCapability: Capability {
 
     /// Switches to the new models after their servers have been probed, so that no model is unavailable in between.
     private func serve(_ backends: ModelBackends, _ next: NodeConfiguration, after old: ActiveConfiguration) {
-        let fresh = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
-        installHooks(to: fresh)
+        let added = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
+        installHooks(in: added)
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
         for model in next.models { backends.byID[model.id]?.declare(model.variant(of: next)) }
@@ -120,8 +119,8 @@ package final class BackendsCapability: Capability {
             return poll(server, models, on: workers[index % workers.count]) { flag.raise() }
         }
         // The service manager gets no notifications during this wait.
-        let limit = mesh_monotonic_ns() + min(nanoseconds(next.health.timeoutSeconds), Readiness.settlingNanoseconds)
-        while !flags.allSatisfy(\.isRaised), mesh_monotonic_ns() < limit { usleep(5_000) }
+        let deadline = mesh_monotonic_ns() + min(nanoseconds(next.health.timeoutSeconds), Readiness.settlingNanoseconds)
+        while !flags.allSatisfy(\.isRaised), mesh_monotonic_ns() < deadline { usleep(5_000) }
 
         served.replace(with: backends.byID)
         let (mesh, models) = (mesh, backends.models)
@@ -137,7 +136,7 @@ package final class BackendsCapability: Capability {
     /// Starts monitoring the backends, and publishes changes.
     private func watch(_ backends: ModelBackends) {
         let mesh = mesh
-        installHooks(to: backends.models)
+        installHooks(in: backends.models)
         let pollers = backends.servers.enumerated().map { index, server in
             poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count]) {
                 self.markProbed(index)
@@ -146,7 +145,7 @@ package final class BackendsCapability: Capability {
         activeConfiguration.withLock { $0.pollers = pollers }
         for (index, entry) in backends.endpoints.enumerated() {
             let log = log
-            let watch = EndpointMonitor(
+            let monitor = EndpointMonitor(
                 backend: entry.backend, models: entry.models, status: entry.status,
                 interval: nanoseconds(configuration.health.intervalSeconds),
                 changed: {
@@ -155,22 +154,22 @@ package final class BackendsCapability: Capability {
                         self.markProbed(backends.servers.count + index)
                     }
                 }, onJobs: onNodeTime, log: { log.warnThrottled("endpoint \($0.prefix(60))", $0) })
-            watch.start(on: workers[index % workers.count])
+            monitor.start(on: workers[index % workers.count])
         }
         globus?.registerFunctions(
             for: backends.endpoints.flatMap(\.backends), needsStatus: backends.endpoints.contains { $0.status != nil },
             on: workers[0])
-        globus?.followCommands(for: backends.endpoints.flatMap(\.backends))
+        globus?.watchCommandFiles(for: backends.endpoints.flatMap(\.backends))
     }
 
     /// Connects the models to this node's catalog, log, workers and start records.
-    private func installHooks(to models: [LocalModel]) {
+    private func installHooks(in models: [LocalModel]) {
         let (mesh, worker, starts, startsForOthers) = (mesh, workers[0], starts, startsForOthers)
         for model in models {
             let (id, router, log) = (model.id, router, log)
             model.installHooks(
                 changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
-                mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.memory(of: id),
+                mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.state(of: id),
                 saveStartState: { starts.save($0, of: id) })
         }
     }
@@ -205,7 +204,7 @@ package struct ActiveConfiguration: Sendable {
 
     /// Returns the running model that can be reused for `model`, or nil if a new one must be created.
     func model(like model: ModelConfiguration) -> LocalModel? {
-        guard let before = configuration.models.first(where: { $0.id == model.id }), before.hasSameBackend(like: model)
+        guard let before = configuration.models.first(where: { $0.id == model.id }), before.hasSameBackend(as: model)
         else {
             return nil
         }
@@ -215,7 +214,51 @@ package struct ActiveConfiguration: Sendable {
 
 extension ModelConfiguration {
     /// Whether both run in the same way. A model's other settings can change while it serves requests.
-    package func hasSameBackend(like other: ModelConfiguration) -> Bool {
+    func hasSameBackend(as other: ModelConfiguration) -> Bool {
         backend == other.backend && admission == other.admission && start == other.start
+    }
+}
+
+extension BackendsCapability {
+    /// Adds the admission metrics of this node's own models.
+    private func addAdmissionMetrics(_ models: [LocalModel], to page: inout MetricsPage) {
+        let gates = models.map { (id: $0.id, state: $0.gate.snapshot) }
+        func gauge(_ name: String, _ help: String, _ value: (AdmissionState) -> Int) {
+            page.family(.gauge, name, help) { series in
+                for gate in gates { series.add(["model": gate.id], value(gate.state)) }
+            }
+        }
+        gauge("meshnode_admission_slots", "Requests that may run at once, from configuration and measurement.") { $0.slots }
+        gauge("meshnode_admission_configured_slots", "Requests that may run at once, as configured or reported.") {
+            $0.configuredSlots
+        }
+        gauge("meshnode_admission_running", "Requests that have a slot.") { $0.running }
+        page.family(.gauge, "meshnode_admission_waiting", "Queued requests, by priority.") { series in
+            for gate in gates {
+                series.add(["model": gate.id, "priority": "interactive"], gate.state.interactive)
+                series.add(["model": gate.id, "priority": "batch"], gate.state.batch)
+            }
+        }
+        page.family(.gauge, "meshnode_admission_expected_wait_seconds", "Expected queue time for a new user's request.") {
+            for gate in gates {
+                if let seconds = gate.state.expectedSeconds { $0.add(["model": gate.id], seconds) }
+            }
+        }
+        page.family(.histogram, "meshnode_admission_wait_seconds", "Queue time of requests that got a slot.") {
+            for gate in gates { $0.add(["model": gate.id], gate.state.statistics.waits) }
+        }
+        page.family(.counter, "meshnode_admission_refused_total", "Requests that got no slot, by cause.") { series in
+            for gate in gates {
+                for cause in Gate.Refusal.allCases {
+                    series.add(["model": gate.id, "cause": cause.rawValue], gate.state.statistics.refused[cause] ?? 0)
+                }
+            }
+        }
+        page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
+            for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.starts) } }
+        }
+        page.family(.counter, "meshnode_releases_total", "Models stopped because they were idle.") {
+            for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.releases) } }
+        }
     }
 }

@@ -12,9 +12,11 @@ package struct ModelBackends: Sendable {
     package let endpoints: [WatchedEndpoint]
 
     /// The servers, by a key that is equal for equivalent configurations.
-    private let known: [String: InferenceServer]
+    private let serversByKey: [String: InferenceServer]
 
     var byID: [String: LocalModel] { Dictionary(models.map { ($0.id, $0) }) { first, _ in first } }
+
+    private typealias GlobusModel = (model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)
 
     package struct WatchedEndpoint: Sendable {
         /// The member of `backends` whose configuration is used to query the endpoint.
@@ -32,10 +34,10 @@ package struct ModelBackends: Sendable {
         _ configuration: NodeConfiguration, site: GlobusSite?, proxy: HTTPProxy?, log: Logger,
         keeping running: ActiveConfiguration? = nil
     ) throws(CommandFailure) {
-        var servers = running?.backends.known ?? [:]
+        var servers = running?.backends.serversByKey ?? [:]
         var order: [InferenceServer] = []
         var models: [LocalModel] = []
-        var globus: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)] = []
+        var globus: [GlobusModel] = []
         for model in configuration.models {
             if let existing = running?.model(like: model) {
                 models.append(existing)
@@ -46,35 +48,27 @@ package struct ModelBackends: Sendable {
             }
             if case .globusCompute(let compute) = model.backend, let site {
                 let backend = site.backend(model, compute)
-                let created = Self.model(
-                    model, .tasks(backend), configuration, direct: site.offer(model, compute))
+                let created = Self.model(model, .tasks(backend), configuration, direct: site.offer(model, compute))
                 models.append(created)
                 globus.append((created, backend, compute))
                 continue
             }
-            guard let (key, make) = Self.describe(model.backend, configuration, proxy, log) else { continue }
-            let server: InferenceServer
-            if let known = servers[key] {
-                server = known
-            } else {
-                server = try make()
-                servers[key] = server
-            }
+            guard let (key, make) = Self.serverFactory(model.backend, configuration, proxy, log) else { continue }
+            let server = if let known = servers[key] { known } else { try make() }
+            servers[key] = server
             if !order.contains(where: { $0 === server }) { order.append(server) }
             models.append(Self.model(model, .server(server), configuration))
         }
         self.servers = order
         self.models = models
-        known = servers.filter { entry in order.contains { $0 === entry.value } }
+        serversByKey = servers.filter { entry in order.contains { $0 === entry.value } }
         endpoints = running?.backends.endpoints ?? site.map { Self.endpoints(globus, $0) } ?? []
     }
 
     /// Groups models that query the same endpoint in the same way, so that it is queried only once.
-    private static func endpoints(
-        _ models: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)], _ site: GlobusSite
-    ) -> [WatchedEndpoint] {
+    private static func endpoints(_ models: [GlobusModel], _ site: GlobusSite) -> [WatchedEndpoint] {
         var order: [String] = []
-        var groups: [String: [(model: LocalModel, backend: GlobusBackend, configured: GlobusComputeBackend)]] = [:]
+        var groups: [String: [GlobusModel]] = [:]
         for entry in models {
             let configured = entry.configured
             let key =
@@ -91,7 +85,7 @@ package struct ModelBackends: Sendable {
     }
 
     /// Returns a server's deduplication key and a closure that creates it, or nil if the backend is not a server.
-    private static func describe(
+    private static func serverFactory(
         _ backend: BackendConfiguration, _ configuration: NodeConfiguration, _ proxy: HTTPProxy?, _ log: Logger
     ) -> (String, () throws(CommandFailure) -> InferenceServer)? {
         switch backend {
@@ -102,8 +96,8 @@ package struct ModelBackends: Sendable {
             return (
                 key,
                 { () throws(CommandFailure) in
-                    try make(
-                        server.url, kind: "openai", credential: ServerCredential(log, proxy: proxy).of(server),
+                    try makeServer(
+                        server.url, kind: "openai", credential: ServerCredential(log: log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         configuration, log)
                 }
@@ -116,8 +110,8 @@ package struct ModelBackends: Sendable {
             return (
                 "first \(shared)",
                 { () throws(CommandFailure) in
-                    try make(
-                        server.url, kind: "first", credential: ServerCredential(log, proxy: proxy).of(server),
+                    try makeServer(
+                        server.url, kind: "first", credential: ServerCredential(log: log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         gateway: server, configuration, log)
                 }
@@ -126,7 +120,7 @@ package struct ModelBackends: Sendable {
             return (
                 "simulated \(url)",
                 { () throws(CommandFailure) in
-                    try make(url, kind: "simulated", credential: nil, caFile: nil, proxy: proxy, configuration, log)
+                    try makeServer(url, kind: "simulated", credential: nil, caFile: nil, proxy: proxy, configuration, log)
                 }
             )
         case .globusCompute: return nil
@@ -153,7 +147,7 @@ package struct ModelBackends: Sendable {
         return renewed
     }
 
-    private static func make(
+    private static func makeServer(
         _ url: String, kind: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
         gateway: FirstBackend? = nil,
         _ configuration: NodeConfiguration, _ log: Logger
@@ -172,12 +166,13 @@ package struct ModelBackends: Sendable {
             dialPath: dialPath)
         // Request paths include their own /v1.
         var path = address.path.withoutTrailingSlashes
-        let place = gateway.map {
+        let firstGateway = gateway.map {
             FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
         }
-        if place == nil { path = path.withoutRoute }
+        if firstGateway == nil { path = path.withoutRoute }
         return InferenceServer(
-            upstream: upstream, basePath: place?.basePath ?? path, kind: kind, credential: credential, gateway: place
+            upstream: upstream, basePath: firstGateway?.basePath ?? path, kind: kind, credential: credential,
+            gateway: firstGateway
         ) { message in
             log.warnThrottled("server \(url) \(message.prefix(80))", "\(url): \(message)")
         }

@@ -10,11 +10,11 @@ final class ModelStartStore: Sendable {
     static let name = "starts.json"
     private static let maximumFileBytes = 1 << 20
     /// Tolerance for comparing timestamps, in seconds. They are derived from two clocks, so the same moment can vary.
-    private static let slack: UInt64 = 2
+    private static let toleranceSeconds: UInt64 = 2
 
     private let path: String
     private let log: Logger
-    private let memories: Locked<[String: PersistedStartState]>
+    private let states: Locked<[String: PersistedStartState]>
 
     /// Loads the file. If it is unreadable, logs a warning and starts empty.
     init(directory: String, log: Logger) {
@@ -30,18 +30,18 @@ final class ModelStartStore: Sendable {
                 log.warning("\(path) is damaged: the node-hours that model starts have spent today are no longer known")
             }
         }
-        memories = Locked(known)
+        states = Locked(known)
     }
 
-    func memory(of model: String) -> PersistedStartState? { memories.withLock { $0[model] } }
+    func state(of model: String) -> PersistedStartState? { states.withLock { $0[model] } }
 
-    func save(_ memory: PersistedStartState, of model: String) {
-        memories.withLock { memories in
-            if let known = memories[model], Self.isSame(known, memory) { return }
-            if memories[model] == nil, memory == PersistedStartState() { return }
-            memories[model] = memory
+    func save(_ state: PersistedStartState, of model: String) {
+        states.withLock { states in
+            if let known = states[model], Self.isSame(known, state) { return }
+            if states[model] == nil, state == PersistedStartState() { return }
+            states[model] = state
             do {
-                try SecretFile.write(path, Array(JSONEncoder().encode(memories)))
+                try SecretFile.write(path, Array(JSONEncoder().encode(states)))
             } catch {
                 log.warnThrottled("starts", "cannot save model starts, a restart will lose them: \(error)")
             }
@@ -51,7 +51,7 @@ final class ModelStartStore: Sendable {
     private static func isSame(_ one: PersistedStartState, _ other: PersistedStartState) -> Bool {
         func near(_ one: UInt64?, _ other: UInt64?) -> Bool {
             guard let one, let other else { return one == other }
-            return max(one, other) - min(one, other) <= slack
+            return max(one, other) - min(one, other) <= toleranceSeconds
         }
         return near(one.startedAt, other.startedAt) && near(one.runsSince, other.runsSince) && one.day == other.day
             && one.spent == other.spent && one.pinned == other.pinned

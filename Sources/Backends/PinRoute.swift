@@ -23,31 +23,31 @@ extension BackendsCapability {
         var pinned: Bool
     }
 
-    private static let pinBytes = 4096
+    private static let maxPinBodyBytes = 4096
 
     /// `POST /mesh/pin`: pins a local model so that it runs regardless of demand, or unpins it.
     func pinModel(_ call: HTTPCall) async throws(APIError) {
-        let body = try await call.body(limit: Self.pinBytes)
-        guard let order = JSONCoding.decode(PinRequest.self, body) else {
+        let body = try await call.body(limit: Self.maxPinBodyBytes)
+        guard let request = JSONCoding.decode(PinRequest.self, body) else {
             throw APIError(400, code: "invalid_json", #"send {"model":"NAME","pinned":true} or false"#)
         }
-        guard let model = ownModel(order.model) else {
+        guard let model = ownModel(request.model) else {
             throw APIError(
                 404, code: "model_not_found", parameter: "model",
-                "this node has no model \(order.model.prefix(200)) of its own: a model is pinned at the node that runs it")
+                "this node has no model \(request.model.prefix(200)) of its own: a model is pinned at the node that runs it")
         }
-        guard model.pin(order.pinned) else {
+        guard model.pin(request.pinned) else {
             throw APIError(
                 409, code: "not_startable", parameter: "model",
                 "nothing here could start \(model.id): its configuration has no start.command")
         }
-        let (who, what) = (call.actor, order.pinned ? "pin" : "unpin")
-        audit.record(.operator, actor: who, subject: "model \(model.id)", detail: what)
-        log.warning("\(what) of \(model.id) by \(who)")
+        let (actor, action) = (call.actor, request.pinned ? "pin" : "unpin")
+        audit.record(.operator, actor: actor, subject: "model \(model.id)", detail: action)
+        log.warning("\(action) of \(model.id) by \(actor)")
         await call.json(
             JSONWriter.object {
                 $0.field("model", model.id)
-                $0.field("pinned", order.pinned)
+                $0.field("pinned", request.pinned)
             })
     }
 

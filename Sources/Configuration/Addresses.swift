@@ -78,7 +78,7 @@ package enum AddressBytes {
     }
 
     /// Converts an IPv4-mapped address (`::ffff:192.0.2.7`), as dual-stack sockets report them, to IPv4.
-    static func plain(_ bytes: [UInt8]) -> [UInt8] {
+    static func unmapped(_ bytes: [UInt8]) -> [UInt8] {
         let prefix: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]
         return bytes.count == 16 && bytes.starts(with: prefix) ? Array(bytes[12...]) : bytes
     }
@@ -107,7 +107,7 @@ package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether only this machine can reach the address: 127.0.0.0/8 or ::1.
     package var isLoopback: Bool {
-        guard let bytes = AddressBytes.parse(address).map(AddressBytes.plain) else { return false }
+        guard let bytes = AddressBytes.parse(address).map(AddressBytes.unmapped) else { return false }
         return bytes.count == 4 ? bytes[0] == 127 : bytes == [UInt8](repeating: 0, count: 15) + [1]
     }
 
@@ -128,23 +128,23 @@ package struct WebAddress: Hashable, Sendable {
     package var path: String
 
     /// Maximum length of a URL, in bytes.
-    package static let bytesAllowed = 2048
+    package static let maxBytes = 2048
 
     /// Parses a URL such as `http://127.0.0.1:8000/v1`. Returns nil for any other form.
     package init?(_ text: String) {
-        guard text.utf8.count <= Self.bytesAllowed, Names.isVisible(text) else { return nil }
+        guard text.utf8.count <= Self.maxBytes, Names.isVisible(text) else { return nil }
         guard !text.utf8.contains(where: { "\"<>\\^`{|}?#".utf8.contains($0) }) else { return nil }
         let schemes = ["http": 80, "https": 443]
-        guard let mark = text.utf8.firstIndex(of: UInt8(ascii: ":")), text[mark...].hasPrefix("://") else { return nil }
-        let scheme = text[..<mark].lowercased()
-        guard let ownPort = schemes[scheme] else { return nil }
-        let rest = text[mark...].dropFirst(3)
+        guard let colon = text.utf8.firstIndex(of: UInt8(ascii: ":")), text[colon...].hasPrefix("://") else { return nil }
+        let scheme = text[..<colon].lowercased()
+        guard let defaultPort = schemes[scheme] else { return nil }
+        let rest = text[colon...].dropFirst(3)
         let slash = rest.firstIndex(of: "/") ?? rest.endIndex
         let authority = rest[..<slash]
         if let peer = HostAndPort(String(authority)), peer.port > 0 {
             (host, port) = (peer.host, peer.port)
-        } else if let alone = HostAndPort.host(String(authority)) {
-            (host, port) = (alone, ownPort)
+        } else if let bareHost = HostAndPort.host(String(authority)) {
+            (host, port) = (bareHost, defaultPort)
         } else {
             return nil
         }
@@ -173,7 +173,7 @@ extension AddressRange {
     /// Parses `10.0.0.0/8` or a single address. Returns nil if a bit past the prefix is set, and for IPv4-mapped IPv6 addresses.
     package init?(_ text: String) {
         let parts = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
-        guard let first = parts.first, let bytes = AddressBytes.parse(String(first)), AddressBytes.plain(bytes) == bytes,
+        guard let first = parts.first, let bytes = AddressBytes.parse(String(first)), AddressBytes.unmapped(bytes) == bytes,
             let bits = parts.count == 2 ? HostAndPort.port(parts[1]) : bytes.count * 8,
             let block = NetworkBlock(bytes: bytes, bits: bits)
         else { return nil }

@@ -47,8 +47,8 @@ package struct ConfigurationSettings {
 
     /// The names of the settings that differ.
     func differences(to other: ConfigurationSettings) -> [String] {
-        let gone = other.names.filter { texts[$0] == nil }
-        return names.filter { texts[$0] != other.texts[$0] } + gone
+        let removed = other.names.filter { texts[$0] == nil }
+        return names.filter { texts[$0] != other.texts[$0] } + removed
     }
 }
 

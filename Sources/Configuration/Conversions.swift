@@ -1,4 +1,3 @@
-import API
 import Glibc
 import Globus
 import Gossip

@@ -108,7 +108,7 @@ extension NodeConfiguration {
         table.section("cors", &cors)
         table.comment("Event loops; 0 is one a core.").integer("loops", &loops, in: 0...Self.loopsAllowed)
         table.written(if: true).section("limits", &limits)
-        Settings.visitOfNode(&gossip, table)
+        Settings.visitNodeSettings(&gossip, table)
         table.section("routing", &routing)
         table.written(if: true).section("timeouts", &timeouts)
         table.written(if: true).section("log", &log)

@@ -23,7 +23,7 @@ private func settings(_ admission: String, measures: Bool = false) throws -> Gat
 
 @Suite struct AdmissionConfigurationTests {
     @Test(
-        "what is written is read again",
+        "rendered settings decode to the same value",
         arguments: [
             "", "queueRequests: 0, queueSeconds: 0.5", "batchShare: 0.25, feedback: true, mostSlots: 64", "feedback: false",
         ])
@@ -37,7 +37,7 @@ private func settings(_ admission: String, measures: Bool = false) throws -> Gat
     }
 
     @Test(
-        "what is out of range, or not known, is refused",
+        "out-of-range values and unknown keys are rejected",
         arguments: [
             "queueRequests: -1", "queueRequests: 100001", "queueSeconds: -1", "queueSeconds: 3601", "batchShare: 1",
             "batchShare: -0.1", "feedback: 'yes'", "mostSlots: 0", "mostSlots: 1e9", "queue: 3",
@@ -46,14 +46,16 @@ private func settings(_ admission: String, measures: Bool = false) throws -> Gat
         #expect(throws: ConfigurationErrors.self) { try decode(fields) }
     }
 
-    @Test("what a model does not say holds for all models") func defaults() throws {
+    @Test("omitted settings fall back to the node's limits") func defaults() throws {
         let common = try settings("")
         #expect(common.queueLimit == 9 && common.queueNanoseconds == 3_000_000_000 && common.batchShare == 0.125)
-        let own = try settings("queueRequests: 2, queueSeconds: 0.5, batchShare: 0.5, mostSlots: 7")
-        #expect(own.queueLimit == 2 && own.queueNanoseconds == 500_000_000 && own.batchShare == 0.5 && own.mostSlots == 7)
+        let overridden = try settings("queueRequests: 2, queueSeconds: 0.5, batchShare: 0.5, mostSlots: 7")
+        #expect(
+            overridden.queueLimit == 2 && overridden.queueNanoseconds == 500_000_000 && overridden.batchShare == 0.5
+                && overridden.mostSlots == 7)
     }
 
-    @Test("slots are measured where nobody tells them, unless it is said otherwise") func feedback() throws {
+    @Test("feedback is used for unknown slot counts unless configured") func feedback() throws {
         #expect(try settings("").feedback == .off)
         #expect(try settings("", measures: true).feedback == .whereUnknown)
         #expect(try settings("feedback: false", measures: true).feedback == .off)

@@ -36,7 +36,7 @@ import Testing
         "", "directories: ['/eagle/batches', '/staging/{username}'], perUser: 5",
         "style: 'first', function: '\(uuid)', endpoint: '\(uuid)', endpointConfig: { queue: 'batch' }",
     ])
-    func isReadAndWritten(_ text: String) throws {
+    func roundTrip(_ text: String) throws {
         let configured = try node(text)
         let read = try #require(batch(configured))
         #expect(read.perUser == (text.contains("perUser") ? 5 : 2))
@@ -44,9 +44,9 @@ import Testing
         #expect(configured.models[0].needsBatchFunction == !text.contains("first"))
     }
 
-    /// As release ce80511 took it: it still runs, and the field is named.
+    /// Release ce80511 accepted this, so it is only a warning that names the field.
     @Test(arguments: [("", 1), ("style: 'first', function: '\(uuid)'", 1), ("directories: ['/data/{username}']", 0)])
-    func missingDirectoriesAreToldOf(_ text: String, _ count: Int) throws {
+    func warnsAboutMissingDirectories(_ text: String, _ count: Int) throws {
         let warnings = try node(text).warnings
         #expect(warnings.count == count)
         #expect(warnings.allSatisfy { $0.hasPrefix("models[0].backend.batch.directories is missing") })
@@ -58,7 +58,7 @@ import Testing
         ("endpointConfig: {}", "batch.endpointConfig: is set without endpoint"), ("perUser: 0", "batch.perUser: found 0"),
         ("folder: '/a'", "batch.folder: unknown key"),
     ])
-    func whatIsWrongIsNamed(_ text: String, _ message: String) {
+    func errorsNameTheField(_ text: String, _ message: String) {
         let found = #expect(throws: ConfigurationErrors.self) { try node(text) }
         #expect(found.map { "\($0)" }?.contains(message) == true, "\(found.map { "\($0)" } ?? "")")
     }

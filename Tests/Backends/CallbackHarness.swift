@@ -17,7 +17,7 @@ struct CallbackNode {
     let callbacks = CallbackTable()
     static let secret = "an internal secret of the site"
 
-    /// - Parameter edit: what the API is told beside.
+    /// - Parameter edit: changes how the API identifies callers.
     init(
         callbackTimeout: UInt64 = 30_000_000_000, authenticator: any Authenticator = StaticTokens([:]),
         _ edit: (inout NodeAPI.Identification) -> Void = { _ in }
@@ -48,7 +48,7 @@ struct CallbackNode {
 
     func stop() { for worker in workers + [client] { worker.stop() } }
 
-    /// One request on a connection of its own; the answer's status and body, or the error's code.
+    /// One request on a connection of its own; returns the response's status and body, or the error's code.
     ///
     /// - Parameter chunks: nil: `body` goes with its length; otherwise each is sent as a chunk, and the last chunk only if `isEnded`.
     func post(
@@ -90,8 +90,8 @@ struct CallbackNode {
         }
     }
 
-    /// What a consumer gets of a callback's answer: `status body`, and how it broke.
-    func answer(_ callback: Callback) async -> String {
+    /// The callback's response as a client reads it: `status body`, followed by the error code if it failed.
+    func response(_ callback: Callback) async -> String {
         await workers[1].run { context in
             // A channel is read on behalf of a client's connection: any open one will do.
             var pair: [Int32] = [0, 0]
@@ -107,10 +107,10 @@ struct CallbackNode {
             var text = ""
             do throws(TransportError) {
                 let deadline = context.loop.now + 30_000_000_000
-                let head = try await callback.answer.head(for: client, deadline: deadline)
+                let head = try await callback.response.head(for: client, deadline: deadline)
                 text = "\(head.status) "
                 var buffer = ByteBuffer()
-                while try await callback.answer.take(into: &buffer, for: client, deadline: deadline) {
+                while try await callback.response.take(into: &buffer, for: client, deadline: deadline) {
                     text += String(decoding: buffer.readable, as: UTF8.self)
                     buffer.removeAll()
                 }

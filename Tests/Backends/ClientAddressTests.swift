@@ -30,29 +30,29 @@ import Trust
         arguments: [
             (["10.1.2.3"], true), (["203.0.113.9"], false), ([], false), (["x"], false), ([""], false),
             (["203.0.113.9, 10.1.2.3"], true), (["10.1.2.3, 203.0.113.9"], false), (["10.1.2.3, 127.0.0.1"], true),
-            // A proxy that appends a field of its own: what the client wrote stands in the first.
+            // A proxy that appends a field of its own: the client's value is in the first.
             (["10.1.2.3", "203.0.113.9"], false), (["203.0.113.9", "10.1.2.3"], true),
             (["10.1.2.3, 127.0.0.1", "203.0.113.9, 127.0.0.1", "127.0.0.1"], false), (["10.1.2.3", "", "127.0.0.1"], true),
             (["10.1.2.3", "127.0.0.1, x"], false),
         ] as [([String], Bool)])
-    func aKeysNetworkIsTheLastThatIsNoProxy(_ forwarded: [String], _ isAllowed: Bool) async throws {
+    func keyNetworkIsCheckedAgainstLastNonProxyAddress(_ forwarded: [String], _ isAllowed: Bool) async throws {
         let node = try await CallbackNode(authenticator: OneKey()) { $0.isProxy = { $0.isLoopback } }
         defer { node.stop() }
         let fields: [(StaticString, String)] = [("Authorization", "Bearer t")] + forwarded.map { ("X-Forwarded-For", $0) }
-        let answer = await node.post("/v1/models", method: "GET", fields: fields)
-        #expect(answer.hasPrefix(isAllowed ? "200 " : "403 "), "\(answer)")
+        let response = await node.post("/v1/models", method: "GET", fields: fields)
+        #expect(response.hasPrefix(isAllowed ? "200 " : "403 "), "\(response)")
     }
 
-    /// What a client is told apart by where Globus Auth has to be asked about its token.
+    /// The client name that is passed to token introspection.
     @Test(
         arguments: [
             ([], "127.0.0.1"), (["192.0.2.7"], "192.0.2.7"), (["192.0.2.7", "198.51.100.1"], "198.51.100.1"),
             (["::ffff:192.0.2.7"], "192.0.2.7"), (["2001:db8:1:2:3:4:5:6"], "2001:db8:1:2::"), (["x"], "nobody"),
         ] as [([String], String)])
-    func clientsAreToldApart(_ forwarded: [String], _ name: String) async throws {
-        let seen = Locked<[String]>([])
+    func identifiesClientsByAddress(_ forwarded: [String], _ name: String) async throws {
+        let clients = Locked<[String]>([])
         let users = LoggedInUsers(roles: RoleRules()) { _, client in
-            seen.withLock { $0.append(client ?? "nobody") }
+            clients.withLock { $0.append(client ?? "nobody") }
             return .unavailable(retryAfterSeconds: 1, "too many")
         }
         let chain = AuthenticationChain(tokens: StaticTokens([:]), users: users)
@@ -60,6 +60,6 @@ import Trust
         defer { node.stop() }
         let fields: [(StaticString, String)] = [("Authorization", "Bearer t")] + forwarded.map { ("X-Forwarded-For", $0) }
         #expect(await node.post("/v1/models", method: "GET", fields: fields).hasPrefix("503 "))
-        #expect(seen.withLock { $0 } == [name])
+        #expect(clients.withLock { $0 } == [name])
     }
 }

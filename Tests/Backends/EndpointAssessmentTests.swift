@@ -4,13 +4,13 @@ import Testing
 @testable import Backends
 @testable import Routing
 
-/// What follows from the endpoint's heartbeat, the status function and our own requests.
-struct JudgementCase: Sendable, CustomTestStringConvertible {
+/// The state derived from the endpoint's heartbeat, the status function and our own requests.
+struct AssessmentCase: Sendable, CustomTestStringConvertible {
     var name: String
     var endpoint: EndpointAssessment.Endpoint
     var report: EndpointAssessment.Report?
     var consoleNodes: Int?
-    var own = TaskHistory()
+    var history = TaskHistory()
     var expected: ModelState
     var testDescription: String { name }
 }
@@ -25,7 +25,7 @@ private let second: UInt64 = 1_000_000_000
 
 private let now = 10_000 * second
 private let templated = EndpointAssessment.Endpoint.online(managers: nil, waiting: 0)
-private let answer = TaskEvent.answered(byCallback: true)
+private let answered = TaskEvent.answered(byCallback: true)
 private let unreachable = TaskEvent.failed(TaskFailure(functionCode: "upstream_unreachable", message: "refused"))
 private let noKey = TaskEvent.failed(TaskFailure(functionCode: "missing_key", message: "no key"))
 
@@ -36,63 +36,65 @@ private func history(_ events: [TaskEvent], secondsAgo: UInt64, isStalled: Bool 
     return history
 }
 
-private let cases: [JudgementCase] = [
-    JudgementCase(name: "offline", endpoint: .offline, expected: .offline),
-    JudgementCase(name: "the service cannot be asked", endpoint: .unknown, expected: .disconnected),
-    JudgementCase(name: "templated: no sign of a job", endpoint: templated, expected: .stopped),
-    JudgementCase(
-        name: "templated: served lately", endpoint: templated, own: history([answer], secondsAgo: 119), expected: .running),
-    JudgementCase(
-        name: "templated: idle too long", endpoint: templated, own: history([answer], secondsAgo: 121), expected: .stopped),
-    JudgementCase(name: "the console shows a node", endpoint: templated, consoleNodes: 1, expected: .running),
-    JudgementCase(
-        name: "the console shows none", endpoint: templated, consoleNodes: 0, own: history([answer], secondsAgo: 61),
+private let cases: [AssessmentCase] = [
+    AssessmentCase(name: "offline", endpoint: .offline, expected: .offline),
+    AssessmentCase(name: "the service is unreachable", endpoint: .unknown, expected: .disconnected),
+    AssessmentCase(name: "templated: no sign of a job", endpoint: templated, expected: .stopped),
+    AssessmentCase(
+        name: "templated: served lately", endpoint: templated, history: history([answered], secondsAgo: 119),
+        expected: .running),
+    AssessmentCase(
+        name: "templated: idle too long", endpoint: templated, history: history([answered], secondsAgo: 121),
         expected: .stopped),
-    JudgementCase(
+    AssessmentCase(name: "the console shows a node", endpoint: templated, consoleNodes: 1, expected: .running),
+    AssessmentCase(
+        name: "the console shows none", endpoint: templated, consoleNodes: 0, history: history([answered], secondsAgo: 61),
+        expected: .stopped),
+    AssessmentCase(
         name: "a task has stalled", endpoint: templated, consoleNodes: 1,
-        own: history([answer], secondsAgo: 6, isStalled: true), expected: .queued),
-    JudgementCase(
+        history: history([answered], secondsAgo: 6, isStalled: true), expected: .queued),
+    AssessmentCase(
         name: "stalled while the job runs", endpoint: templated, report: report(.running),
-        own: history([], secondsAgo: 0, isStalled: true), expected: .starting),
-    JudgementCase(
-        name: "one fault of the setup", endpoint: templated, own: history([.started, noKey], secondsAgo: 1),
+        history: history([], secondsAgo: 0, isStalled: true), expected: .starting),
+    AssessmentCase(
+        name: "one setup failure", endpoint: templated, history: history([.started, noKey], secondsAgo: 1),
         expected: .failed),
-    JudgementCase(name: "a node is up", endpoint: .online(managers: 1, waiting: 0), expected: .running),
-    JudgementCase(name: "no node, nothing waits", endpoint: .online(managers: 0, waiting: 0), expected: .stopped),
-    JudgementCase(name: "no node, tasks wait", endpoint: .online(managers: 0, waiting: 3), expected: .queued),
-    JudgementCase(
+    AssessmentCase(name: "a node is up", endpoint: .online(managers: 1, waiting: 0), expected: .running),
+    AssessmentCase(name: "no node, nothing waits", endpoint: .online(managers: 0, waiting: 0), expected: .stopped),
+    AssessmentCase(name: "no node, tasks wait", endpoint: .online(managers: 0, waiting: 3), expected: .queued),
+    AssessmentCase(
         name: "the scheduler queues it", endpoint: .online(managers: 0, waiting: 0), report: report(.queued, eta: 90),
         expected: .queued),
-    JudgementCase(
+    AssessmentCase(
         name: "the job runs, the endpoint has no node", endpoint: .online(managers: 0, waiting: 0), report: report(.running),
         expected: .disconnected),
-    JudgementCase(
-        name: "the job runs, managers not told", endpoint: .online(managers: nil, waiting: 0), report: report(.running),
+    AssessmentCase(
+        name: "the job runs, managers not reported", endpoint: .online(managers: nil, waiting: 0), report: report(.running),
         expected: .running),
-    JudgementCase(
+    AssessmentCase(
         name: "starting", endpoint: .online(managers: 1, waiting: 0), report: report(.starting), expected: .starting),
-    JudgementCase(
+    AssessmentCase(
         name: "served a moment ago, whatever others say", endpoint: .offline, report: report(.queued),
-        own: history([answer], secondsAgo: 5), expected: .running),
-    JudgementCase(
-        name: "served two minutes ago", endpoint: .offline, own: history([answer], secondsAgo: 120),
+        history: history([answered], secondsAgo: 5), expected: .running),
+    AssessmentCase(
+        name: "served two minutes ago", endpoint: .offline, history: history([answered], secondsAgo: 120),
         expected: .offline),
-    JudgementCase(
+    AssessmentCase(
         name: "three failures in a row", endpoint: .online(managers: 1, waiting: 0),
-        own: history([answer, unreachable, unreachable, unreachable], secondsAgo: 1), expected: .failed),
-    JudgementCase(
+        history: history([answered, unreachable, unreachable, unreachable], secondsAgo: 1), expected: .failed),
+    AssessmentCase(
         name: "two failures are not enough", endpoint: .online(managers: 1, waiting: 0),
-        own: history([unreachable, answer, unreachable, unreachable], secondsAgo: 1), expected: .running),
-    JudgementCase(
-        name: "after a rest one request may try", endpoint: .online(managers: 1, waiting: 0),
-        own: history([unreachable, unreachable, unreachable], secondsAgo: 31), expected: .running),
+        history: history([unreachable, answered, unreachable, unreachable], secondsAgo: 1), expected: .running),
+    AssessmentCase(
+        name: "retried after the pause", endpoint: .online(managers: 1, waiting: 0),
+        history: history([unreachable, unreachable, unreachable], secondsAgo: 31), expected: .running),
 ]
 
-@Suite struct EndpointJudgementTests {
+@Suite struct EndpointAssessmentTests {
     @Test(arguments: cases)
-    func stateFollows(_ row: JudgementCase) {
+    func derivesState(_ row: AssessmentCase) {
         let assessment = EndpointAssessment(
-            endpoint: row.endpoint, report: row.report, consoleNodes: row.consoleNodes, history: row.own, now: now)
+            endpoint: row.endpoint, report: row.report, consoleNodes: row.consoleNodes, history: row.history, now: now)
         #expect(assessment.observation.state == row.expected)
     }
 
@@ -107,7 +109,7 @@ private let cases: [JudgementCase] = [
         }
     }
 
-    @Test func etaReasonAndWalltimeAreCarried() {
+    @Test func reportsETAReasonAndWalltime() {
         let queued = EndpointAssessment(
             endpoint: .online(managers: 0, waiting: 0), report: report(.queued, eta: 90, walltime: 3_659, reason: "Held"),
             now: now

@@ -6,13 +6,13 @@ import Testing
 @testable import Backends
 @testable import Routing
 
-/// What `status.py` may return, and what is taken of it.
+/// Parsing the result of `status.py`.
 @Suite struct EndpointReportTests {
     private func read(_ json: String) throws -> [String: EndpointAssessment.Report] {
         EndpointMonitor.read(try WireJSON.parse(json))
     }
 
-    @Test func modelsWithTheirTimesAndReasons() throws {
+    @Test func parsesModels() throws {
         let found = try read(
             #"{"version":1,"models":[{"id":"a","state":"queued","etaSeconds":90,"reason":"Held"},{"id":"b","state":"running","#
                 + #""walltimeRemainingSeconds":3600.5}]}"#)
@@ -23,7 +23,7 @@ import Testing
     }
 
     /// Two models share a job of three nodes, and one of them is not this node's.
-    @Test func jobsWithWhatTheyTook() throws {
+    @Test func parsesJobUsage() throws {
         let jobs = #"""
             {"jobs":[{"id":"7.pbs","nodes":3,"elapsedSeconds":60,"models":["big","other"]},
             {"id":"8.pbs","nodes":null,"elapsedSeconds":60,"models":["big"]},{"id":"9.pbs","nodes":1,"elapsedSeconds":null,"models":["big"]},
@@ -36,7 +36,7 @@ import Testing
     @Test(arguments: [
         "[]", "{}", #"{"models":7}"#, #"{"models":[7,{"id":5,"state":"running"},{"id":"x","state":"dancing"},{"id":"x"}]}"#,
     ])
-    func whatIsNoReportTellsNothing(_ json: String) throws {
+    func invalidReportIsEmpty(_ json: String) throws {
         #expect(try read(json).isEmpty)
     }
 

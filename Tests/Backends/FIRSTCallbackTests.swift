@@ -5,7 +5,7 @@ import Testing
 @testable import Routing
 @testable import Transport
 
-/// The callbacks of FIRST's functions, as FIRST's own gateway takes them.
+/// The callbacks of FIRST's functions, handled as FIRST's own gateway does.
 @Suite struct FIRSTCallbackTests {
     private static let base = "/resource_server/api/streaming/"
 
@@ -26,7 +26,7 @@ import Testing
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let first = await node.post(
             Self.base + "data/", fields: Self.fields(callback), body: Self.data(callback, "data: {1}\ndata: {2}"))
         #expect(first == #"200 {"status": "received"}"#)
@@ -39,22 +39,22 @@ import Testing
             body: Array(#"{"task_id":"\#(callback.name)","type":"done"}"#.utf8))
         #expect(done == #"200 {"status": "ok", "task_id": "\#(callback.name)"}"#)
         #expect(String(decoding: callback.takeHeldEnd(), as: UTF8.self) == "data: [DONE]\n\n")
-        callback.answer.end()
-        #expect(await answer == "200 data: {1}\n\ndata: {2}\n\nevent: delta\ndata: {3}\n\n")
+        callback.response.end()
+        #expect(await response == "200 data: {1}\n\ndata: {2}\n\nevent: delta\ndata: {3}\n\n")
     }
 
-    @Test func theUpstreamsOwnWordsAreRestored() async throws {
+    @Test func upstreamErrorIsPassedOn() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let text =
             "API request failed with status code: 400\nResponse text: {\"error\":{\"message\":\"too long\",\"code\":{\"a\":1}}}"
         let reply = await node.post(
             Self.base + "error/", fields: Self.fields(callback),
             body: Array(#"{"task_id":"\#(callback.name)","error":"\#(jsonEscaped(text))","type":"error"}"#.utf8))
         #expect(reply.hasPrefix("200 "))
-        #expect(await answer == #"400 {"error":{"message":"too long","code":{"a":1}}}"#)
+        #expect(await response == #"400 {"error":{"message":"too long","code":{"a":1}}}"#)
     }
 
     static let refusals: [(String, String, String?, String?, Int)] = [
@@ -66,7 +66,7 @@ import Testing
     ]
 
     @Test(arguments: refusals)
-    func strangersAreTurnedAway(_ name: String, _ kind: String, _ secret: String?, _ token: String?, _ status: Int)
+    func rejectsUnauthenticatedCallbacks(_ name: String, _ kind: String, _ secret: String?, _ token: String?, _ status: Int)
         async throws
     {
         let node = try await CallbackNode()
@@ -76,10 +76,10 @@ import Testing
             Self.base + kind, fields: Self.fields(callback, secret: secret, token: token),
             body: Self.data(callback, "data: x"))
         #expect(reply.hasPrefix("\(status) "), "\(name): \(reply)")
-        #expect(!callback.answer.hasBegun)
+        #expect(!callback.response.hasBegun)
     }
 
-    @Test func whatIsTooLongOrNotJSONIsRefused() async throws {
+    @Test func rejectsOversizedOrInvalidBodies() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
@@ -99,11 +99,11 @@ import Testing
         #expect(unknown.hasPrefix("404 "))
     }
 
-    @Test func afterItsEndNothingIsTaken() async throws {
+    @Test func rejectsDataAfterClientLeft() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        callback.answer.abandon()
+        callback.response.abandon()
         let reply = await node.post(Self.base + "data/", fields: Self.fields(callback), body: Self.data(callback, "data: x"))
         #expect(reply.hasPrefix("410 "))
     }

@@ -10,7 +10,7 @@ private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Do
 
 @Suite struct FirstJobsTests {
     @Test(
-        "a model is what its best job is",
+        "a model has the state of its best job",
         arguments: [
             (#"{"running":[{"Models":"m","Model Status":"running"}]}"#, ModelState.running),
             (#"{"running":[{"Models":"m"}]}"#, .running),
@@ -27,7 +27,7 @@ private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Do
     }
 
     @Test(
-        "what is not of the framework, or no job, is passed over",
+        "other frameworks and invalid jobs are skipped",
         arguments: [
             #"{"running":[{"Models":"m","Framework":"api"}]}"#, #"{"private_batch_running":[{"Models":"m"}]}"#,
             #"{"running":[{"Models":7}, null, "m", {"Model Status":"running"}]}"#, #"{"running":null}"#, "{}",
@@ -36,10 +36,10 @@ private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Do
         #expect(try #require(jobs(text))["m"] == nil)
     }
 
-    @Test("what is no answer of that route", arguments: ["", "[]", "\"x\"", "<html>", #"{"running":["#])
-    func noAnswer(text: String) { #expect(jobs(text) == nil) }
+    @Test("invalid job lists are rejected", arguments: ["", "[]", "\"x\"", "<html>", #"{"running":["#])
+    func invalidResponse(text: String) { #expect(jobs(text) == nil) }
 
-    @Test("times that remain")
+    @Test("remaining walltime and time until start")
     func times() throws {
         let text = """
             {"running":[{"Models":"r","Walltime":"23:00:00"},{"Models":"r","Walltime":"00:30:00"},
@@ -71,16 +71,16 @@ private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Do
     func starts(text: String, seconds: Double) { #expect(EstimatedStart(text)?.seconds == seconds) }
 
     @Test(
-        "what is no such time",
+        "invalid start times are rejected",
         arguments: [
             "", "N/A (Chicago time)", "Sun Jun  1 12:00:00 2025", "Sun Jun  1 25:00:00 2025 (Chicago time)",
             "Sun Foo  1 12:00:00 2025 (Chicago time)", "Sun Jun 99 12:00:00 2025 (Chicago time)",
             "Sun Jun  1 12:00 2025 (Chicago time)", "Sun Jun  1 12:00:00 99999999999999999999 (Chicago time)",
         ])
-    func noStarts(text: String) { #expect(EstimatedStart(text) == nil) }
+    func invalidStartTimes(text: String) { #expect(EstimatedStart(text) == nil) }
 
     @Test(
-        "what a gateway lists",
+        "parses a gateway's model list",
         arguments: [
             (#"{"clusters":{"sophia":{"frameworks":{"vllm":{"models":["a","b"]}}}}}"#, Set(["a", "b"])),
             (#"{"clusters":{"sophia":{"frameworks":{"vllm":{"models":[]}}}}}"#, []),
@@ -92,8 +92,8 @@ private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Do
         #expect(listing.models == models)
     }
 
-    @Test("what is no list", arguments: ["", "[]", "{}", #"{"clusters":[]}"#])
-    func noListing(text: String) {
+    @Test("invalid model lists are rejected", arguments: ["", "[]", "{}", #"{"clusters":[]}"#])
+    func invalidListing(text: String) {
         #expect(FirstListing(Array(text.utf8), cluster: "sophia", framework: "vllm") == nil)
     }
 }

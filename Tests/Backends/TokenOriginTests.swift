@@ -6,7 +6,7 @@ import Testing
 @testable import Backends
 @testable import Routing
 
-/// A directory that goes with its owner.
+/// A temporary directory, removed on deinit.
 private final class Folder: Sendable {
     let path: String
 
@@ -22,16 +22,16 @@ private final class Folder: Sendable {
 
     /// Puts a file in place by renaming, as a careful writer does.
     func put(_ text: String, mode: mode_t = 0o600) {
-        let beside = open("\(path)/beside", O_WRONLY | O_CREAT | O_TRUNC, mode)
-        fchmod(beside, mode)
-        _ = Array(text.utf8).withUnsafeBytes { write(beside, $0.baseAddress, $0.count) }
-        close(beside)
+        let temporary = open("\(path)/beside", O_WRONLY | O_CREAT | O_TRUNC, mode)
+        fchmod(temporary, mode)
+        _ = Array(text.utf8).withUnsafeBytes { write(temporary, $0.baseAddress, $0.count) }
+        close(temporary)
         rename("\(path)/beside", "\(path)/token")
     }
 }
 
 @Suite struct TokenFileTests {
-    @Test("the token without the space around it; another file in its place is another token")
+    @Test("trims whitespace, and rereads a replaced file")
     func reads() async throws {
         let folder = try Folder()
         let file = TokenFile(path: "\(folder.path)/token")
@@ -45,7 +45,9 @@ private final class Folder: Sendable {
         await #expect(throws: TokenFailure.self) { try await file.read(refused: nil) }
     }
 
-    @Test("what is no token", arguments: ["", " \n", "two words", "two\nlines", "é", String(repeating: "x", count: 16_385)])
+    @Test(
+        "invalid tokens are rejected",
+        arguments: ["", " \n", "two words", "two\nlines", "é", String(repeating: "x", count: 16_385)])
     func refuses(text: String) throws {
         let folder = try Folder()
         folder.put(text)
@@ -53,7 +55,7 @@ private final class Folder: Sendable {
         #expect(failure?.description.contains("holds no token") == true)
     }
 
-    @Test("a file that others may read is refused with the way to mend it")
+    @Test("a file that others may read is refused with advice on how to fix it")
     func exposed() throws {
         let folder = try Folder()
         folder.put("secret-secret", mode: 0o640)
@@ -65,34 +67,34 @@ private final class Folder: Sendable {
 
 @Suite struct TokenCommandTests {
     private final class Lines: Sendable {
-        let said = Locked<[String]>([])
-        @Sendable func add(_ line: String) { said.withLock { $0.append(line) } }
-        var all: [String] { said.withLock { $0 } }
+        let lines = Locked<[String]>([])
+        @Sendable func add(_ line: String) { lines.withLock { $0.append(line) } }
+        var all: [String] { lines.withLock { $0 } }
     }
 
-    @Test("what a program writes is the token, for its stated life")
+    @Test("a program's output is the token, valid for the configured lifetime")
     func reads() async throws {
         let lines = Lines()
         let command = TokenProgram(
-            ["sh", "-c", "echo the-token; echo asked >&2; echo the-token >&2"], lifeSeconds: 100, log: lines.add)
+            ["sh", "-c", "echo the-token; echo asked >&2; echo the-token >&2"], lifetimeSeconds: 100, log: lines.add)
         let reading = try await command.read(refused: nil)
         #expect(reading == TokenReading(token: "the-token", renewAfter: 90_000_000_000, expiresAfter: 100_000_000_000))
         #expect(lines.all == ["sh: asked", "sh: (a line that holds the token)"])
     }
 
-    @Test("a program that fails may have said a token too")
+    @Test("tokens in a failed program's error output are hidden")
     func failureIsReported() async {
         let lines = Lines()
         let token = String(repeating: "aB3_", count: 12).replacing("_", with: "-")
         let command = TokenProgram(
-            ["sh", "-c", "echo no luck >&2; echo got \(token) >&2; exit 1"], lifeSeconds: 1, log: lines.add)
+            ["sh", "-c", "echo no luck >&2; echo got \(token) >&2; exit 1"], lifetimeSeconds: 1, log: lines.add)
         await #expect(throws: TokenFailure.self) { try await command.read(refused: nil) }
         #expect(lines.all == ["sh: no luck", "sh: (a line that holds the token)"])
     }
 
     @Test("arguments reach the program as they are: there is no shell")
     func noShell() async throws {
-        let command = TokenProgram(["echo", "$HOME;*`id`"], lifeSeconds: 1) { _ in }
+        let command = TokenProgram(["echo", "$HOME;*`id`"], lifetimeSeconds: 1) { _ in }
         #expect(try await command.read(refused: nil).token == "$HOME;*`id`")
     }
 
@@ -100,9 +102,9 @@ private final class Folder: Sendable {
     func environment() async throws {
         setenv("SITE_CLIENT_SECRET", "of-the-node", 1)
         let arguments = ["sh", "-c", #"echo "${SITE_CLIENT_SECRET-none},${PATH:+path}""#]
-        let any = TokenProgram(arguments, lifeSeconds: 1) { _ in }
+        let any = TokenProgram(arguments, lifetimeSeconds: 1) { _ in }
         #expect(try await any.read(refused: nil).token == "none,path")
-        let named = TokenProgram(arguments, lifeSeconds: 1, secretVariables: ["SITE_CLIENT_SECRET"]) { _ in }
+        let named = TokenProgram(arguments, lifetimeSeconds: 1, secretVariables: ["SITE_CLIENT_SECRET"]) { _ in }
         #expect(try await named.read(refused: nil).token == "of-the-node,path")
         // What starts a model, such as sbatch, hands its environment to the job.
         let job = ["sh", "-c", #"test -z "$SITE_CLIENT_SECRET""#]
@@ -111,7 +113,7 @@ private final class Folder: Sendable {
     }
 
     @Test(
-        "programs that fail: what is said",
+        "error messages for failing programs",
         arguments: [
             (["sh", "-c", "echo the-token; exit 3"], "sh ended with exit code 3"),
             (["sh", "-c", "kill -9 $$"], "sh ended with signal 9"), (["sh", "-c", ""], "the output of sh holds no token"),
@@ -120,13 +122,13 @@ private final class Folder: Sendable {
             (["sh", "-c", "yes"], "sh wrote more than 65536 bytes"),
         ])
     func failures(arguments: [String], message: String) async {
-        let command = TokenProgram(arguments, lifeSeconds: 1) { _ in }
+        let command = TokenProgram(arguments, lifetimeSeconds: 1) { _ in }
         let failure = await #expect(throws: TokenFailure.self) { try await command.read(refused: nil) }
         #expect(failure?.description.hasPrefix(message) == true)
         #expect(failure?.description.contains("the-token") == false)
     }
 
-    @Test("one whose status somebody else took has not succeeded")
+    @Test("a program whose exit status is unknown counts as failed")
     func unknownEnd() {
         // No child of ours either, as far as the kernel tells.
         let fault = #expect(throws: ProgramFault.self) { try ProgramRun.end(of: getpid(), ProgramRun.Limits(), .max) }
@@ -134,7 +136,7 @@ private final class Folder: Sendable {
     }
 
     @Test(
-        "one that takes too long is ended with all that it started",
+        "a program that times out is killed with its children",
         arguments: ["sleep 1000", "sleep 1000 & exec sleep 1000 >&- 2>&-"])
     func endless(script: String) throws {
         let folder = try Folder()
@@ -143,8 +145,8 @@ private final class Folder: Sendable {
         let failure = #expect(throws: TokenFailure.self) { try ProgramRun.run(["sh", "-c", script], limits: limits) }
         #expect(failure?.description == "sh took longer than 3.0 s")
         // The program was reaped. Other tests have children too: only this one is asked for.
-        let said = try String(contentsOfFile: "\(folder.path)/token", encoding: .utf8)
-        let program = try #require(pid_t(said.trimmingPrefix { $0.isWhitespace }.prefix { $0.isNumber }))
+        let output = try String(contentsOfFile: "\(folder.path)/token", encoding: .utf8)
+        let program = try #require(pid_t(output.trimmingPrefix { $0.isWhitespace }.prefix { $0.isNumber }))
         #expect(kill(program, 0) < 0 && errno == ESRCH)
     }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct AddressTests {
     @Test(
-        "blocks contain",
+        "CIDR blocks contain their addresses",
         arguments: [
             ("10.0.0.0/8", "10.255.0.1", true), ("10.0.0.0/8", "11.0.0.1", false), ("192.0.2.128/25", "192.0.2.200", true),
             ("192.0.2.128/25", "192.0.2.1", false), ("192.0.2.7", "192.0.2.7", true), ("192.0.2.7", "192.0.2.8", false),
@@ -17,7 +17,7 @@ import Testing
     }
 
     @Test(
-        "no blocks",
+        "invalid CIDR blocks are rejected",
         arguments: [
             "", "/8", "10.0.0.0/", "10.0.0.0/+8", "10.0.0.0/8/8", "10.1.0.0/8", "::ffff:1.2.3.4", "a/8", "10.0.0.0/ 8",
         ])
@@ -36,7 +36,7 @@ import Testing
     }
 
     @Test(
-        "no base URLs",
+        "invalid base URLs are rejected",
         arguments: [
             "", "h", "http:", "http://", "http:/h", "ftp://h", "http://h:0", "http://h:99999", "http://h:x", "http://u@h",
             "http://h?a",
@@ -56,7 +56,7 @@ import Testing
     func loopback(text: String, expected: Bool) throws { #expect(try #require(ListenAddress(text)).isLoopback == expected) }
 
     @Test(
-        "near misses",
+        "suggestions for misspelled keys",
         arguments: [
             ("tokenPerSecond", ["tokensPerSecond"]), ("tokensPerSec", ["tokensPerSecond"]),
             ("TOKENSPERSECOND", ["tokensPerSecond"]),

@@ -15,14 +15,14 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
 }
 
 @Suite struct GossipConfigurationTests {
-    @Test func withoutItTheDefaultsHold() throws {
+    @Test func defaultsApplyIfOmitted() throws {
         let node = try decode("")
         #expect(node.gossip == Settings())
         #expect(!node.render().contains("gossip:"))
     }
 
     @Test(
-        "what is written is read again",
+        "rendered settings decode to the same value",
         arguments: [
             "gossip: { bytesPerSecond: 65536, burstBytes: 262144, peersPerTick: 8 }",
             "gossip: { periodSeconds: 2.5, deltaRecords: 32, bytesPerOrigin: 8192, memoryBytes: 1048576 }",
@@ -38,7 +38,7 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
         #expect(again == node)
     }
 
-    /// Each setting by name, at both ends of the range that the machine keeps it to.
+    /// Each setting rejects a negative number and a string.
     @Test func eachSettingIsNamed() throws {
         for setting in SettingField.all
         where !setting.name.hasSuffix("OverheadBytes")
@@ -53,7 +53,7 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
     }
 
     @Test(
-        "each rule: line 3, the field, and what is allowed",
+        "errors name the line, the field and the allowed values",
         arguments: [
             ("bytesPerSecond: 100", "3: gossip.bytesPerSecond: found 100; allowed: a number from 4096 to 16777216"),
             ("deltaRecords: 0", "3: gossip.deltaRecords: found 0; allowed: an integer from 1 to 256"),
@@ -63,7 +63,7 @@ private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfigu
             ("lowestVersion: 2, highestVersion: 1", "gossip.highestVersion: lowestVersion is 2, highestVersion 1"),
             ("deadAfterSeconds: 2", "gossip.deadAfterSeconds: a node would be dead before it is unreachable"),
         ])
-    func rules(fields: String, wanted: String) {
-        #expect { try decode("gossip: { \(fields) }") } throws: { "\($0)".contains(wanted) }
+    func rules(fields: String, expected: String) {
+        #expect { try decode("gossip: { \(fields) }") } throws: { "\($0)".contains(expected) }
     }
 }

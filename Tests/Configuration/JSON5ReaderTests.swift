@@ -18,7 +18,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
 
 @Suite struct JSON5ReaderTests {
     @Test(
-        "what the specification allows",
+        "parses everything that the specification allows",
         arguments: [
             ("null", "null"), ("true", "true"), ("false", "false"), ("{}", "{}"), ("[]", "[]"), ("[1,]", "[1]"),
             ("{a:1,}", "{a:1}"), ("{a:1,b:2}", "{a:1,b:2}"), ("{'a':1,\"b\":2}", "{a:1,b:2}"),
@@ -41,7 +41,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
     }
 
     @Test(
-        "errors say where",
+        "errors have a line and column",
         arguments: [
             ("", 1, 1, "end of the file"), ("  \n ", 2, 2, "end of the file"), ("{", 1, 2, "close what begins in line 1"),
             ("{a:1", 1, 5, "\"}\""), ("[1", 1, 3, "\"]\""), ("[\n1\n2]", 3, 1, "\",\" or \"]\""),
@@ -80,7 +80,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
         #expect(error?.field == field)
     }
 
-    @Test("every value and key knows its place")
+    @Test("values and keys have their positions")
     func positions() throws {
         let document = try read("// first\n{\n  a: [1,\n\t'x'],\n  \"b\": {c: null} }")
         guard case .object(let members) = document.root.content else {
@@ -93,7 +93,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
         #expect(values.map(\.position) == [SourcePosition(line: 3, column: 7), SourcePosition(line: 4, column: 2)])
     }
 
-    @Test("keys given twice are listed, the first one kept")
+    @Test("duplicate keys are listed, and the first one wins")
     func duplicates() throws {
         let document = try read("{a: 1,\n b: {c: 1, 'c': 2},\n \\u0061: 3}")
         #expect(plain(document.root) == "{a:1,b:{c:1}}")
@@ -125,7 +125,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
 
     @Test("size is limited")
     func size() throws {
-        let longest = "1" + String(repeating: " ", count: JSON5Source.bytesAllowed - 1)
+        let longest = "1" + String(repeating: " ", count: JSON5Source.maxBytes - 1)
         #expect(try plain(read(longest).root) == "1")
         let error = #expect(throws: JSON5Error.self) { try read(longest + " ") }
         #expect(error?.message.contains("1 MiB") == true)
@@ -142,7 +142,7 @@ private func read(_ text: String) throws(JSON5Error) -> JSON5Document { try JSON
         #expect(error?.message.contains("UTF-8") == true)
     }
 
-    @Test("no cut or changed byte brings it down")
+    @Test("truncated or corrupted input does not crash")
     func robustness() throws {
         let text = Array("{a: ['x\\u0041', 0x1F, -1.5e3, /* c */ Infinity], \"é\": {b: null,},} // end".utf8)
         for end in text.indices {

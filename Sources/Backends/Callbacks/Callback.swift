@@ -1,6 +1,5 @@
 import Base
 import CLinux
-import Routing
 import Transport
 import Trust
 
@@ -10,7 +9,7 @@ final class Callback: Sendable {
     let name: String
     /// 43 characters of base64url: 256 bits.
     let secret: String
-    let answer = ResponseChannel()
+    let response = ResponseChannel()
     fileprivate let userEndpoint: String
     /// Model, endpoint and request, for messages.
     let fields: String
@@ -18,7 +17,7 @@ final class Callback: Sendable {
 
     private struct State {
         var startAction: (@Sendable () -> Void)?
-        var isTaken = false
+        var isClaimed = false
         var hasStarted = false
         var isStalled = false
         var failure: TaskFailure?
@@ -49,7 +48,7 @@ final class Callback: Sendable {
             return false
         }
         report(.answered(byCallback: hasStarted))
-        return answer.begin(head)
+        return response.begin(head)
     }
 
     /// Fails the response: with an error status if nothing was sent yet, otherwise in the stream. Only the first failure counts.
@@ -61,7 +60,7 @@ final class Callback: Sendable {
         guard isFirst else { return }
         report(.failed(failure))
         let message = "\(failure.message) (\(fields))"
-        answer.fail(
+        response.fail(
             ResponseChannel.Head(
                 status: failure.status, contentType: "application/json", retryAfterSeconds: failure.retryAfterSeconds,
                 isEndpointFault: failure.fault != .request),
@@ -73,21 +72,21 @@ final class Callback: Sendable {
     /// Releases the waiting client because no worker has picked up the task.
     func didStall() {
         state.withLock { $0.isStalled = true }
-        answer.end(TransportError(.cancelled, "no worker has picked up the task"))
+        response.end(TransportError(.cancelled, "no worker has picked up the task"))
     }
 
     var isStalled: Bool { state.withLock { $0.isStalled } }
 
     /// Whether this is the task's secret; compared in constant time.
-    func admits(_ presented: UnsafeRawBufferPointer) -> Bool {
+    func matchesSecret(_ presented: UnsafeRawBufferPointer) -> Bool {
         constantTimeEqual(Array(presented), Array(secret.utf8))
     }
 
     /// Claims the callback. Returns true only for the first connection, which delivers the response.
-    func take() -> Bool {
+    func claim() -> Bool {
         state.withLock { state in
-            defer { state.isTaken = true }
-            return !state.isTaken
+            defer { state.isClaimed = true }
+            return !state.isClaimed
         }
     }
 
@@ -101,12 +100,10 @@ final class Callback: Sendable {
     }
 
     /// Records that the function is running.
-    func started() {
+    func didStart() {
         let action = state.withLock { state in
             state.hasStarted = true
-            let action = state.startAction
-            state.startAction = nil
-            return action
+            return state.startAction.take()
         }
         action?()
         report(.started)
@@ -118,18 +115,16 @@ final class Callback: Sendable {
     func holdEnd(_ event: [UInt8]) { state.withLock { $0.heldEnd = event } }
 
     /// Records that the function has sent everything; only the task's result is outstanding.
-    func done(_ event: [UInt8]) {
+    func didFinish(_ event: [UInt8]) {
         let action = state.withLock { state in
             state.heldEnd = event
             state.isDone = true
-            let action = state.doneAction
-            state.doneAction = nil
-            return action
+            return state.doneAction.take()
         }
         action?()
     }
 
-    /// True after `done`; no more data is accepted.
+    /// True after `didFinish`; no more data is accepted.
     var isDone: Bool { state.withLock { $0.isDone } }
 
     /// Sets the action to run when the function reports that it is done.
@@ -145,11 +140,9 @@ final class Callback: Sendable {
 
 /// The pending callbacks, by name.
 final class CallbackTable: Sendable {
-    private let open = Locked<[String: Callback]>([:])
+    private let pending = Locked<[String: Callback]>([:])
     /// When a running task last ended at each user endpoint, in monotonic nanoseconds.
     private let lastEnded = Locked<[String: UInt64]>([:])
-
-    init() {}
 
     /// Creates a callback with a new name and secret. Close it when the task has ended.
     func make(at userEndpoint: String, fields: String, report: @escaping @Sendable (TaskEvent) -> Void) -> Callback {
@@ -164,11 +157,11 @@ final class CallbackTable: Sendable {
     }
 
     private func add(_ callback: Callback) -> Callback {
-        open.withLock { $0[callback.name] = callback }
+        pending.withLock { $0[callback.name] = callback }
         return callback
     }
 
-    func find(_ name: String) -> Callback? { open.withLock { $0[name] } }
+    func find(_ name: String) -> Callback? { pending.withLock { $0[name] } }
 
     func close(_ callback: Callback) {
         if callback.hasStarted {
@@ -178,7 +171,7 @@ final class CallbackTable: Sendable {
                 $0[callback.userEndpoint] = mesh_monotonic_ns()
             }
         }
-        open.withLock { _ = $0.removeValue(forKey: callback.name) }
+        pending.withLock { _ = $0.removeValue(forKey: callback.name) }
     }
 
     /// Whether a task of any model is running at a user endpoint, or ended there within `seconds`.
@@ -186,11 +179,13 @@ final class CallbackTable: Sendable {
         if let ended = lastEnded.withLock({ $0[userEndpoint] }), Double(mesh_monotonic_ns() - ended) < seconds * 1e9 {
             return true
         }
-        return open.withLock { $0 }.values.contains { $0.userEndpoint == userEndpoint && $0.hasStarted && $0.answer.isOpen }
+        return pending.withLock { $0 }.values.contains {
+            $0.userEndpoint == userEndpoint && $0.hasStarted && $0.response.isOpen
+        }
     }
 
     /// The number of pending callbacks.
-    var count: Int { open.withLock { $0.count } }
+    var count: Int { pending.withLock { $0.count } }
 }
 
 /// UUIDs as text (RFC 9562).
@@ -211,7 +206,7 @@ enum UUIDText {
 }
 
 /// Sanitizes the response head that a function reports, so that it is safe to send to a client.
-enum AnswerFields {
+enum FunctionResponseHead {
     /// Builds the head of a response that a function streams or returns.
     ///
     /// - Parameters:

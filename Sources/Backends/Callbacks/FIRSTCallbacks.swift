@@ -1,7 +1,6 @@
 import API
 import Base
 import Globus
-import Routing
 import Synchronization
 import Transport
 import Trust
@@ -11,7 +10,7 @@ enum FIRSTCallback {
     case data, error, done
 
     /// Maximum body size in bytes; a larger body gets 413.
-    var limit: Int { self == .data ? 150_000 : 15_000 }
+    var maxBodyBytes: Int { self == .data ? 150_000 : 15_000 }
 }
 
 extension CallbackRoutes {
@@ -23,7 +22,7 @@ extension CallbackRoutes {
         for (kind, name, path, what) in kinds {
             registry.route(
                 name, .post, "/resource_server/api/streaming/\(path)/", role: nil,
-                handler: { await takeFIRSTCallback($0, kind) },
+                handler: { await receiveFIRSTCallback($0, kind) },
                 .init(
                     .callbacks, "Receive \(what) from FIRST's functions", body: .init(schema: [:]),
                     answer: ["status": .text]))
@@ -31,18 +30,18 @@ extension CallbackRoutes {
     }
 
     /// `POST /resource_server/api/streaming/{data,error,done}/`.
-    func takeFIRSTCallback(_ call: HTTPCall, _ kind: FIRSTCallback) async {
+    func receiveFIRSTCallback(_ call: HTTPCall, _ kind: FIRSTCallback) async {
         let exchange = call.exchange
         guard let secret = internalSecret else {
             return await exchange.refuse(404, "unknown_route", "this node runs no FIRST functions")
         }
-        guard proves(exchange, "x-internal-secret", secret) else {
+        guard hasSecret(exchange, "x-internal-secret", secret) else {
             counters.refused.add(1, ordering: .relaxed)
             return await exchange.refuse(401, "unauthorized", "the internal secret is missing or wrong")
         }
         let body: WireValue
         do throws(HTTPSyntaxError) {
-            let range = try await exchange.readBody(limit: kind.limit)
+            let range = try await exchange.readBody(limit: kind.maxBodyBytes)
             do throws(WireError) {
                 body = try WireJSON.parse(Array(exchange.headBytes[range]))
             } catch { throw HTTPSyntaxError(status: 400, reason: "the body is not valid JSON: \(error.message)") }
@@ -54,17 +53,17 @@ extension CallbackRoutes {
             counters.unknown.add(1, ordering: .relaxed)
             return await exchange.refuse(404, "unknown_task", "this node has no pending task with this id")
         }
-        let isAdmitted = exchange.withHead { head, bytes in
+        let isAuthorized = exchange.withHead { head, bytes in
             head.first(named: "x-stream-task-token", in: bytes).map {
-                callback.admits(UnsafeRawBufferPointer(rebasing: bytes[$0]))
+                callback.matchesSecret(UnsafeRawBufferPointer(rebasing: bytes[$0]))
             }
         }
-        guard isAdmitted == true else {
+        guard isAuthorized == true else {
             counters.refused.add(1, ordering: .relaxed)
             return await exchange.refuse(
-                isAdmitted == nil ? 401 : 403, "unauthorized", "the task's token is missing or wrong")
+                isAuthorized == nil ? 401 : 403, "unauthorized", "the task's token is missing or wrong")
         }
-        callback.started()
+        callback.didStart()
         switch kind {
         case .data where callback.isDone:
             await exchange.refuse(410, "task_ended", "this stream has already been marked done")
@@ -72,23 +71,23 @@ extension CallbackRoutes {
             guard let text = body["data"]?.text else {
                 return await exchange.refuse(400, "bad_request", "data is missing")
             }
-            guard await pass(text, to: callback, exchange) else {
+            guard await forwardEvents(text, to: callback, exchange) else {
                 return await exchange.refuse(410, "task_ended", "the client is no longer waiting for this response")
             }
             await exchange.respond(status: 200, contentType: "application/json", body: #"{"status": "received"}"#)
         case .error:
             fail(callback, body["error"]?.text ?? "the function reported an error")
-            await exchange.respond(status: 200, contentType: "application/json", body: ok(name))
+            await exchange.respond(status: 200, contentType: "application/json", body: okBody(name))
         case .done:
             // The stream ends only with the task's result, which shows whether every part arrived.
-            callback.done(Array("data: [DONE]\n\n".utf8))
-            await exchange.respond(status: 200, contentType: "application/json", body: ok(name))
+            callback.didFinish(Array("data: [DONE]\n\n".utf8))
+            await exchange.respond(status: 200, contentType: "application/json", body: okBody(name))
         }
     }
 
-    private func ok(_ name: String) -> String { #"{"status": "ok", "task_id": "\#(jsonEscaped(name))"}"# }
+    private func okBody(_ name: String) -> String { #"{"status": "ok", "task_id": "\#(jsonEscaped(name))"}"# }
 
-    private func proves(_ exchange: HTTPExchange, _ field: StaticString, _ secret: [UInt8]) -> Bool {
+    private func hasSecret(_ exchange: HTTPExchange, _ field: StaticString, _ secret: [UInt8]) -> Bool {
         exchange.withHead { head, bytes in
             guard let range = head.first(named: field, in: bytes) else { return false }
             return constantTimeEqual(Array(bytes[range]), secret)
@@ -96,8 +95,8 @@ extension CallbackRoutes {
     }
 
     /// Turns lines back into events and holds back `[DONE]`. Returns false if the client has gone.
-    private func pass(_ text: String, to callback: Callback, _ exchange: HTTPExchange) async -> Bool {
-        let channel = callback.answer
+    private func forwardEvents(_ text: String, to callback: Callback, _ exchange: HTTPExchange) async -> Bool {
+        let channel = callback.response
         if !channel.hasBegun { _ = channel.begin(ResponseChannel.Head(status: 200, contentType: "text/event-stream")) }
         var events: [UInt8] = []
         var name = ""
@@ -124,7 +123,7 @@ extension CallbackRoutes {
         let status = failure.upstreamStatus.flatMap { (400...599).contains($0) ? $0 : nil } ?? 502
         let body =
             failure.upstreamBody ?? APIError(status, type: "server_error", code: "upstream_error", failure.summary).body
-        callback.answer.fail(
+        callback.response.fail(
             ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
     }
 }

@@ -1,5 +1,4 @@
 import Glibc
-import Routing
 import Transport
 import Trust
 
@@ -39,9 +38,9 @@ package struct CallbackCheck: Sendable {
     }
 
     /// Waits for the node, which polls once per second.
-    private static func poll<Value>(_ look: () -> Value?) async -> Value? {
+    private static func poll<Value>(_ check: () -> Value?) async -> Value? {
         for _ in 0..<60 {
-            if let value = look() { return value }
+            if let value = check() { return value }
             try? await Task.sleep(for: .milliseconds(50))
         }
         return nil
@@ -62,8 +61,8 @@ package struct CallbackCheck: Sendable {
 
         mutating func poll() {
             let request = read(directory + requestFile)
-            if let (callback, until) = awaited, request != nil || !callback.answer.isOpen || .now > until {
-                callback.answer.abandon()
+            if let (callback, until) = awaited, request != nil || !callback.response.isOpen || .now > until {
+                callback.response.abandon()
                 callbacks.close(callback)
                 awaited = nil
             }

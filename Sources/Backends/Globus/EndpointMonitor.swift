@@ -16,16 +16,6 @@ package struct StatusRequest: Sendable {
     /// Whether models also run at that endpoint, in which case its nodes are scheduler jobs.
     var isEndpointOfModels: Bool
 
-    init(
-        endpoint: String, function: @escaping @Sendable () -> String?, requestJSON: String, intervalSeconds: Double,
-        isEndpointOfModels: Bool
-    ) {
-        self.endpoint = endpoint
-        self.function = function
-        self.requestJSON = requestJSON
-        self.intervalSeconds = intervalSeconds
-        self.isEndpointOfModels = isEndpointOfModels
-    }
 }
 
 /// Monitors the models behind one Globus Compute endpoint.
@@ -47,7 +37,7 @@ final class EndpointMonitor: Sendable {
         var consoleNodes: Int?
         var consoleDueAt: UInt64 = 0
     }
-    private let known = Locked(State())
+    private let polled = Locked(State())
 
     /// How long the last endpoint status stays valid while the service cannot be queried, in nanoseconds.
     private static let endpointStatusLifetime: UInt64 = 180_000_000_000
@@ -102,7 +92,7 @@ final class EndpointMonitor: Sendable {
     /// Updates each model's state from what is known; returns true if any changed.
     private func updateModels() -> Bool {
         let now = mesh_monotonic_ns()
-        let (endpoint, consoleNodes) = known.withLock { ($0.endpoint, $0.consoleNodes) }
+        let (endpoint, consoleNodes) = polled.withLock { ($0.endpoint, $0.consoleNodes) }
         let isBusy = backend.callbacks.hasWorked(at: backend.userEndpoint, withinSeconds: 0)
         var hasChanged = false
         for (model, backend) in models {
@@ -123,20 +113,20 @@ final class EndpointMonitor: Sendable {
             let waiting = (status.pendingTasks ?? 0) + (status.outstandingTasks ?? 0)
             // An engine of threads or processes has workers and no managers.
             let managers = status.managers ?? status.totalWorkers.map { min($0, 1) }
-            known.withLock {
+            polled.withLock {
                 $0.endpoint = status.isOnline ? .online(managers: managers, waiting: waiting) : .offline
                 $0.endpointAt = now
             }
             if status.isOnline, managers == nil { await readConsole(now: now) }
         } catch {
             log("the status of endpoint \(backend.settings.endpoint) is unavailable: \(error.message)")
-            known.withLock { if now &- $0.endpointAt >= Self.endpointStatusLifetime { $0.endpoint = .unknown } }
+            polled.withLock { if now &- $0.endpointAt >= Self.endpointStatusLifetime { $0.endpoint = .unknown } }
         }
     }
 
     /// Reads the console. Only an owner with a subscription may do so; after a refusal it is retried once an hour.
     private func readConsole(now: UInt64) async {
-        guard known.withLock({ now >= $0.consoleDueAt }) else { return }
+        guard polled.withLock({ now >= $0.consoleDueAt }) else { return }
         var nodes: Int?
         var seconds = backend.service.statusSeconds
         do throws(ComputeFailure) {
@@ -147,13 +137,13 @@ final class EndpointMonitor: Sendable {
         } catch {
             if error.status != 503 { seconds = 3600 }
         }
-        known.withLock { ($0.consoleNodes, $0.consoleDueAt) = (nodes, now + UInt64(seconds * 1e9)) }
+        polled.withLock { ($0.consoleNodes, $0.consoleDueAt) = (nodes, now + UInt64(seconds * 1e9)) }
     }
 
     /// The status function's last report on a model, unless it is too old, with its times adjusted for its age.
     private func report(of model: LocalModel, now: UInt64) -> EndpointAssessment.Report? {
         guard let status else { return nil }
-        let (found, at) = known.withLock { ($0.reports[model.upstreamModel] ?? $0.reports[model.id], $0.reportedAt) }
+        let (found, at) = polled.withLock { ($0.reports[model.upstreamModel] ?? $0.reports[model.id], $0.reportedAt) }
         let age = Double(now &- min(at, now)) / 1e9
         guard var report = found, age <= status.intervalSeconds * Self.reportIntervals + 120 else { return nil }
         report.walltimeRemainingSeconds = report.walltimeRemainingSeconds.map { max(0, $0 - age) }
@@ -187,7 +177,7 @@ final class EndpointMonitor: Sendable {
             }
             if let found = await reports(from: function, status) {
                 let now = loop.now
-                known.withLock {
+                polled.withLock {
                     $0.reports = found
                     $0.reportedAt = now
                 }
@@ -197,13 +187,13 @@ final class EndpointMonitor: Sendable {
     }
 
     private func reports(from function: String, _ status: StatusRequest) async -> [String: EndpointAssessment.Report]? {
-        let order = ComputeTaskRequest(
+        let request = ComputeTaskRequest(
             endpoint: status.endpoint, function: function,
             arguments: TaskArguments.encode(rawArgumentsJSON: "[" + status.requestJSON + "]"),
             endpointConfig: status.endpoint == backend.settings.endpoint ? backend.settings.endpointConfig : nil,
             resourceSpecification: nil, userRuntime: backend.settings.userRuntime, deadlineSeconds: 120)
         do throws(ComputeFailure) {
-            let outcome = await (try backend.service.submit(order)).outcome()
+            let outcome = await (try backend.service.submit(request)).outcome()
             if case .result(let serialized, _) = outcome, let value = try? TaskResult.decode(serialized) {
                 let jobs = ScheduledJob.read(value) { name in
                     models.first { $0.model.upstreamModel == name || $0.model.id == name }?.model.id
@@ -217,11 +207,11 @@ final class EndpointMonitor: Sendable {
                 }
                 return reports
             }
-            var why = "its result is invalid"
-            if case .failed(let text, _) = outcome { why = RemoteFailure(exceptionText: text).summary }
-            if case .deadline = outcome { why = "it did not end in time" }
-            if case .refused(let refusal) = outcome { why = refusal.message }
-            log("the status function of endpoint \(status.endpoint) returned no report: \(why)")
+            var reason = "its result is invalid"
+            if case .failed(let text, _) = outcome { reason = RemoteFailure(exceptionText: text).summary }
+            if case .deadline = outcome { reason = "it did not end in time" }
+            if case .refused(let refusal) = outcome { reason = refusal.message }
+            log("the status function of endpoint \(status.endpoint) returned no report: \(reason)")
             return nil
         } catch {
             log("the status function of endpoint \(status.endpoint) could not be submitted: \(error.message)")
@@ -293,22 +283,22 @@ struct EndpointAssessment: Sendable {
     var now: UInt64
 
     var observation: Observation {
-        var seen = Observation(state: state)
-        if let report, report.state == seen.state {
-            seen.etaSeconds = report.etaSeconds
-            seen.reason = report.reason
+        var observation = Observation(state: state)
+        if let report, report.state == observation.state {
+            observation.etaSeconds = report.etaSeconds
+            observation.reason = report.reason
         }
         if let failure = history.failure(now: now) {
-            seen.reason = failure
-            seen.endsStart = true
-        } else if history.isStalled, seen.reason == nil {
-            seen.reason = "no worker at the endpoint has picked up a task"
-            seen.endsStart = endpoint == .offline
+            observation.reason = failure
+            observation.endsStart = true
+        } else if history.isStalled, observation.reason == nil {
+            observation.reason = "no worker at the endpoint has picked up a task"
+            observation.endsStart = endpoint == .offline
         }
-        if case .online(managers: nil, _) = endpoint { seen.startsForAnyone = report == nil || report == .noJob }
+        if case .online(managers: nil, _) = endpoint { observation.startsForAnyone = report == nil || report == .noJob }
         // Round to minutes, because every catalog change is gossiped to the whole federation.
-        seen.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
-        return seen
+        observation.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
+        return observation
     }
 
     /// Whether the scheduler or the console says that no job runs.

@@ -10,15 +10,15 @@ package struct GlobusBackendSettings: Sendable {
     package var endpoint: String
     package var style: FunctionStyle
     /// For our function: the `server` object of its request, as JSON, which locates the inference server.
-    package var serverJSON: String
+    package var serverJSON = "{}"
     /// For FIRST's function: the port of the inference server on its own machine.
-    package var apiPort: Int
+    package var apiPort = 8000
     /// `user_endpoint_config`, `resource_specification` and `user_runtime`, JSON objects; nil: not sent.
     package var endpointConfig: String?
     package var resourceSpecification: String?
     package var userRuntime: String?
     /// Time limit from submission to the task's end, in seconds.
-    var deadlineSeconds: Double
+    var deadlineSeconds = 3600.0
     /// Where functions reach this node's API port: `https://node.example.org:443`.
     package var callbackURL: String
     /// PEM roots that our function verifies this node's certificate against; nil uses its system roots.
@@ -39,27 +39,6 @@ package struct GlobusBackendSettings: Sendable {
     /// How long the endpoint keeps a job without tasks: its `max_idletime`.
     var jobIdleSeconds = 120.0
 
-    init(
-        endpoint: String, style: FunctionStyle = .meshnode, serverJSON: String = "{}", apiPort: Int = 8000,
-        endpointConfig: String? = nil, resourceSpecification: String? = nil, userRuntime: String? = nil,
-        deadlineSeconds: Double = 3600, callbackURL: String, callbackCA: String? = nil, callbackProxy: String? = nil,
-        connectSeconds: Double = 10, firstByteSeconds: Double = 300, stallSeconds: Double = 300
-    ) {
-        self.endpoint = endpoint
-        self.style = style
-        self.serverJSON = serverJSON
-        self.apiPort = apiPort
-        self.endpointConfig = endpointConfig
-        self.resourceSpecification = resourceSpecification
-        self.userRuntime = userRuntime
-        self.deadlineSeconds = deadlineSeconds
-        self.callbackURL = callbackURL
-        self.callbackCA = callbackCA
-        self.callbackProxy = callbackProxy
-        self.connectSeconds = connectSeconds
-        self.firstByteSeconds = firstByteSeconds
-        self.stallSeconds = stallSeconds
-    }
 }
 
 /// A model behind a Globus Compute endpoint: each request is a task there.
@@ -151,7 +130,7 @@ package final class GlobusBackend: Sendable {
     }
 
     /// Submits a request as a task. Its response arrives through the callback's channel, whether by callback or in the task's result.
-    private func begin(_ request: TaskOrder) throws(RoutingFailure) -> Run {
+    private func submitTask(_ request: TaskOrder) throws(RoutingFailure) -> Run {
         guard let function else {
             throw RoutingFailure(
                 .unreachable, status: 503, "the node has not registered its function with Globus Compute yet",
@@ -164,23 +143,23 @@ package final class GlobusBackend: Sendable {
         }
         do throws(RoutingFailure) {
             let arguments = try arguments(of: request, for: callback)
-            let order = ComputeTaskRequest(
+            let taskRequest = ComputeTaskRequest(
                 endpoint: settings.endpoint, function: function, arguments: arguments,
                 endpointConfig: settings.endpointConfig, resourceSpecification: settings.resourceSpecification,
                 userRuntime: settings.userRuntime,
                 // Our function stops when its client disconnects. Until it starts, the task shows whether there is a worker.
                 deadlineSeconds: settings.style == .first
                     ? min(settings.deadlineSeconds, request.deadlineSeconds) : settings.deadlineSeconds)
-            let task = try submit(order)
+            let task = try submit(taskRequest)
             callback.onStart { task.started() }
             callback.onDone { task.ending() }
-            let end = TaskOutcomeHandler(
+            let handler = TaskOutcomeHandler(
                 style: settings.style, isStream: request.isStream,
-                hasShortDeadline: order.deadlineSeconds < settings.deadlineSeconds,
+                hasShortDeadline: taskRequest.deadlineSeconds < settings.deadlineSeconds,
                 log: log)
             // Run off the event loops: decoding a hostile result of many megabytes is slow.
             let settled = Task.detached {
-                end.settle(await task.outcome(), callback)
+                handler.settle(await task.outcome(), callback)
                 self.callbacks.close(callback)
             }
             return Run(backend: self, callback: callback, task: task, requestID: request.requestID, settled: settled)
@@ -190,20 +169,19 @@ package final class GlobusBackend: Sendable {
         }
     }
 
-    private func submit(_ order: ComputeTaskRequest) throws(RoutingFailure) -> ComputeTask {
+    private func submit(_ request: ComputeTaskRequest) throws(RoutingFailure) -> ComputeTask {
         do throws(ComputeFailure) {
-            return try service.submit(order)
+            return try service.submit(request)
         } catch {
             let kind: RoutingFailure.Kind =
                 error.status == 413 ? .unsupported : error.status == 503 ? .overloaded : .unreachable
-            throw RoutingFailure(
-                kind, status: error.status, error.message, retryAfterSeconds: error.retryAfterSeconds)
+            throw RoutingFailure(kind, status: error.status, error.message, retryAfterSeconds: error.retryAfterSeconds)
         }
     }
 
     func submitWarmUp() throws(RoutingFailure) -> Run {
         let request = WarmUpRequest(model: settings.upstreamModel, embedsOnly: settings.embedsOnly)
-        var run = try begin(
+        var run = try submitTask(
             TaskOrder(request, requestID: "start-\(mesh_realtime_ns())", deadlineSeconds: settings.deadlineSeconds))
         run.isWarmUp = true
         return run
@@ -235,25 +213,22 @@ extension GlobusBackend {
     /// The JSON request for our function: protocol version 1, described in docs/internals/protocol.md.
     private func json(of request: TaskOrder, for callback: Callback) -> String {
         let (path, isStream) = (request.path, request.isStream)
+        let url = settings.callbackURL + Self.answerPath + callback.name
         var text = #"{"version":1,"task":"\#(callback.name)","request":{"path":"\#(path)","stream":\#(isStream),"body":""#
         text += jsonEscaped(request.body)
         text += #"","headers":{"X-Request-Id":"\#(jsonEscaped(request.requestID))""#
         if let trace = request.trace { text += #","traceparent":"\#(trace.text)""# }
         text += #"}},"server":\#(settings.serverJSON),"#
-        text += #""callback":{"url":"\#(jsonEscaped(callbackPath(callback)))","token":"\#(callback.secret)","ca":"#
+        text += #""callback":{"url":"\#(jsonEscaped(url))","token":"\#(callback.secret)","ca":"#
         text += jsonQuoted(settings.callbackCA) + #","proxy":"# + jsonQuoted(settings.callbackProxy)
         text += #","connectSeconds":\#(settings.connectSeconds)},"timeouts":{"connectSeconds":\#(settings.connectSeconds),"#
         text += #""firstByteSeconds":\#(settings.firstByteSeconds),"stallSeconds":\#(settings.stallSeconds),"#
-        text += #""totalSeconds":\#(settings.deadlineSeconds)},"resultBytes":\#(Self.resultBytes)}"#
+        text += #""totalSeconds":\#(settings.deadlineSeconds)},"resultBytes":\#(Self.maxResultBytes)}"#
         return text
     }
 
     /// Maximum size of a result. The agent discards a result of 10,485,760 characters entirely, and nesting JSON in JSON adds overhead.
-    private static let resultBytes = 8 << 20
-
-    private func callbackPath(_ callback: Callback) -> String {
-        settings.callbackURL + Self.answerPath + callback.name
-    }
+    private static let maxResultBytes = 8 << 20
 
     /// The path to which our function posts its response, followed by the task's name.
     package static let answerPath = "/resource_server/api/meshnode/answer/"
@@ -294,7 +269,7 @@ extension GlobusBackend: TaskBackend {
     }
 
     package func submit(_ order: TaskOrder, holding slot: HeldSlot?) throws(RoutingFailure) -> any SubmittedTask {
-        let run = try begin(order)
+        let run = try submitTask(order)
         Task.detached {
             if await !self.watchStart(of: run), slot != nil { await run.settled.value }
             withExtendedLifetime(slot) {}
@@ -315,7 +290,7 @@ extension GlobusBackend: TaskBackend {
 }
 
 extension GlobusBackend.Run: SubmittedTask {
-    var response: ResponseChannel { callback.answer }
+    var response: ResponseChannel { callback.response }
     var isAccepted: Bool { task.taskID != nil }
     var acceptTimeout: UInt64 { UInt64(backend.settings.startSeconds * 1e9) }
     var reportsStart: Bool { backend.expectsCallback }

@@ -1,10 +1,8 @@
 import Base
-import CLinux
 import Configuration
 import Globus
 import Gossip
 import Host
-import NodeCore
 import Routing
 import Transport
 import Trust
@@ -126,13 +124,11 @@ package final class GlobusSite: Sendable {
     }
 
     package func settings(endpoint: String, style: FunctionStyle) -> GlobusBackendSettings {
-        var settings = GlobusBackendSettings(endpoint: endpoint, style: style, callbackURL: callbackURL)
-        settings.callbackCA = callbackCA
-        settings.callbackProxy = compute.callbackProxy
-        settings.connectSeconds = configuration.timeouts.connectSeconds
-        settings.firstByteSeconds = configuration.timeouts.firstByteSeconds
-        settings.stallSeconds = configuration.timeouts.stallSeconds
-        return settings
+        GlobusBackendSettings(
+            endpoint: endpoint, style: style, callbackURL: callbackURL, callbackCA: callbackCA,
+            callbackProxy: compute.callbackProxy,
+            connectSeconds: configuration.timeouts.connectSeconds, firstByteSeconds: configuration.timeouts.firstByteSeconds,
+            stallSeconds: configuration.timeouts.stallSeconds)
     }
 
     package static func serverJSON(_ globus: GlobusComputeBackend) -> String {
@@ -154,18 +150,17 @@ package final class GlobusSite: Sendable {
         let wanted = others
         worker.spawn { context in
             let alarm = Alarm(loop: context.loop)
-            var pause: UInt64 = 1
-            while true {
-                if await self.register(waiting, wanted) { return }
-                await alarm.sleep(nanoseconds: pause * 1_000_000_000)
-                pause = min(pause * 2, 60)
+            var backoffSeconds: UInt64 = 1
+            while await !self.register(waiting, wanted) {
+                await alarm.sleep(nanoseconds: backoffSeconds * 1_000_000_000)
+                backoffSeconds = min(backoffSeconds * 2, 60)
             }
         }
     }
 
     /// Watches the files that `meshnode globus register` and `meshnode globus check` write to the state directory.
-    func followCommands(for backends: [GlobusBackend]) {
-        let ours = backends.filter { backend in
+    func watchCommandFiles(for backends: [GlobusBackend]) {
+        let usingOurFunction = backends.filter { backend in
             let model = configuration.models.first { $0.id == backend.settings.model }
             return if case .globusCompute(let globus) = model?.backend { globus.function == nil } else { false }
         }
@@ -178,7 +173,7 @@ package final class GlobusSite: Sendable {
                 guard current != stamp else { continue }
                 stamp = current
                 guard let identifier = store.identifier(of: inference) else { continue }
-                for backend in ours { backend.useFunction(identifier) }
+                for backend in usingOurFunction { backend.useFunction(identifier) }
             }
         }
     }
@@ -211,7 +206,7 @@ package final class GlobusSite: Sendable {
     package func status(_ models: [(id: String, name: String, globus: GlobusComputeBackend)]) -> StatusRequest? {
         guard let globus = models.first?.globus, globus.status.isOn else { return nil }
         let store = store
-        let given = globus.status.function
+        let configuredFunction = globus.status.function
         let endpoint = globus.status.endpoint ?? globus.endpoint
         // A login node does not reach a server on a compute node's loopback.
         let reachable = models.filter {
@@ -220,16 +215,21 @@ package final class GlobusSite: Sendable {
         let servers = reachable.map { model in
             #"\#(Self.serverJSON(model.globus).dropLast()),"models":[\#(Quoting.json(model.name))]}"#
         }
-        let labels = models.map { GlobusSite.jobLabel(of: $0.id).replacing(".", with: "[.]") }.joined(separator: "|")
+        let labels = models.map { Self.jobLabel(of: $0.id).replacing(".", with: "[.]") }.joined(separator: "|")
         let names = models.map { Quoting.json($0.name) }.joined(separator: ",")
         let jobs = #"{"match":"^parsl[.](\#(labels))-HighThroughputExecutor[.]","models":[\#(names)]}"#
         return StatusRequest(
             endpoint: endpoint,
-            function: { given ?? store.identifier(of: .status) },
+            function: { configuredFunction ?? store.identifier(of: .status) },
             requestJSON: globus.status.order
                 ?? #"{"version":1,"scheduler":"auto","jobs":[\#(jobs)],"servers":[\#(servers.joined(separator: ","))]}"#,
             intervalSeconds: globus.status.intervalSeconds,
             isEndpointOfModels: configuration.models.contains { $0.runs(at: endpoint) })
+    }
+
+    /// The engine's `label`, which Parsl puts into the names of its jobs.
+    package static func jobLabel(of model: String) -> String {
+        String(model.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "." || $0 == "_") ? $0 : "-" })
     }
 }
 
@@ -244,13 +244,6 @@ extension GlobusComputeConfiguration {
                 exitCode: 2, message: "the internal secret of FIRST's functions must have 16 characters or more")
         }
         return Array(secret.utf8)
-    }
-}
-
-extension GlobusSite {
-    /// The engine's `label`, which Parsl puts into the names of its jobs.
-    package static func jobLabel(of model: String) -> String {
-        String(model.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "." || $0 == "_") ? $0 : "-" })
     }
 }
 
@@ -270,7 +263,7 @@ extension ModelConfiguration {
 
 extension GlobusSite {
     /// How long a new task would wait for submission at the slowest endpoint.
-    var longestQueueSeconds: Double { service.figures.endpoints.values.map(\.queueDelaySeconds).max() ?? 0 }
+    var maxQueueSeconds: Double { service.figures.endpoints.values.map(\.queueDelaySeconds).max() ?? 0 }
 
     /// Adds the metrics of this site's Globus Compute client.
     func addMetrics(to page: inout MetricsPage) {

@@ -1,6 +1,5 @@
 import CLinux
 import Globus
-import Routing
 import Transport
 
 // Globus Compute accepts tasks for an endpoint that is dead or has no job, and reports them as pending until they end. So the node itself detects
@@ -8,7 +7,7 @@ import Transport
 
 extension GlobusBackend {
     private static let checkInterval = Duration.milliseconds(250)
-    private static let longestProbeSeconds = 300.0
+    private static let maxProbeIntervalSeconds = 300.0
 
     /// Watches a task until it starts, ends or stalls. A stalled task's client is released.
     ///
@@ -19,7 +18,7 @@ extension GlobusBackend {
         var hasProbed = false
         while !run.callback.hasStarted, !run.task.hasEnded {
             let now = mesh_monotonic_ns()
-            let isAbandoned = run.callback.answer.isAbandoned
+            let isAbandoned = run.callback.response.isAbandoned
             if submission == nil || submission != run.task.taskID { quietSince = now }
             submission = run.task.taskID
             if Double(now - quietSince) >= settings.startSeconds * 1e9 {
@@ -37,7 +36,7 @@ extension GlobusBackend {
             }
             try? await Task.sleep(for: Self.checkInterval)
         }
-        if run.callback.answer.isAbandoned, settings.style == .meshnode { run.task.giveUp() }
+        if run.callback.response.isAbandoned, settings.style == .meshnode { run.task.giveUp() }
         return false
     }
 
@@ -93,7 +92,7 @@ extension GlobusBackend {
             } else if Double(now - probedAt) >= pauseSeconds * 1e9, let probe = try? submitWarmUp() {
                 runs.append(probe)
                 probedAt = now
-                pauseSeconds = min(pauseSeconds * 2, Self.longestProbeSeconds)
+                pauseSeconds = min(pauseSeconds * 2, Self.maxProbeIntervalSeconds)
             }
             try? await Task.sleep(for: Self.checkInterval)
         }

@@ -28,7 +28,7 @@ struct TaskOutcomeHandler {
             }
         case .failed(let text, _): settleFailure(RemoteFailure(exceptionText: text), callback)
         case .released: break
-        case .lost(let why): fail(callback, 502, "globus_task_lost", why, isEndpointFault: true)
+        case .lost(let reason): fail(callback, 502, "globus_task_lost", reason, isEndpointFault: true)
         case .deadline:
             // If the function never ran, the endpoint is at fault; if it ran, the request simply took too long.
             fail(
@@ -47,14 +47,14 @@ struct TaskOutcomeHandler {
     private func settleOurs(_ value: WireValue, _ callback: Callback) {
         switch value["status"]?.text {
         case "returned":
-            if let why = value["why"]?.text {
-                log("a function returned its response without streaming: \(callback.fields) reason=\(why)")
+            if let reason = value["why"]?.text {
+                log("a function returned its response without streaming: \(callback.fields) reason=\(reason)")
             }
             let body =
                 value["body"]?.text.map { Array($0.utf8) }
                 ?? value["bodyBase64"]?.text.flatMap { try? Base64.decode($0) } ?? []
             let status = value["http"]?.integer
-            let head = AnswerFields.head(
+            let head = FunctionResponseHead.head(
                 status: status, contentType: value["contentType"]?.text, retryAfter: value["retryAfter"]?.integer,
                 isBuffered: isStream && status == 200)
             guard let head else {
@@ -63,16 +63,16 @@ struct TaskOutcomeHandler {
             deliver(callback, head, body)
         case "streamed":
             // The last frame precedes the result, so a response that is still open was truncated in transit.
-            callback.answer.end(TransportError(.connectionLost, "the end of the response was lost in transit"))
+            callback.response.end(TransportError(.connectionLost, "the end of the response was lost in transit"))
         case "aborted":
             // The function was stopped by this node, or by whatever else listens at the callback address.
-            let why = value["why"]?.text ?? "the function was asked to stop"
+            let reason = value["why"]?.text ?? "the function was asked to stop"
             if callback.hasStarted {
-                callback.answer.end(TransportError(.cancelled, why))
+                callback.response.end(TransportError(.cancelled, reason))
             } else {
                 fail(
                     callback, 502, "globus_callback_refused",
-                    "the function could not deliver its response to this node: \(why)",
+                    "the function could not deliver its response to this node: \(reason)",
                     isEndpointFault: true)
             }
         case "failed":
@@ -87,12 +87,12 @@ struct TaskOutcomeHandler {
     // MARK: FIRST's function
 
     private func settleFirst(_ value: WireValue, _ callback: Callback) {
-        let answer: FIRSTResult
+        let result: FIRSTResult
         do throws(WireError) {
-            answer = try FIRSTResult(value)
+            result = try FIRSTResult(value)
         } catch { return fail(callback, 502, "globus_bad_result", error.message) }
         let end = callback.takeHeldEnd()
-        switch answer {
+        switch result {
         case .whole(let body):
             deliver(callback, ResponseChannel.Head(status: 200, contentType: "application/json"), Array(body.utf8))
         case .streamed(let report):
@@ -105,13 +105,13 @@ struct TaskOutcomeHandler {
                     : "the function could not send the whole response"
                 return fail(callback, 502, "upstream_truncated", message)
             }
-            guard callback.answer.hasBegun else {
+            guard callback.response.hasBegun else {
                 return fail(
                     callback, 502, "globus_stream_lost", "the function ended its stream but no data reached this node")
             }
             callback.report(.answered(byCallback: true))
-            _ = callback.answer.offer(end)
-            callback.answer.end()
+            _ = callback.response.offer(end)
+            callback.response.end()
         }
     }
 
@@ -120,7 +120,7 @@ struct TaskOutcomeHandler {
             if status == 401 { return callback.fail(.refusedKey) }
             callback.report(.answered(byCallback: false))
             let body = failure.upstreamBody ?? OpenAIError.body(failure.summary, code: "upstream_error", status: status)
-            return callback.answer.fail(
+            return callback.response.fail(
                 ResponseChannel.Head(status: status, contentType: "application/json"), body: body, else: failure.summary)
         }
         switch failure.kind {
@@ -140,10 +140,10 @@ struct TaskOutcomeHandler {
 
     private func deliver(_ callback: Callback, _ head: ResponseChannel.Head, _ body: [UInt8]) {
         if callback.begin(head) {
-            _ = callback.answer.offer(body)
-            callback.answer.end()
+            _ = callback.response.offer(body)
+            callback.response.end()
         } else {
-            callback.answer.end(TransportError(.connectionLost, "the task ended before the response was complete"))
+            callback.response.end(TransportError(.connectionLost, "the task ended before the response was complete"))
         }
     }
 

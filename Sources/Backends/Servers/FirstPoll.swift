@@ -14,39 +14,36 @@ struct FirstPoll {
     /// The deadline of each request, in monotonic nanoseconds.
     let deadline: UInt64
 
-    /// Maximum size of a response, in bytes.
-    private static let answerBytes = 4 << 20
-
     func run() async -> ServerPoll.Report {
         do throws(TransportError) {
             // Check this first: it is the only route that reports a cluster's maintenance without a token.
-            let status = try await get("/status", withToken: false)
-            if status.status == 503 { return ServerPoll.Report(absent: .maintenance) }
+            let status = try await get("/status", fields: [("Accept", "application/json")])
+            if status.status == 503 { return ServerPoll.Report(unlistedState: .maintenance) }
             if status.status == 200, (try? WireJSON.parse(status.body))?[gateway.cluster]?.truth == false {
-                return ServerPoll.Report(absent: .maintenance)
+                return ServerPoll.Report(unlistedState: .maintenance)
             }
             return try await states()
         } catch {
-            return ServerPoll.Report(absent: .offline)
+            return ServerPoll.Report(unlistedState: .offline)
         }
     }
 
     private func states() async throws(TransportError) -> ServerPoll.Report {
-        let answer = try await getWithToken("/\(gateway.cluster)/jobs")
-        if let state = state(impliedBy: answer, of: "the jobs of \(gateway.cluster)") {
-            return ServerPoll.Report(absent: state)
+        let response = try await getWithToken("/\(gateway.cluster)/jobs")
+        if let state = state(impliedBy: response, of: "the jobs of \(gateway.cluster)") {
+            return ServerPoll.Report(unlistedState: state)
         }
         let jobs =
-            answer.status == 200
+            response.status == 200
             ? FirstJobs(
-                answer.body, framework: gateway.framework, walltimeSeconds: gateway.walltimeSeconds,
+                response.body, framework: gateway.framework, walltimeSeconds: gateway.walltimeSeconds,
                 nowSeconds: Double(mesh_realtime_ns()) / 1e9) : nil
         // Without the job list a model's state is unknown; being listed implies nothing.
-        var report = ServerPoll.Report(absent: jobs == nil ? .unknown : .failed)
+        var report = ServerPoll.Report(unlistedState: jobs == nil ? .unknown : .failed)
         report.models = jobs?.models ?? [:]
         let missing = wanted.subtracting(report.models.keys)
         if jobs == nil {
-            server.report("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(answer))")
+            server.report("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(response))")
         } else if !missing.isEmpty {
             try await addListed(missing, &report)
         }
@@ -55,16 +52,16 @@ struct FirstPoll {
 
     /// A model in no job is stopped if the gateway lists it, because clusters report only running and queued jobs.
     private func addListed(_ missing: Set<String>, _ report: inout ServerPoll.Report) async throws(TransportError) {
-        let answer = try await getWithToken("/list-endpoints")
-        if let state = state(impliedBy: answer, of: "the list of models") {
-            report.absent = state
+        let response = try await getWithToken("/list-endpoints")
+        if let state = state(impliedBy: response, of: "the list of models") {
+            report.unlistedState = state
             return
         }
-        guard answer.status == 200,
-            let listing = FirstListing(answer.body, cluster: gateway.cluster, framework: gateway.framework)
+        guard response.status == 200,
+            let listing = FirstListing(response.body, cluster: gateway.cluster, framework: gateway.framework)
         else {
-            report.absent = .unknown
-            return server.report("the FIRST gateway did not report its models: \(Self.describe(answer))")
+            report.unlistedState = .unknown
+            return server.report("the FIRST gateway did not report its models: \(Self.describe(response))")
         }
         for model in missing {
             if listing.models?.contains(model) == true {
@@ -78,41 +75,35 @@ struct FirstPoll {
     }
 
     /// The state that an error response implies for all models there; nil if it implies none.
-    private func state(impliedBy answer: BufferedHTTPResponse, of what: String) -> ModelState? {
-        switch answer.status {
+    private func state(impliedBy response: BufferedHTTPResponse, of what: String) -> ModelState? {
+        switch response.status {
         case 503: return .maintenance
         case 401, 403:
-            server.report("the FIRST gateway refuses this site's account \(what): \(Self.describe(answer))")
+            server.report("the FIRST gateway refuses this site's account \(what): \(Self.describe(response))")
             return .failed
         case 404:
-            server.report("the FIRST gateway has no \(what): \(Self.describe(answer))")
+            server.report("the FIRST gateway has no \(what): \(Self.describe(response))")
             return .failed
         default: return nil
         }
     }
 
-    /// Sends a GET, and retries once with a new token after a 401.
     private func getWithToken(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
-        await server.credential?.prepare()
-        let shown = server.authorization
-        let answer = try await get(path, withToken: true)
-        guard answer.status == 401, let credential = server.credential, await credential.renew(refused: shown) else {
-            return answer
+        try await server.withCredential { () throws(TransportError) in
+            try await get(path, fields: server.authorizedFields("Accept", "application/json"))
         }
-        return try await get(path, withToken: true)
     }
 
-    private func get(_ path: String, withToken: Bool) async throws(TransportError) -> BufferedHTTPResponse {
-        var fields: [(StaticString, String)] = [("Accept", "application/json")]
-        if withToken, let authorization = server.authorization { fields.append(("Authorization", authorization)) }
-        return try await pool.request(
-            server.upstream, target: gateway.path + path, fields: fields, limit: Self.answerBytes, deadline: deadline)
+    private func get(_ path: String, fields: [(StaticString, String)]) async throws(TransportError) -> BufferedHTTPResponse {
+        try await pool.request(
+            server.upstream, target: gateway.path + path, fields: fields, limit: InferenceServer.maxResponseBytes,
+            deadline: deadline)
     }
 
     /// The status and error message of a response, for the log.
-    private static func describe(_ answer: BufferedHTTPResponse) -> String {
-        let error = FirstError(status: answer.status, body: answer.body)
-        return "\(answer.status) \(error.message.prefix(300))"
+    private static func describe(_ response: BufferedHTTPResponse) -> String {
+        let error = FirstError(status: response.status, body: response.body)
+        return "\(response.status) \(error.message.prefix(300))"
     }
 }
 
@@ -133,36 +124,37 @@ struct FirstJobs: Equatable {
             ("stopped", ModelState.stopped), ("others", .stopped), ("queued", .queued), ("running", .running),
         ] {
             for job in root[group]?.items ?? [] {
-                let stated = job["Framework"]?.text ?? framework
-                guard stated == "N/A" || stated.lowercased() == framework.lowercased() else { continue }
-                var seen = Observation(state: Self.state(of: job, in: state))
+                let reported = job["Framework"]?.text ?? framework
+                guard reported == "N/A" || reported.lowercased() == framework.lowercased() else { continue }
+                var observation = Observation(state: Self.state(of: job, in: state))
                 // The scheduler's comment, if any.
-                seen.reason = job["Job Comments"]?.text.flatMap { $0 == "N/A" ? nil : String($0.prefix(200)) }
-                if seen.state == .queued {
-                    seen.etaSeconds = job["Estimated Start Time"]?.text.flatMap(EstimatedStart.init)?.secondsFrom(nowSeconds)
+                observation.reason = job["Job Comments"]?.text.flatMap { $0 == "N/A" ? nil : String($0.prefix(200)) }
+                if observation.state == .queued {
+                    let start = job["Estimated Start Time"]?.text.flatMap(EstimatedStart.init)
+                    observation.etaSeconds = start?.secondsFrom(nowSeconds)
                 }
-                if seen.state == .running || seen.state == .starting, let walltimeSeconds,
+                if observation.state == .running || observation.state == .starting, let walltimeSeconds,
                     let used = job["Walltime"]?.text.flatMap(Self.seconds)
                 {
-                    seen.walltimeRemainingSeconds = max(0, walltimeSeconds - used)
+                    observation.walltimeRemainingSeconds = max(0, walltimeSeconds - used)
                 }
-                for name in (job["Models"]?.text ?? "").split(separator: ",") { record(Self.trimmed(name), seen) }
+                for name in (job["Models"]?.text ?? "").split(separator: ",") { record(Self.trimmed(name), observation) }
             }
         }
     }
 
     /// Records a job's model. A model in several jobs takes the state of the best one.
-    private mutating func record(_ model: String, _ seen: Observation) {
+    private mutating func record(_ model: String, _ observation: Observation) {
         if let known = models[model] {
-            let (old, new) = (Self.rank(known.state), Self.rank(seen.state))
+            let (old, new) = (Self.rank(known.state), Self.rank(observation.state))
             if old > new { return }
             // Prefer the running job with more time left, or the queued job that starts first.
             if old == new {
-                if known.walltimeRemainingSeconds ?? 0 > seen.walltimeRemainingSeconds ?? 0 { return }
-                if known.etaSeconds ?? .infinity < seen.etaSeconds ?? .infinity { return }
+                if known.walltimeRemainingSeconds ?? 0 > observation.walltimeRemainingSeconds ?? 0 { return }
+                if known.etaSeconds ?? .infinity < observation.etaSeconds ?? .infinity { return }
             }
         }
-        models[model] = seen
+        models[model] = observation
     }
 
     private static func rank(_ state: ModelState) -> Int {
@@ -177,8 +169,8 @@ struct FirstJobs: Equatable {
 
     /// The model's state. In a running job, the model may still be starting or may have lost its workers.
     private static func state(of job: WireValue, in group: ModelState) -> ModelState {
-        guard group == .running, let stated = job["Model Status"]?.text?.lowercased() else { return group }
-        return switch stated {
+        guard group == .running, let reported = job["Model Status"]?.text?.lowercased() else { return group }
+        return switch reported {
         case "starting": .starting
         case "disconnected": .disconnected
         case "queued": .queued

@@ -6,7 +6,7 @@ import Routing
 /// differently, so anything unreadable counts as absent.
 struct ModelCard: Decodable, Equatable {
     /// Whether a llama.cpp router has the model in memory.
-    enum Residence: Equatable {
+    enum LoadState: Equatable {
         /// Includes a sleeping model, which its own server wakes on request.
         case loaded
         case loading
@@ -21,7 +21,7 @@ struct ModelCard: Decodable, Equatable {
     let contextTokens: Int?
     let dtype: String?
     /// nil if the server is not a router.
-    let residence: Residence?
+    let loadState: LoadState?
 
     private enum Key: String, CodingKey {
         case id, aliases, root, meta, status
@@ -59,7 +59,7 @@ struct ModelCard: Decodable, Equatable {
         contextTokens = reported.flatMap { $0 > 0 ? $0 : nil }
         dtype = owner == "llamacpp" ? meta?.ftype : nil
         let status = owner == "llamacpp" ? try? members.decode(Status.self, forKey: .status) : nil
-        residence = status.map { status in
+        loadState = status.map { status in
             switch status.value {
             case "loaded", "sleeping": .loaded
             case "loading", "downloading": .loading
@@ -80,19 +80,19 @@ struct ModelCard: Decodable, Equatable {
 
     /// What the list alone shows about the model.
     var observation: Observation {
-        var seen = Observation(state: .running)
-        switch residence {
+        var observation = Observation(state: .running)
+        switch loadState {
         case nil, .loaded: break
-        case .loading: seen.state = .starting
+        case .loading: observation.state = .starting
         case .unloaded(let failure):
-            seen.state = .stopped
-            seen.reason = failure
+            observation.state = .stopped
+            observation.reason = failure
         }
-        seen.contextTokens = contextTokens
-        seen.repository = engine == .vLLM && root != id ? root.flatMap { Self.isRepository($0) ? $0 : nil } : nil
-        seen.engine = engine?.name
-        seen.dtype = dtype
-        return seen
+        observation.contextTokens = contextTokens
+        observation.repository = engine == .vLLM && root != id ? root.flatMap { Self.isRepository($0) ? $0 : nil } : nil
+        observation.engine = engine?.name
+        observation.dtype = dtype
+        return observation
     }
 
     /// Whether vLLM's `root` is a Hugging Face Hub repository, rather than a local path that means nothing to others.
@@ -138,14 +138,14 @@ struct PrometheusGauges {
         for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
             let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
             let name = String(decoding: line[..<end], as: UTF8.self)
-            guard names.contains(name), !Self.isPart(line), let space = line.lastIndex(of: UInt8(ascii: " ")),
+            guard names.contains(name), !Self.isPriorityBreakdown(line), let space = line.lastIndex(of: UInt8(ascii: " ")),
                 let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
             else { continue }
             sums[name, default: 0] += value
         }
     }
 
-    private static func isPart(_ line: ArraySlice<UInt8>) -> Bool {
+    private static func isPriorityBreakdown(_ line: ArraySlice<UInt8>) -> Bool {
         let label = Array(#"priority=""#.utf8)
         guard let found = line.firstRange(of: label), found.upperBound < line.endIndex else { return false }
         return line[found.upperBound] != UInt8(ascii: "\"")

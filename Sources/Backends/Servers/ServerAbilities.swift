@@ -83,83 +83,76 @@ struct SGLangModel: Decodable, Equatable {
     private static let transcribing = ["Whisper", "ASR", "Asr", "GraniteSpeech"]
 
     var abilities: Abilities {
-        var found = Abilities()
-        found.record(.images, acceptsImages)
-        found.record(.audio, acceptsAudio)
-        guard let generates else { return found }
+        var detected = Abilities()
+        detected.record(.images, acceptsImages)
+        detected.record(.audio, acceptsAudio)
+        guard let generates else { return detected }
         let ranks = architectures?.contains { $0.hasSuffix("ForSequenceClassification") } == true
-        found.record(.chat, generates)
-        found.record(.completions, generates)
-        found.record(.embeddings, !generates && !ranks)
-        found.record(.rerank, !generates && ranks)
-        found.record(.score, generates || ranks)
-        found.record(.transcription, architectures?.contains { name in Self.transcribing.contains { name.contains($0) } })
-        return found
+        detected.record(.chat, generates)
+        detected.record(.completions, generates)
+        detected.record(.embeddings, !generates && !ranks)
+        detected.record(.rerank, !generates && ranks)
+        detected.record(.score, generates || ranks)
+        detected.record(.transcription, architectures?.contains { name in Self.transcribing.contains { name.contains($0) } })
+        return detected
     }
 }
 
 extension ServerPoll {
     /// Detects a model's capabilities beyond what the server lists, once per server lifetime.
-    func learnAbilities(of model: String, _ engine: ServerEngine) async throws(TransportError) -> Abilities {
+    func detectAbilities(of model: String, _ engine: ServerEngine) async throws(TransportError) -> Abilities {
         if let known = server.abilities(of: model) { return known }
-        var found = Abilities()
+        var detected = Abilities()
         if engine == .sglang {
-            var answer = try await get("/model_info")
+            var response = try await get("/model_info")
             // The route's name in older versions.
-            if answer.status == 404 { answer = try await get("/get_model_info") }
-            guard answer.status == 200, let info = try? JSONDecoder().decode(SGLangModel.self, from: Data(answer.body))
-            else { return found }
-            found = info.abilities
+            if response.status == 404 { response = try await get("/get_model_info") }
+            guard response.status == 200, let info = try? JSONDecoder().decode(SGLangModel.self, from: Data(response.body))
+            else { return detected }
+            detected = info.abilities
         }
         for probe in AbilityProbe.all(engine, model: model) {
-            guard let answer = try await post(probe) else { continue }
-            found.record(probe.capability, AbilityProbe.showsCapability(status: answer.status, body: answer.body))
+            guard let response = try await post(probe.path, contentType: probe.contentType, body: probe.body) else {
+                continue
+            }
+            detected.record(probe.capability, AbilityProbe.showsCapability(status: response.status, body: response.body))
         }
-        if engine == .vLLM { found.record(.tokenization, true) }
-        server.learn(found, of: model)
-        return found
+        if engine == .vLLM { detected.record(.tokenization, true) }
+        server.learn(detected, of: model)
+        return detected
     }
 
     /// Sends a probe; nil if the server closed the connection.
-    private func post(_ probe: AbilityProbe) async throws(TransportError) -> BufferedHTTPResponse? {
-        var fields: [(StaticString, String)] = [("Content-Type", probe.contentType)]
-        if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+    private func post(_ path: String, contentType: String, body: String) async throws(TransportError)
+        -> BufferedHTTPResponse?
+    {
         do throws(TransportError) {
             return try await pool.request(
-                server.upstream, method: "POST", target: server.basePath + probe.path, fields: fields,
-                body: Array(probe.body.utf8), limit: 1 << 20, deadline: deadline)
+                server.upstream, method: "POST", target: server.basePath + path,
+                fields: server.authorizedFields("Content-Type", contentType),
+                body: Array(body.utf8), limit: 1 << 20, deadline: deadline)
         } catch {
             guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
             return nil
         }
     }
-}
 
-extension ServerPoll {
     /// Detects a server's routes, once per server lifetime: an empty request gets a validation error if the route exists, and 404 if not.
     ///
     /// - Parameter engine: The engine name that the server reports.
-    func learnRoutes(engine: String?) async throws(TransportError) {
+    func detectRoutes(engine: String?) async throws(TransportError) {
         guard !server.nativeRoutes.areKnown else { return }
-        var found: [InferenceRoute] = []
+        var detected: [InferenceRoute] = []
         for route in InferenceRoute.allCases where route.isTranslated {
             // llama.cpp's response events lack the indices that clients need to assemble a response, and its final events lack a reason.
             if route == .responses, engine == "llama.cpp" { continue }
-            var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
-            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
-            let answer: BufferedHTTPResponse
-            do throws(TransportError) {
-                answer = try await pool.request(
-                    server.upstream, method: "POST", target: server.basePath + route.path.description, fields: fields,
-                    body: Array("{}".utf8), limit: 1 << 20, deadline: deadline)
-            } catch {
-                // The server has just answered other requests, so a closed connection means that it lacks the route.
-                guard error.code == .endOfStream || error.code == .connectionLost else { throw error }
+            // The server has just answered other requests, so a closed connection means that it lacks the route.
+            guard let response = try await post(route.path.description, contentType: "application/json", body: "{}") else {
                 continue
             }
             // Some servers respond with 200 to unknown routes.
-            if ![200, 401, 403, 404, 405, 501].contains(answer.status) { found.append(route) }
+            if ![200, 401, 403, 404, 405, 501].contains(response.status) { detected.append(route) }
         }
-        server.nativeRoutes.learn(found)
+        server.nativeRoutes.learn(detected)
     }
 }

@@ -6,14 +6,9 @@ import Transport
 
 /// Builds the credential for a backend's server from its configuration.
 struct ServerCredential {
-    private let log: Logger
-    private let proxy: HTTPProxy?
-
-    /// - Parameter proxy: the proxy for token requests.
-    init(_ log: Logger, proxy: HTTPProxy?) {
-        self.log = log
-        self.proxy = proxy
-    }
+    let log: Logger
+    /// The proxy for token requests.
+    let proxy: HTTPProxy?
 
     /// Returns nil if the server needs no key. A key that cannot be read makes its models fail until it can.
     func of(_ server: OpenAIBackend) -> Credential? {
@@ -51,7 +46,7 @@ struct ServerCredential {
     private func command(_ command: TokenCommandConfiguration, url: String) -> Credential {
         let log = log
         let origin = TokenProgram(
-            command.arguments, lifeSeconds: command.seconds, secretVariables: command.environment
+            command.arguments, lifetimeSeconds: command.seconds, secretVariables: command.environment
         ) { log.info($0) }
         return Credential(origin, warn: warn(url))
     }

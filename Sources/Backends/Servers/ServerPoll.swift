@@ -11,7 +11,7 @@ struct ServerPoll {
     struct Report {
         var models: [String: Observation] = [:]
         /// The state of models that the server does not list.
-        var absent: ModelState
+        var unlistedState: ModelState
         var load = ServerLoad()
         /// The load of each model that has its own server behind this one.
         var loads: [String: ServerLoad] = [:]
@@ -27,9 +27,6 @@ struct ServerPoll {
     /// Timeout of each request, in nanoseconds.
     let timeout: UInt64
 
-    /// Maximum size of a response, in bytes.
-    private static let answerBytes = 4 << 20
-
     var deadline: UInt64 { loop.now &+ timeout }
 
     func run() async -> Report {
@@ -38,18 +35,18 @@ struct ServerPoll {
             let cards = list.status == 200 ? ModelCard.list(list.body) : nil
             let engine = cards?.first?.engine
             // SGLang's health check generates a token, which takes seconds, so rely on the model list instead.
-            let health = engine == .sglang ? nil : try await getIfQuick("/health")
+            let health = engine == .sglang ? nil : try await getUnlessTimedOut("/health")
             if let health, health.status >= 500 {
                 server.forget()
-                return Report(absent: health.status == 503 ? reportedState(health) ?? .starting : .failed)
+                return Report(unlistedState: health.status == 503 ? reportedState(health) ?? .starting : .failed)
             }
-            if list.status == 503 { return Report(absent: .starting) }
+            if list.status == 503 { return Report(unlistedState: .starting) }
             if list.status == 401 { server.report("the server refuses this site's key") }
-            guard let cards else { return Report(absent: .failed) }
-            var report = Report(absent: health.flatMap { reportedState($0) } ?? .stopped)
+            guard let cards else { return Report(unlistedState: .failed) }
+            var report = Report(unlistedState: health.flatMap { reportedState($0) } ?? .stopped)
             for card in cards {
-                let seen = card.observation
-                for name in [card.id] + card.aliases where report.models[name] == nil { report.models[name] = seen }
+                let observation = card.observation
+                for name in [card.id] + card.aliases where report.models[name] == nil { report.models[name] = observation }
             }
             var isAwake = true
             var isRouter = false
@@ -60,22 +57,22 @@ struct ServerPoll {
                 if let properties, isRouter {
                     try await addRouted(cards, loadsOnRequest: properties.loadsOnRequest, &report)
                 } else if let properties {
-                    for (name, var seen) in report.models {
-                        properties.add(to: &seen)
-                        report.models[name] = seen
+                    for (name, var observation) in report.models {
+                        properties.add(to: &observation)
+                        report.models[name] = observation
                     }
                     isAwake = !server.setSleeping(properties.isSleeping)
                 }
             case .vLLM: try await addVersion(&report)
             case .sglang, nil: break
             }
-            try await learnRoutes(engine: engine?.name)
+            try await detectRoutes(engine: engine?.name)
             if let engine {
                 for name in wanted where report.models[name]?.state == .running {
-                    report.models[name]?.abilities.add(try await learnAbilities(of: name, engine))
+                    report.models[name]?.abilities.add(try await detectAbilities(of: name, engine))
                 }
             }
-            if isAwake, !isRouter, let metrics = try await getIfQuick("/metrics"), metrics.status == 200 {
+            if isAwake, !isRouter, let metrics = try await getUnlessTimedOut("/metrics"), metrics.status == 200 {
                 report.load = ServerLoad(metrics.body)
             }
             return report
@@ -83,7 +80,7 @@ struct ServerPoll {
             server.forget()
             // Log only what needs an operator.
             if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
-            return Report(absent: .offline)
+            return Report(unlistedState: .offline)
         }
     }
 
@@ -94,30 +91,20 @@ struct ServerPoll {
         return state == .running ? nil : state
     }
 
-    /// Sends a GET, and retries once with a new key after a 401.
     func get(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
-        await server.credential?.prepare()
-        let shown = server.authorization
-        let answer = try await sendGet(path)
-        guard answer.status == 401, let credential = server.credential, await credential.renew(refused: shown) else {
-            return answer
+        try await server.withCredential { () throws(TransportError) in
+            try await pool.request(
+                server.upstream, target: server.basePath + path, fields: server.authorizedFields("Accept", "*/*"),
+                limit: InferenceServer.maxResponseBytes, deadline: deadline)
         }
-        return try await sendGet(path)
     }
 
     /// Sends a GET that a busy server may answer late. Returns nil on timeout, which does not mean that the server is down.
-    private func getIfQuick(_ path: String) async throws(TransportError) -> BufferedHTTPResponse? {
+    private func getUnlessTimedOut(_ path: String) async throws(TransportError) -> BufferedHTTPResponse? {
         do throws(TransportError) { return try await get(path) } catch {
             guard error.code == .timedOut else { throw error }
             return nil
         }
-    }
-
-    private func sendGet(_ path: String) async throws(TransportError) -> BufferedHTTPResponse {
-        var fields: [(StaticString, String)] = [("Accept", "*/*")]
-        if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
-        return try await pool.request(
-            server.upstream, target: server.basePath + path, fields: fields, limit: Self.answerBytes, deadline: deadline)
     }
 
     /// Queries the servers behind a llama.cpp router for what the router does not report, without loading any model.
@@ -127,13 +114,14 @@ struct ServerPoll {
         for card in cards {
             for name in [card.id] + card.aliases where wanted.contains(name) {
                 report.models[name]?.loadsOnRequest = loadsOnRequest
-                guard card.residence == .loaded, var seen = report.models[name] else { continue }
+                guard card.loadState == .loaded, var observation = report.models[name] else { continue }
                 let query = "?model=\(percentEncoded(card.id))&autoload=false"
-                let answer = try await get("/props" + query)
-                guard answer.status == 200, let properties = ServerProperties(answer.body) else { continue }
-                properties.add(to: &seen)
-                report.models[name] = seen
-                guard !server.setSleeping(properties.isSleeping), let metrics = try await getIfQuick("/metrics" + query),
+                let response = try await get("/props" + query)
+                guard response.status == 200, let properties = ServerProperties(response.body) else { continue }
+                properties.add(to: &observation)
+                report.models[name] = observation
+                guard !server.setSleeping(properties.isSleeping),
+                    let metrics = try await getUnlessTimedOut("/metrics" + query),
                     metrics.status == 200
                 else { continue }
                 report.loads[name] = ServerLoad(metrics.body)
@@ -142,8 +130,8 @@ struct ServerPoll {
     }
 
     private func addVersion(_ report: inout Report) async throws(TransportError) {
-        let answer = try await get("/version")
-        guard answer.status == 200, let version = try? JSONDecoder().decode(Version.self, from: Data(answer.body)) else {
+        let response = try await get("/version")
+        guard response.status == 200, let version = try? JSONDecoder().decode(Version.self, from: Data(response.body)) else {
             return
         }
         for name in report.models.keys { report.models[name]?.engineVersion = version.version }
@@ -197,7 +185,7 @@ final class HealthPoller: Sendable {
             if credential.authorization == nil {
                 let failed = Observation(state: .failed, reason: "the key of its server cannot be read: see the node's log")
                 return ServerPoll.Report(
-                    models: Dictionary(models.map { ($0.upstreamModel, failed) }) { $1 }, absent: .failed)
+                    models: Dictionary(models.map { ($0.upstreamModel, failed) }) { $1 }, unlistedState: .failed)
             }
         }
         let wanted = Set(models.map(\.upstreamModel))
@@ -216,16 +204,16 @@ final class HealthPoller: Sendable {
         var isFirst = true
         while !isStopped.load(ordering: .relaxed) {
             let report = await pollServer(context)
-            var isNew = isFirst
+            var hasChanged = isFirst
             isFirst = false
             for model in models {
-                let seen = report.models[model.upstreamModel] ?? Observation(state: report.absent)
-                if model.observe(seen) { isNew = true }
+                let observation = report.models[model.upstreamModel] ?? Observation(state: report.unlistedState)
+                if model.observe(observation) { hasChanged = true }
                 let load = report.load(of: model.upstreamModel)
                 model.observeLoad(running: load.running ?? 0, waiting: load.waiting ?? 0)
                 model.runMaintenance()
             }
-            if isNew { changed() }
+            if hasChanged { changed() }
             context.pool.onceIdleCloses(server.upstream) { alarm.ring() }
             await alarm.sleep(nanoseconds: interval)
         }
@@ -244,6 +232,28 @@ package enum ServerProbe: Sendable, Equatable {
 }
 
 extension InferenceServer {
+    /// Maximum size of the response to a poll.
+    static let maxResponseBytes = 4 << 20
+
+    /// The given header field, followed by `Authorization` if there is a key.
+    func authorizedFields(_ name: StaticString, _ value: String) -> [(StaticString, String)] {
+        guard let authorization else { return [(name, value)] }
+        return [(name, value), ("Authorization", authorization)]
+    }
+
+    /// Sends a request once the credential is ready, and retries once with a new key after a 401.
+    func withCredential(
+        _ send: () async throws(TransportError) -> BufferedHTTPResponse
+    ) async throws(TransportError) -> BufferedHTTPResponse {
+        await credential?.prepare()
+        let sentAuthorization = authorization
+        let response = try await send()
+        guard response.status == 401, let credential, await credential.renew(refused: sentAuthorization) else {
+            return response
+        }
+        return try await send()
+    }
+
     /// Whether a key is sent to the server.
     package var hasKey: Bool { credential != nil }
 
@@ -254,17 +264,17 @@ extension InferenceServer {
         // A FIRST gateway has no model list at this path, so request the cluster's jobs, as the node's polls do.
         let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? "\(basePath)/v1/models"
         await credential?.prepare()
-        var fields: [(StaticString, String)] = [("Accept", "application/json")]
-        if let authorization { fields.append(("Authorization", authorization)) }
+        let fields = authorizedFields("Accept", "application/json")
         do throws(TransportError) {
-            let answer = try await pool.request(upstream, target: path, fields: fields, limit: 4 << 20, deadline: deadline)
-            switch answer.status {
+            let response = try await pool.request(
+                upstream, target: path, fields: fields, limit: Self.maxResponseBytes, deadline: deadline)
+            switch response.status {
             case 200:
                 guard gateway == nil else { return .lists(models: nil) }
-                let list = try? JSONDecoder().decode(Models.self, from: Data(answer.body))
+                let list = try? JSONDecoder().decode(Models.self, from: Data(response.body))
                 return .lists(models: list?.data.map(\.id))
-            case 401, 403: return .refusesKey(answer.status)
-            default: return .answers(answer.status)
+            case 401, 403: return .refusesKey(response.status)
+            default: return .answers(response.status)
             }
         } catch { return .unreachable(error.message) }
     }

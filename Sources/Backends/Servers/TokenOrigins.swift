@@ -9,7 +9,7 @@ import Trust
 /// Validates bearer tokens: visible ASCII only (RFC 6750 §2.1 is stricter), so that a token cannot terminate its header field.
 enum BearerToken {
     /// Maximum size of a token, in bytes.
-    static let bytesAllowed = 16 << 10
+    static let maxBytes = 16 << 10
 
     /// Extracts the token from a file's content or a program's output.
     static func trimmed(_ bytes: [UInt8], from source: String) throws(TokenFailure) -> String {
@@ -19,9 +19,9 @@ enum BearerToken {
     }
 
     static func checked(_ token: String, from source: String) throws(TokenFailure) -> String {
-        guard !token.isEmpty, token.utf8.count <= bytesAllowed, token.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
+        guard !token.isEmpty, token.utf8.count <= maxBytes, token.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
             throw TokenFailure(
-                "\(source) holds no token: expected visible ASCII on one line, at most \(bytesAllowed) bytes")
+                "\(source) holds no token: expected visible ASCII on one line, at most \(maxBytes) bytes")
         }
         return token
     }
@@ -36,35 +36,27 @@ package final class TokenFile: TokenOrigin {
     /// No pause is needed, because a check is cheap.
     package let refusalPause: UInt64 = 0
     private let path: String
-    private let known = Locked<(mark: FileStamp, token: String)?>(nil)
+    private let cached = Locked<(stamp: FileStamp, token: String)?>(nil)
 
     package init(path: String) { self.path = path }
 
     package func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         // A read from a network file system may block.
-        let result = await onThread { () -> Result<TokenReading, TokenFailure> in
-            do throws(TokenFailure) {
-                return .success(try self.readNow())
-            } catch { return .failure(error) }
-        }
-        switch result ?? .failure(.noThread) {
-        case .success(let reading): return reading
-        case .failure(let failure): throw failure
-        }
+        try await runBlocking { () throws(TokenFailure) in try self.readNow() }
     }
 
     /// Reads on the calling thread; used at startup.
     package func readNow() throws(TokenFailure) -> TokenReading {
-        guard let mark = FileStamp(path) else {
+        guard let stamp = FileStamp(path) else {
             throw TokenFailure("\(path) cannot be read: \(String(cString: strerror(mesh_errno())))")
         }
-        if let token = known.withLock({ $0?.mark == mark ? $0?.token : nil }) { return Self.reading(token) }
+        if let token = cached.withLock({ $0?.stamp == stamp ? $0?.token : nil }) { return Self.reading(token) }
         let bytes: [UInt8]
         do throws(TrustError) {
             bytes = try SecretFile.read(path)
         } catch { throw TokenFailure("\(error)") }
         let token = try BearerToken.trimmed(bytes, from: path)
-        known.withLock { $0 = (mark, token) }
+        cached.withLock { $0 = (stamp, token) }
         return Self.reading(token)
     }
 
@@ -78,48 +70,39 @@ final class TokenProgram: TokenOrigin {
     let refusalPause: UInt64 = 10_000_000_000
     private let arguments: [String]
     private let secretVariables: [String]
-    private let lifeSeconds: Double
-    private let limits: ProgramRun.Limits
+    private let lifetimeSeconds: Double
     private let log: @Sendable (String) -> Void
 
     /// - Parameters:
     ///   - arguments: The program and its arguments; a name without a slash is searched for in PATH.
-    ///   - lifeSeconds: The lifetime of a token.
+    ///   - lifetimeSeconds: The lifetime of a token.
     ///   - secretVariables: Environment variables to pass on even though they contain secrets.
     ///   - log: Receives the program's standard error, line by line.
     init(
-        _ arguments: [String], lifeSeconds: Double, secretVariables: [String] = [],
+        _ arguments: [String], lifetimeSeconds: Double, secretVariables: [String] = [],
         log: @escaping @Sendable (String) -> Void
     ) {
         self.arguments = arguments
         self.secretVariables = secretVariables
-        self.lifeSeconds = lifeSeconds
+        self.lifetimeSeconds = lifetimeSeconds
         self.log = log
-        limits = ProgramRun.Limits()
     }
 
     func read(refused: String?) async throws(TokenFailure) -> TokenReading {
-        let (arguments, secretVariables, limits) = (arguments, secretVariables, limits)
-        let result = await onThread { () -> Result<ProgramRun.Output, TokenFailure> in
-            do throws(TokenFailure) {
-                return .success(try ProgramRun.run(arguments, passing: secretVariables, limits: limits))
-            } catch { return .failure(error) }
+        let output = try await runBlocking { () throws(TokenFailure) in
+            try ProgramRun.run(self.arguments, passing: self.secretVariables, limits: ProgramRun.Limits())
         }
         let program = arguments.first ?? ""
-        switch result ?? .failure(.noThread) {
-        case .failure(let failure): throw failure
-        case .success(let output):
-            let errorOutput = String(decoding: output.errors, as: UTF8.self)
-            guard output.status == 0 else {
-                logErrorOutput(errorOutput, hiding: output.text)
-                throw TokenFailure("\(program) ended with \(output.ending)")
-            }
-            let token = try BearerToken.trimmed(output.text, from: "the output of \(program)")
-            logErrorOutput(errorOutput, hiding: Array(token.utf8))
-            let lifetime = UInt64(lifeSeconds * 1e9)
-            // Renew a tenth of the lifetime early, so that no request has to wait for the next token.
-            return TokenReading(token: token, renewAfter: lifetime - lifetime / 10, expiresAfter: lifetime)
+        let errorOutput = String(decoding: output.errors, as: UTF8.self)
+        guard output.status == 0 else {
+            logErrorOutput(errorOutput, hiding: output.text)
+            throw TokenFailure("\(program) ended with \(output.ending)")
         }
+        let token = try BearerToken.trimmed(output.text, from: "the output of \(program)")
+        logErrorOutput(errorOutput, hiding: Array(token.utf8))
+        let lifetime = UInt64(lifetimeSeconds * 1e9)
+        // Renew a tenth of the lifetime early, so that no request has to wait for the next token.
+        return TokenReading(token: token, renewAfter: lifetime - lifetime / 10, expiresAfter: lifetime)
     }
 
     /// Whether a word has the length and alphabet of a token. Such words are hidden, because a failed program leaves no token to compare with.
@@ -168,4 +151,12 @@ final class IssuedToken: TokenOrigin {
             throw TokenFailure("\(error)")
         }
     }
+}
+
+/// Runs blocking work on a thread of its own.
+private func runBlocking<Value: Sendable>(_ work: @escaping @Sendable () throws(TokenFailure) -> Value)
+    async throws(TokenFailure) -> Value
+{
+    guard let result = await onThread({ Result(catching: work) }) else { throw .noThread }
+    return try result.get()
 }

@@ -1,7 +1,7 @@
 import Configuration
 import Gossip
 
-/// The settings of the capability `Backends`: the node's own models, and how it reaches and watches them.
+/// The settings of the `Backends` capability: the node's own models, and how it reaches and watches them.
 package struct BackendSettings: CapabilitySettings {
     var health = HealthConfiguration()
     /// Required by models with the backend `globusCompute`.
@@ -95,8 +95,8 @@ extension NodeConfiguration {
 
 /// The interval and timeout of server health checks, in seconds.
 package struct HealthConfiguration: Equatable, Sendable {
-    package var intervalSeconds = 2.0
-    package var timeoutSeconds = 5.0
+    var intervalSeconds = 2.0
+    var timeoutSeconds = 5.0
 }
 
 extension HealthConfiguration: ConfigurationSection {

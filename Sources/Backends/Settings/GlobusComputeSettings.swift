@@ -11,16 +11,16 @@ package struct GlobusComputeConfiguration: Equatable, Sendable {
     /// Maximum requests in any ten seconds, counting submissions, polls and status checks. The service's limit is 20.
     package var requestsPerTenSeconds = 20
     /// How long an endpoint's status is cached. Each check uses a request from the budget.
-    package var statusSeconds = 60.0
+    var statusSeconds = 60.0
     /// The URL at which functions reach this node's API port, if it differs from `advertise.api`.
     package var callbackURL: String?
     /// The CA roots with which MeshNode's function verifies this node's certificate; nil for its system's.
-    package var callbackCAFile: String?
+    var callbackCAFile: String?
     /// The proxy between the compute nodes and this node.
     package var callbackProxy: String?
     /// The source of the secret that FIRST's functions authenticate with (their `INTERNAL_STREAMING_SECRET`).
     package var internalSecretFile: String?
-    package var internalSecretEnvironment: String?
+    var internalSecretEnvironment: String?
     /// Other sites' endpoints that this node may submit to while their nodes are offline, if those sites offer it.
     package var direct: [DirectPeer] = []
 
@@ -57,15 +57,15 @@ extension GlobusComputeConfiguration: ConfigurationSection {
             table.list("endpoints", &peer.endpoints, atLeast: 1, atMost: 256) { $0.uuid() }
         }
         guard let fields = table.reading else { return }
-        Self.oneOf(fields, "secretFile", "secretEnvironment", isNeeded: true)
-        Self.oneOf(fields, "internalSecretFile", "internalSecretEnvironment", isNeeded: false)
+        Self.oneOf(fields, "secretFile", "secretEnvironment", isRequired: true)
+        Self.oneOf(fields, "internalSecretFile", "internalSecretEnvironment", isRequired: false)
     }
 
     /// Checks that a secret is given in at most one of two ways, and in one if it is required.
-    static func oneOf(_ fields: ConfigurationFields, _ first: String, _ second: String, isNeeded: Bool) {
+    static func oneOf(_ fields: ConfigurationFields, _ first: String, _ second: String, isRequired: Bool) {
         switch (fields[first].isPresent, fields[second].isPresent) {
         case (true, true): fields[second].fail("conflicts with \(first); allowed: one of the two")
-        case (false, false) where isNeeded:
+        case (false, false) where isRequired:
             fields[first].fail("is missing; allowed: \(first), a file, or \(second), a variable's name")
         default: break
         }
@@ -86,16 +86,16 @@ package struct GlobusComputeBackend: Equatable, Sendable {
     /// The inference server as seen from where the function runs; `unix:/path` too. For `style: "meshnode"`.
     package var serverURL: String?
     /// The environment variable on the endpoint that holds the server's key.
-    package var serverKeyEnvironment: String?
+    var serverKeyEnvironment: String?
     /// The path on the endpoint of the CA roots for the server's certificate.
-    package var serverCAFile: String?
+    var serverCAFile: String?
     /// For `style: "first"`: the server's port on its own machine.
     package var apiPort: Int?
     package var upstreamModel: String?
     package var slots: Int?
     package var deadlineSeconds = 3600.0
     /// How long a submitted task may take to reach an idle worker.
-    package var startSeconds = 5.0
+    var startSeconds = 5.0
     /// The endpoint's `max_idletime`.
     package var jobIdleSeconds = 120.0
     /// JSON objects for templated endpoints and engines.
@@ -116,7 +116,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
         package var isOn = false
         /// The function's arguments as JSON: scheduler, servers, jobs.
         package var order: String?
-        package var intervalSeconds = 60.0
+        var intervalSeconds = 60.0
     }
 
     /// Permission for other sites' nodes to submit directly to the endpoint while this site's nodes are unreachable.
@@ -124,7 +124,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
         /// The sites whose nodes may submit.
         package var entrySites: [String]
         /// Maximum age of those nodes' copy of this site's rules.
-        package var maxAgeSeconds = 300.0
+        var maxAgeSeconds = 300.0
     }
 
     package static let deadlineSecondsAllowed = 1.0...86_400.0

@@ -1,4 +1,3 @@
-import API
 import Base
 import Configuration
 import Gossip
@@ -41,9 +40,7 @@ package struct ModelConfiguration: Equatable, Sendable {
 
     /// A model with the default of every other setting.
     package static func model(_ id: String, on backend: BackendConfiguration) -> Self { Self(id: id, backend: backend) }
-}
 
-extension ModelConfiguration {
     package static func visit(_ models: inout [ModelConfiguration], _ table: SettingsTable) {
         let names = UniqueNames()
         let initial = Self(id: "", backend: .simulated(url: ""))
@@ -62,8 +59,8 @@ extension ModelConfiguration {
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
-        let isByCommand = !backend.startsByRequest
-        table.section("start", &start) { if isByCommand { Starter.Settings.checkCommand($0) } }
+        let needsCommand = !backend.startsByRequest
+        table.section("start", &start) { if needsCommand { Starter.Settings.checkCommand($0) } }
         Retirement.visit(&retirement, table)
     }
 }
@@ -199,7 +196,7 @@ extension Retirement {
 package struct AdmissionConfiguration: Equatable, Sendable {
     /// Maximum queue length and queue time; nil for the values in `limits`.
     var queueRequests: Int?
-    package var queueSeconds: Double?
+    var queueSeconds: Double?
     /// The share of all tokens that batch requests get while interactive ones are queued.
     var batchShare: Double?
     /// Whether concurrency adapts to the time to first token. If nil, it adapts only when the slot count is unknown.
@@ -212,8 +209,8 @@ extension AdmissionConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
 
     package mutating func visit(_ table: SettingsTable) {
-        table.integer("queueRequests", &queueRequests, in: LimitConfiguration.queueRequestsAllowed)
-        table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsAllowed)
+        table.integer("queueRequests", &queueRequests, in: LimitConfiguration.queueRequestsRange)
+        table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsRange)
         table.number("batchShare", &batchShare, in: 0...0.9)
         table.boolean("feedback", &feedback)
         table.integer("mostSlots", &mostSlots, in: 1...100_000)
@@ -250,7 +247,7 @@ extension Starter.Settings: ConfigurationSection {
         table.number("nodeHoursPerDay", &nodeHoursPerDay, in: 0...1_000_000)
         table.number("nodeHours", &nodeHours, in: 0...1_000_000)
         table.seconds("expectedSeconds", &expectedSeconds, in: 1...604_800)
-        table.seconds("walltimeSeconds", &walltimeSeconds, in: FirstBackend.walltimeSecondsAllowed)
+        table.seconds("walltimeSeconds", &walltimeSeconds, in: FirstBackend.walltimeSecondsRange)
         table.flag("keep", &isKept)
         table.list("stop", &stop, atLeast: 1, atMost: 64, Self.argument)
         table.seconds("idleSeconds", &idleSeconds, in: 1...2_592_000)
@@ -281,7 +278,7 @@ extension Starter.Settings: ConfigurationSection {
 extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
     /// server must be started externally, unless a command is given.
-    package var starter: Starter? {
+    var starter: Starter? {
         if backend.startsByRequest { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
         return start.flatMap { $0.command == nil ? nil : Starter($0) }
     }

@@ -14,7 +14,6 @@ package enum BackendConfiguration: Equatable, Sendable {
     case first(FirstBackend)
 }
 
-/// The kinds of backend.
 package enum BackendKind: String, CaseIterable, Sendable {
     case openai, simulated, globusCompute, first
 }
@@ -145,16 +144,16 @@ package struct TokenCommandConfiguration: Equatable, Sendable {
 extension TokenCommandConfiguration {
     /// Declares the command's fields, which are part of the backend's own object.
     static func visit(_ command: inout Self?, _ table: SettingsTable) {
-        var (own, arguments) = (command ?? Self(arguments: []), command?.arguments)
+        var (settings, arguments) = (command ?? Self(arguments: []), command?.arguments)
         table.order(last: ["tokenCommand", "tokenCommandSeconds", "tokenCommandEnvironment"])
-        table.written(if: command != nil).seconds("tokenCommandSeconds", &own.seconds, in: 1...86400)
-        table.list("tokenCommandEnvironment", &own.environment, atMost: 64) { $0.environmentVariable() }
+        table.written(if: command != nil).seconds("tokenCommandSeconds", &settings.seconds, in: 1...86400)
+        table.list("tokenCommandEnvironment", &settings.environment, atMost: 64) { $0.environmentVariable() }
         table.list("tokenCommand", &arguments, atLeast: 1, atMost: 64) {
             $0.string(length: 1...4096, allowed: "the program or an argument of it")
         }
         guard let fields = table.reading else { return }
-        own.arguments = arguments ?? []
-        command = arguments == nil ? nil : own
+        settings.arguments = arguments ?? []
+        command = arguments == nil ? nil : settings
         for key in ["tokenCommandSeconds", "tokenCommandEnvironment"] where command == nil && fields[key].isPresent {
             fields[key].fail("is set without tokenCommand; allowed: only together with it")
         }
@@ -165,8 +164,8 @@ extension TokenCommandConfiguration {
 package struct FirstBackend: Equatable, Sendable {
     /// The gateway's base URL, such as `https://first.example.org/resource_server`.
     package var url: String
-    package var cluster: String
-    package var framework: String
+    var cluster: String
+    var framework: String
     /// The model's name at the gateway, if it differs from `id`.
     package var upstreamModel: String?
     /// Maximum concurrent requests; nil treats it like any server that reports no slot count.
@@ -174,7 +173,7 @@ package struct FirstBackend: Equatable, Sendable {
     /// The CA root for verifying the gateway, instead of the system's; `https` only.
     package var caFile: String?
     /// Maximum job duration at the cluster, in seconds. If nil, the remaining walltime is not reported.
-    package var walltimeSeconds: Double?
+    var walltimeSeconds: Double?
     /// The source of the token for this site's account: exactly one of these three.
     package var token: TokenClientConfiguration?
     package var tokenFile: String?
@@ -182,7 +181,7 @@ package struct FirstBackend: Equatable, Sendable {
 }
 
 extension FirstBackend: ConfigurationSection {
-    static let walltimeSecondsAllowed = 60.0...31_536_000.0
+    static let walltimeSecondsRange = 60.0...31_536_000.0
     package static var initial: Self { Self(url: "", cluster: "", framework: "") }
 
     package mutating func visit(_ table: SettingsTable) {
@@ -192,7 +191,7 @@ extension FirstBackend: ConfigurationSection {
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         table.file("caFile", &caFile)
-        table.seconds("walltimeSeconds", &walltimeSeconds, in: Self.walltimeSecondsAllowed)
+        table.seconds("walltimeSeconds", &walltimeSeconds, in: Self.walltimeSecondsRange)
         table.section("token", &token)
         table.file("tokenFile", &tokenFile)
         TokenCommandConfiguration.visit(&tokenCommand, table)
@@ -225,7 +224,7 @@ package struct TokenClientConfiguration: Equatable, Sendable {
 
     /// The service that a scope belongs to, as Globus Auth names it in its responses: `ID` in
     /// `https://auth.globus.org/scopes/ID/NAME` and in `urn:globus:auth:scope:ID:NAME`; nil for other scopes.
-    package static func resourceServer(ofScope scope: String) -> String? {
+    static func resourceServer(ofScope scope: String) -> String? {
         guard !scope.contains(where: { $0 == " " || $0 == "[" }) else { return nil }
         if scope.hasPrefix("urn:globus:auth:scope:") {
             let parts = scope.split(separator: ":", omittingEmptySubsequences: false)
@@ -260,7 +259,6 @@ extension TokenClientConfiguration: ConfigurationSection {
     }
 }
 
-/// Reading the source of a backend's token.
 extension ConfigurationFields {
     /// Records an error if more than one of these keys is present.
     func allowOne(of keys: [String]) {

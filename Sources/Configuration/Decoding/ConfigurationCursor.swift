@@ -130,8 +130,7 @@ extension ConfigurationCursor {
         _ type: Choice.Type, default fallback: Choice
     ) -> Choice {
         guard value == nil else { return enumeration(type) ?? fallback }
-        return left(
-            assumed(type) ?? fallback, Quoting.json(fallback.rawValue), allowed: Self.names(type))
+        return left(assumed(type) ?? fallback, Quoting.json(fallback.rawValue), allowed: Self.names(type))
     }
 
     /// One of the cases of an enumeration. Otherwise records an error and returns nil.
@@ -198,8 +197,8 @@ extension ConfigurationCursor {
         guard !path.isEmpty else { return "" }
         let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
         decoding.names(file: absolute)
-        if decoding.validatesFiles, let obstacle = ConfigurationFile.obstacle(toReading: absolute) {
-            fail("\(Quoting.excerpt(absolute)) cannot be read: \(obstacle)")
+        if decoding.validatesFiles, let problem = ConfigurationFile.problem(reading: absolute) {
+            fail("\(Quoting.excerpt(absolute)) cannot be read: \(problem)")
         }
         return absolute
     }
@@ -209,11 +208,11 @@ extension ConfigurationCursor {
         let path = string(length: 1...4096, allowed: "the path of a directory")
         guard !path.isEmpty else { return "" }
         let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
-        if decoding.validatesFiles, let obstacle = ConfigurationFile.obstacle(toDirectory: absolute) {
-            fail("\(Quoting.excerpt(absolute)) cannot be used: \(obstacle)")
+        if decoding.validatesFiles, let problem = ConfigurationFile.problem(withDirectory: absolute) {
+            fail("\(Quoting.excerpt(absolute)) cannot be used: \(problem)")
         }
         // SQLite does not open files through symbolic links.
-        return ConfigurationFile.real(absolute)
+        return ConfigurationFile.resolvingLinks(absolute)
     }
 
     /// The name of an environment variable that holds a secret (POSIX.1 §8.1).
@@ -231,46 +230,6 @@ extension ConfigurationCursor {
         string(length: 64...64, allowed: "a SHA-256 digest, 64 hexadecimal digits") { text in
             text.unicodeScalars.allSatisfy { JSON5Reader.hexadecimalDigit($0) != nil }
         }.lowercased()
-    }
-}
-
-/// Syntax rules for names.
-package enum Names {
-    /// `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`
-    package static func isLabel(_ text: String) -> Bool {
-        let dash = UInt8(ascii: "-")
-        let bytes = text.utf8
-        return (1...63).contains(bytes.count) && bytes.first != dash && bytes.last != dash
-            && bytes.allSatisfy { isDigit($0) || (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0) || $0 == dash }
-    }
-
-    /// A federation's name, or a domain: labels, with dots between them.
-    package static func isFederation(_ text: String) -> Bool {
-        (1...253).contains(text.utf8.count)
-            && text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { isLabel(String($0)) }
-    }
-
-    /// Whether the text is a valid model name. Names appear in URLs, headers and HTML, and `@` is reserved for `model@site`.
-    package static func isModel(_ text: String) -> Bool {
-        text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && !"\"'`@,<>&\\".utf8.contains($0) }
-    }
-
-    /// Whether the text is visible ASCII, as allowed in a header value or a token.
-    package static func isVisible(_ text: String) -> Bool { text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }
-
-    /// A UUID with its hyphens (RFC 9562 §4).
-    package static func isUUID(_ text: String) -> Bool {
-        text.utf8.count == 36
-            && text.utf8.enumerated().allSatisfy { index, byte in
-                [8, 13, 18, 23].contains(index)
-                    ? byte == UInt8(ascii: "-") : JSON5Reader.hexadecimalDigit(UnicodeScalar(byte)) != nil
-            }
-    }
-
-    package static func isDigit(_ byte: UInt8) -> Bool { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
-
-    package static func isLetter(_ byte: UInt8) -> Bool {
-        (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
     }
 }
 

@@ -52,22 +52,22 @@ package final class ConfigurationFields {
         let names = Set(known)
         for (order, member) in members.filter({ !names.contains($0.key) }).enumerated() {
             // Errors past the limit are only counted, so skip suggestions for a hostile file's thousands of keys.
-            let isShown = order < ConfigurationErrors.maxReportedErrors
-            var guess = isShown ? NearMisses.question(member.key, among: known) : ""
-            if guess.isEmpty { guess = "; allowed: \(known.joined(separator: ", "))" }
+            let isReported = order < ConfigurationErrors.maxReportedErrors
+            var suggestion = isReported ? NearMisses.question(member.key, among: known) : ""
+            if suggestion.isEmpty { suggestion = "; allowed: \(known.joined(separator: ", "))" }
             cursor.decoding.record(
-                "unknown key\(guess)", field: cursor.path.key(member.key).description, at: member.keyPosition)
+                "unknown key\(suggestion)", field: cursor.path.key(member.key).description, at: member.keyPosition)
         }
     }
 }
 
 extension ConfigurationCursor {
-    static let objectAllowed = "an object { … }"
+    static let objectDescription = "an object { … }"
 
     /// Reads a required object.
     package func object<Value>(_ body: (ConfigurationFields) -> Value) -> Value {
         guard case .object(let members) = value?.content else {
-            refuse(allowed: Self.objectAllowed)
+            refuse(allowed: Self.objectDescription)
             return emptyObject(muted: true, body)
         }
         let fields = ConfigurationFields(members, of: self)
@@ -135,19 +135,21 @@ package final class UniqueNames {
 /// Suggests corrections for an unknown word.
 package enum NearMisses {
     /// Longer words are not compared, which bounds the cost.
-    static let scalarsCompared = 64
+    static let maxComparedScalars = 64
 
     /// Up to three candidates, closest first. Matches a different spelling, a typo, or a prefix (`timeout` for `timeoutSeconds`).
     static func of(_ word: String, among candidates: [String]) -> [String] {
         let typed = Array(word.lowercased().unicodeScalars)
-        guard !typed.isEmpty, typed.count <= scalarsCompared else { return [] }
+        guard !typed.isEmpty, typed.count <= maxComparedScalars else { return [] }
         var ranked: [(distance: Int, order: Int, name: String)] = []
         for (order, candidate) in candidates.enumerated() {
-            let name = Array(candidate.lowercased().unicodeScalars.prefix(scalarsCompared))
+            let name = Array(candidate.lowercased().unicodeScalars.prefix(maxComparedScalars))
             var distance = editDistance(typed, name)
-            let isPart = typed.count >= 3 && (name.starts(with: typed) || typed.starts(with: name) && name.count >= 3)
-            if isPart { distance = min(distance, 2) }
-            if distance <= max(1, min(typed.count, name.count) / 3) || isPart { ranked.append((distance, order, candidate)) }
+            let isPrefix = typed.count >= 3 && (name.starts(with: typed) || typed.starts(with: name) && name.count >= 3)
+            if isPrefix { distance = min(distance, 2) }
+            if distance <= max(1, min(typed.count, name.count) / 3) || isPrefix {
+                ranked.append((distance, order, candidate))
+            }
         }
         ranked.sort { ($0.distance, $0.order) < ($1.distance, $1.order) }
         return ranked.prefix(3).map(\.name)

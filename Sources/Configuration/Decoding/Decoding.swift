@@ -143,7 +143,7 @@ package enum ConfigurationFile {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw unreadable(path, errno) }
         defer { close(descriptor) }
-        let maxBytes = JSON5Source.bytesAllowed + 1
+        let maxBytes = JSON5Source.maxBytes + 1
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 65536)
         while bytes.count < maxBytes {
@@ -157,7 +157,7 @@ package enum ConfigurationFile {
     }
 
     /// Why a file that the configuration names cannot be used; nil if it can be read.
-    static func obstacle(toReading path: String) -> String? {
+    static func problem(reading path: String) -> String? {
         // Without O_NONBLOCK, opening a named pipe would wait for its writer.
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard descriptor >= 0 else { return text(of: errno) }
@@ -168,8 +168,8 @@ package enum ConfigurationFile {
     }
 
     /// Why a path cannot be a node's state directory; nil if it can, or does not exist yet.
-    static func obstacle(toDirectory path: String) -> String? {
-        if let obstacle = StateDirectory.obstacle(path) { return obstacle }
+    static func problem(withDirectory path: String) -> String? {
+        if let problem = StateDirectory.obstacle(path) { return problem }
         var status = stat()
         guard stat(path, &status) == 0 else { return errno == ENOENT ? nil : text(of: errno) }
         guard status.st_mode & S_IFMT == S_IFDIR else { return text(of: ENOTDIR) }
@@ -184,10 +184,10 @@ package enum ConfigurationFile {
     }
 
     /// Resolves symbolic links in the part of the path that exists.
-    static func real(_ path: String) -> String {
+    static func resolvingLinks(_ path: String) -> String {
         guard let found = realpath(path, nil) else {
             guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }
-            return real(String(path[..<slash])) + path[slash...]
+            return resolvingLinks(String(path[..<slash])) + path[slash...]
         }
         defer { free(found) }
         return String(cString: found)

@@ -67,35 +67,35 @@ package final class FieldSurvey {
 
     /// - Returns: the fields sorted by path, and the paths that the decoder accesses without describing their values.
     package static func fields<Value>(_ read: (ConfigurationFields) -> Value) -> (fields: [Field], unexplained: [String]) {
-        var readings: [FieldSurvey] = []
-        var waiting: [[String: String]] = [[:]]
+        var runs: [FieldSurvey] = []
+        var pending: [[String: String]] = [[:]]
         var known: Set<String> = []
-        while let assumed = waiting.popLast() {
+        while let assumed = pending.popLast() {
             let survey = FieldSurvey(assuming: assumed)
             Decoding.survey(survey, read)
-            readings.append(survey)
+            runs.append(survey)
             for (path, texts) in survey.choices where known.insert(path).inserted {
-                for text in texts { waiting.append(assumed.merging([path: text]) { $1 }) }
+                for text in texts { pending.append(assumed.merging([path: text]) { $1 }) }
             }
         }
         var fields: [String: Field] = [:]
-        for reading in readings { fields.merge(reading.found) { first, _ in first } }
-        for path in fields.keys { fields[path]?.conditions = conditions(of: path, in: readings) }
-        let requestedPaths = readings.reduce(into: Set<String>()) { $0.formUnion($1.requestedPaths) }
+        for run in runs { fields.merge(run.found) { first, _ in first } }
+        for path in fields.keys { fields[path]?.conditions = conditions(of: path, in: runs) }
+        let requestedPaths = runs.reduce(into: Set<String>()) { $0.formUnion($1.requestedPaths) }
         let unexplained = requestedPaths.filter { path in
             fields[path] == nil && !fields.keys.contains { $0.hasPrefix("\(path).") || $0.hasPrefix("\(path)[]") }
         }
         return (folded(fields).sorted { $0.path < $1.path }, unexplained.sorted())
     }
 
-    private static func conditions(of path: String, in readings: [FieldSurvey]) -> [String] {
+    private static func conditions(of path: String, in runs: [FieldSurvey]) -> [String] {
         var conditions: [String] = []
-        for choice in Set(readings.flatMap(\.choices.keys)).sorted() {
-            let matching = readings.filter { $0.assumed[choice] != nil }
-            let with = Set(matching.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
-            guard !with.isEmpty, with != Set(matching.compactMap { $0.assumed[choice] }) else { continue }
+        for choice in Set(runs.flatMap(\.choices.keys)).sorted() {
+            let matching = runs.filter { $0.assumed[choice] != nil }
+            let values = Set(matching.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
+            guard !values.isEmpty, values != Set(matching.compactMap { $0.assumed[choice] }) else { continue }
             let name = choice.split(separator: ".").last.map(String.init) ?? choice
-            conditions.append("\(name): \(with.sorted().map { Quoting.json($0) }.joined(separator: ", "))")
+            conditions.append("\(name): \(values.sorted().map { Quoting.json($0) }.joined(separator: ", "))")
         }
         return conditions
     }
@@ -106,7 +106,7 @@ package final class FieldSurvey {
             var field = field
             if field.path.hasSuffix("[]") { return nil }
             if let item = fields["\(field.path)[]"] { field.allowed += ", each \(item.allowed)" }
-            return field.allowed == ConfigurationCursor.objectAllowed && field.isRequired ? nil : field
+            return field.allowed == ConfigurationCursor.objectDescription && field.isRequired ? nil : field
         }
     }
 }

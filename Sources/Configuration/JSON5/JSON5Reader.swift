@@ -1,10 +1,10 @@
 /// Parses JSON5 (spec.json5.org, version 1.0.0) and records the position of every value and key.
 ///
 /// Foundation's parser reports no lines and accepts duplicate keys. This one stops at the first syntax error, lists duplicate keys, and limits
-/// nesting to `depthAllowed`.
+/// nesting to `maxDepth`.
 package struct JSON5Reader {
     /// Maximum nesting depth of objects and arrays.
-    static let depthAllowed = 64
+    static let maxDepth = 64
 
     package let source: JSON5Source
     package var index = 0
@@ -14,7 +14,7 @@ package struct JSON5Reader {
     /// Parses a whole document: one value, surrounded only by whitespace and comments.
     ///
     /// - Parameter limit: the maximum size in bytes.
-    package static func read(_ bytes: [UInt8], atMost limit: Int = JSON5Source.bytesAllowed) throws(JSON5Error)
+    package static func read(_ bytes: [UInt8], atMost limit: Int = JSON5Source.maxBytes) throws(JSON5Error)
         -> JSON5Document
     {
         var reader = JSON5Reader(source: try JSON5Source(bytes, atMost: limit))
@@ -81,7 +81,7 @@ package struct JSON5Reader {
         try enter()
         var members: [JSON5Member] = []
         var lines: [String: Int] = [:]
-        while try !closes("}", begun: start) {
+        while try !closes("}", startedAt: start) {
             let keyIndex = index
             let key = next == "\"" || next == "'" ? try string() : try identifier()
             let keyPosition = source.position(of: keyIndex)
@@ -99,7 +99,7 @@ package struct JSON5Reader {
                 members.append(JSON5Member(key: key, keyPosition: keyPosition, value: value))
             }
             path.steps.removeLast()
-            try separator("}", begun: start)
+            try separator("}", startedAt: start)
         }
         leave()
         return members
@@ -109,19 +109,19 @@ package struct JSON5Reader {
         let start = index
         try enter()
         var values: [JSON5Value] = []
-        while try !closes("]", begun: start) {
+        while try !closes("]", startedAt: start) {
             path.steps.append(.item(values.count))
             values.append(try value())
             path.steps.removeLast()
-            try separator("]", begun: start)
+            try separator("]", startedAt: start)
         }
         leave()
         return values
     }
 
     private mutating func enter() throws(JSON5Error) {
-        guard depth < Self.depthAllowed else {
-            throw failure("objects and arrays are nested more than \(Self.depthAllowed) deep, which is the limit")
+        guard depth < Self.maxDepth else {
+            throw failure("objects and arrays are nested more than \(Self.maxDepth) deep, which is the limit")
         }
         depth += 1
         index += 1
@@ -134,16 +134,16 @@ package struct JSON5Reader {
 
     private var depth = 0
 
-    private mutating func closes(_ bracket: Unicode.Scalar, begun start: Int) throws(JSON5Error) -> Bool {
+    private mutating func closes(_ bracket: Unicode.Scalar, startedAt start: Int) throws(JSON5Error) -> Bool {
         try skipSpace()
-        guard next != nil else { throw unclosed(bracket, begun: start) }
+        guard next != nil else { throw unclosed(bracket, startedAt: start) }
         return next == bracket
     }
 
     /// Consumes the comma after an element. Only the closing bracket may appear instead.
-    private mutating func separator(_ bracket: Unicode.Scalar, begun start: Int) throws(JSON5Error) {
+    private mutating func separator(_ bracket: Unicode.Scalar, startedAt start: Int) throws(JSON5Error) {
         try skipSpace()
-        guard next != nil else { throw unclosed(bracket, begun: start) }
+        guard next != nil else { throw unclosed(bracket, startedAt: start) }
         if next == "," {
             index += 1
         } else if next != bracket {
@@ -151,7 +151,7 @@ package struct JSON5Reader {
         }
     }
 
-    private func unclosed(_ bracket: Unicode.Scalar, begun start: Int) -> JSON5Error {
+    private func unclosed(_ bracket: Unicode.Scalar, startedAt start: Int) -> JSON5Error {
         let line = source.position(of: start).line
         return failure("found the end of the file; allowed: \"\(bracket)\", to close what begins in line \(line)")
     }
@@ -207,14 +207,14 @@ extension JSON5Reader {
         let isNegative = next == "-"
         if next == "+" || next == "-" { index += 1 }
         var number: JSON5Number
-        if take("Infinity") {
+        if consume("Infinity") {
             number = JSON5Number(text: "", value: .infinity)
-        } else if take("NaN") {
+        } else if consume("NaN") {
             number = JSON5Number(text: "", value: .nan)
         } else if next == "0", scalar(1) == "x" || scalar(1) == "X" {
             number = try hexadecimalNumber()
         } else {
-            number = try decimalNumber(begun: start)
+            number = try decimalNumber(startedAt: start)
         }
         if let next, Self.continuesIdentifier(next) || next == "\\" || next == "." {
             throw failure("found \(found) right after a number; allowed: \",\", a bracket, space or a comment")
@@ -227,7 +227,7 @@ extension JSON5Reader {
         return number
     }
 
-    private mutating func take(_ word: String) -> Bool {
+    private mutating func consume(_ word: String) -> Bool {
         let scalars = Array(word.unicodeScalars)
         guard source.scalars[index...].starts(with: scalars) else { return false }
         index += scalars.count
@@ -248,7 +248,7 @@ extension JSON5Reader {
         return JSON5Number(text: "", value: value, integer: integer)
     }
 
-    private mutating func decimalNumber(begun start: Int) throws(JSON5Error) -> JSON5Number {
+    private mutating func decimalNumber(startedAt start: Int) throws(JSON5Error) -> JSON5Number {
         let whole = digits()
         if whole.count > 1, whole.hasPrefix("0") {
             throw failure("found a number with a leading 0; allowed: decimal without it, or 0x…", at: start)
@@ -311,21 +311,21 @@ extension JSON5Reader {
         var text = String.UnicodeScalarView()
         while let scalar = next {
             let here = index
-            var taken = scalar
+            var decoded = scalar
             if scalar == "\\" {
                 guard self.scalar(1) == "u" else { throw failure("found \"\\\"; allowed in a key without quotes: \\uXXXX") }
                 index += 2
-                taken = try utf16Escape(begun: here)
+                decoded = try utf16Escape(startedAt: here)
             }
-            let fits = Self.startsIdentifier(taken) || (!text.isEmpty && Self.continuesIdentifier(taken))
-            guard fits else {
+            let isValid = Self.startsIdentifier(decoded) || (!text.isEmpty && Self.continuesIdentifier(decoded))
+            guard isValid else {
                 if scalar == "\\" {
                     throw failure("found an escape that is not valid in an unquoted key; allowed: a quoted key", at: here)
                 }
                 break
             }
             if scalar != "\\" { index += 1 }
-            text.append(taken)
+            text.append(decoded)
         }
         guard !text.isEmpty else { throw failure("found \(found); allowed: a key", at: start) }
         return String(text)
@@ -359,8 +359,8 @@ extension JSON5Reader {
         case "r": text.append("\r")
         case "t": text.append("\t")
         case "v": text.append("\u{0B}")
-        case "x": text.append(Unicode.Scalar(UInt8(truncatingIfNeeded: try hexadecimal(digits: 2, begun: start))))
-        case "u": text.append(try utf16Escape(begun: start))
+        case "x": text.append(Unicode.Scalar(UInt8(truncatingIfNeeded: try hexadecimal(digits: 2, startedAt: start))))
+        case "u": text.append(try utf16Escape(startedAt: start))
         case "0":
             if let next, ("0"..."9").contains(next) { throw octal(at: start) }
             text.append("\0")
@@ -378,23 +378,23 @@ extension JSON5Reader {
     }
 
     /// The rest of `\uXXXX`, with its second half where the first is a high surrogate.
-    private mutating func utf16Escape(begun start: Int) throws(JSON5Error) -> Unicode.Scalar {
-        let first = try hexadecimal(digits: 4, begun: start)
+    private mutating func utf16Escape(startedAt start: Int) throws(JSON5Error) -> Unicode.Scalar {
+        let first = try hexadecimal(digits: 4, startedAt: start)
         if let scalar = Unicode.Scalar(first) { return scalar }
-        guard first < 0xDC00, next == "\\", scalar(1) == "u" else { throw halfPair(at: start) }
+        guard first < 0xDC00, next == "\\", scalar(1) == "u" else { throw unpairedSurrogate(at: start) }
         index += 2
-        let second = try hexadecimal(digits: 4, begun: start)
+        let second = try hexadecimal(digits: 4, startedAt: start)
         guard (0xDC00...0xDFFF).contains(second),
             let scalar = Unicode.Scalar(0x10000 + (first - 0xD800) << 10 + (second - 0xDC00))
-        else { throw halfPair(at: start) }
+        else { throw unpairedSurrogate(at: start) }
         return scalar
     }
 
-    private func halfPair(at start: Int) -> JSON5Error {
+    private func unpairedSurrogate(at start: Int) -> JSON5Error {
         failure("found half of a surrogate pair; allowed: both halves, \\uD8XX\\uDCXX", at: start)
     }
 
-    private mutating func hexadecimal(digits: Int, begun start: Int) throws(JSON5Error) -> UInt32 {
+    private mutating func hexadecimal(digits: Int, startedAt start: Int) throws(JSON5Error) -> UInt32 {
         var value: UInt32 = 0
         for _ in 0..<digits {
             guard let next, let digit = Self.hexadecimalDigit(next) else {
@@ -420,18 +420,18 @@ extension JSON5Reader {
 /// The scalars of a text and its lines. Reads strict UTF-8 only, with or without a byte order mark.
 package struct JSON5Source: Sendable {
     /// Maximum file size, in bytes.
-    package static let bytesAllowed = 1_048_576
+    package static let maxBytes = 1_048_576
 
     package let scalars: [Unicode.Scalar]
     /// The index of the first scalar of each line. Lines end as editors count them: at LF, CR LF or CR.
     private let lineStarts: [Int]
 
-    package init(_ bytes: [UInt8], atMost limit: Int = bytesAllowed) throws(JSON5Error) {
+    package init(_ bytes: [UInt8], atMost limit: Int = maxBytes) throws(JSON5Error) {
         guard bytes.count <= limit else {
             let start = SourcePosition(line: 1, column: 1)
             throw JSON5Error(
                 position: start, field: "",
-                message: "the file is longer than 1 MiB (\(Self.bytesAllowed) bytes), which is the limit")
+                message: "the file is longer than 1 MiB (\(Self.maxBytes) bytes), which is the limit")
         }
         var scalars: [Unicode.Scalar] = []
         scalars.reserveCapacity(bytes.count)

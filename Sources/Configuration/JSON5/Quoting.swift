@@ -8,16 +8,21 @@ package enum Quoting {
     }
 
     /// Maximum number of scalars shown in a message.
-    static let scalarsShown = 60
+    static let maxExcerptScalars = 60
 
     /// A quoted string for a message: one line, truncated, with terminal control characters escaped.
     package static func excerpt(_ text: String) -> String { "\"\(cut(text))\"" }
 
     /// Like `excerpt`, without the quotes.
-    package static func cut(_ text: String, scalars: Int = scalarsShown) -> String {
-        var shown = ""
-        for scalar in text.unicodeScalars.prefix(scalars) { shown += escaped(scalar) }
-        return text.unicodeScalars.count > scalars ? shown + "…" : shown
+    package static func cut(_ text: String, scalars: Int = maxExcerptScalars) -> String {
+        var excerpt = ""
+        for scalar in text.unicodeScalars.prefix(scalars) { excerpt += escaped(scalar) }
+        return text.unicodeScalars.count > scalars ? excerpt + "…" : excerpt
+    }
+
+    /// Formats names as a list for a message.
+    package static func list(_ names: [String]) -> String {
+        names.isEmpty ? "none is defined" : names.map { json($0) }.joined(separator: ", ")
     }
 
     private static func escaped(_ scalar: Unicode.Scalar) -> String {

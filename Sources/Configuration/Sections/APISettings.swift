@@ -37,9 +37,9 @@ extension ListenConfiguration {
             fields["api"].fail(
                 "found \(fields["api"].found), which clients cannot connect to; set `advertise.api` to a reachable address")
         }
-        let given = [fields["api"], fields["mesh"], fields["admin"]]
+        let addressFields = [fields["api"], fields["mesh"], fields["admin"]]
         let used = UniqueNames()
-        for (field, address) in zip(given, [api, mesh, admin ?? .loopback]) where address.port > 0 {
+        for (field, address) in zip(addressFields, [api, mesh, admin ?? .loopback]) where address.port > 0 {
             used.claim(address.description, by: field)
         }
     }

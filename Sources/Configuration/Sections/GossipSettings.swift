@@ -5,19 +5,19 @@ import Gossip
 extension Settings {
     /// Settings that are measured properties of this program, and not configurable.
     private static let measured = ["requestOverheadBytes", "answerOverheadBytes", "acknowledgementBytes"]
-    private static let fieldsOfNode = SettingField.all.filter { !measured.contains($0.name) }
+    private static let nodeFields = SettingField.all.filter { !measured.contains($0.name) }
 
     /// Only what differs from the defaults is written.
-    static func visitOfNode(_ settings: inout Settings, _ table: SettingsTable) {
+    static func visitNodeSettings(_ settings: inout Settings, _ table: SettingsTable) {
         let table = table.comment("How it gossips, where that differs: docs/reference/configuration.md.")
         table.written(if: settings != Settings()).object("gossip") { table in
-            for setting in fieldsOfNode {
+            for setting in nodeFields {
                 table.custom(setting.name, write: setting.write(settings)) { setting.read($0, &settings) }
             }
             guard let fields = table.reading else { return }
             if settings.lowestVersion > settings.highestVersion {
-                let given = fields["highestVersion"].isPresent ? fields["highestVersion"] : fields["lowestVersion"]
-                given.fail(
+                let field = fields["highestVersion"].isPresent ? fields["highestVersion"] : fields["lowestVersion"]
+                field.fail(
                     "lowestVersion is \(settings.lowestVersion), highestVersion \(settings.highestVersion); "
                         + "allowed: at least one version between them")
             }
@@ -61,26 +61,26 @@ package struct SettingField: Sendable {
                     in: settings[keyPath: range], unit: unit, default: settings[keyPath: value])
             },
             write: { settings in
-                let own = settings[keyPath: value]
-                return own == Settings()[keyPath: value] ? nil : .number(own)
+                let current = settings[keyPath: value]
+                return current == Settings()[keyPath: value] ? nil : .number(current)
             })
     }
 
-    private static func integer<Whole: FixedWidthInteger & Sendable>(
-        _ name: String, _ value: any WritableKeyPath<Settings, Whole> & Sendable,
-        _ range: any KeyPath<Settings, ClosedRange<Whole>> & Sendable
+    private static func integer<Integer: FixedWidthInteger & Sendable>(
+        _ name: String, _ value: any WritableKeyPath<Settings, Integer> & Sendable,
+        _ range: any KeyPath<Settings, ClosedRange<Integer>> & Sendable
     ) -> SettingField {
         SettingField(
             name: name,
             read: { cursor, settings in
                 let allowed = settings[keyPath: range]
-                settings[keyPath: value] = Whole(
+                settings[keyPath: value] = Integer(
                     cursor.integer(
                         in: Int(allowed.lowerBound)...Int(allowed.upperBound), default: Int(settings[keyPath: value])))
             },
             write: { settings in
-                let own = settings[keyPath: value]
-                return own == Settings()[keyPath: value] ? nil : .integer(Int(own))
+                let current = settings[keyPath: value]
+                return current == Settings()[keyPath: value] ? nil : .integer(Int(current))
             })
     }
 

@@ -13,8 +13,8 @@ package struct LimitConfiguration: Equatable, Sendable {
     /// Maximum number of models being started at once for other sites' users.
     package var startsForOthers = 4
 
-    package static let queueRequestsAllowed = 0...100_000
-    package static let queueSecondsAllowed = 0.0...3600.0
+    package static let queueRequestsRange = 0...100_000
+    package static let queueSecondsRange = 0.0...3600.0
 }
 
 /// A node's timeouts, in seconds.
@@ -50,13 +50,13 @@ extension LimitConfiguration: ConfigurationSection {
         table.integer("bodyBytes", &bodyBytes, in: 1024...1_073_741_824)
         table.integer("heldBodiesBytes", &heldBodiesBytes, in: 1024...1_099_511_627_776)
         table.integer("connections", &connections, in: 1...1_000_000)
-        table.integer("queueRequests", &queueRequests, in: Self.queueRequestsAllowed)
-        table.seconds("queueSeconds", &queueSeconds, in: Self.queueSecondsAllowed)
+        table.integer("queueRequests", &queueRequests, in: Self.queueRequestsRange)
+        table.seconds("queueSeconds", &queueSeconds, in: Self.queueSecondsRange)
         table.integer("startsForOthers", &startsForOthers, in: 0...1000)
         guard let fields = table.reading else { return }
         if heldBodiesBytes < bodyBytes {
-            let given = fields["heldBodiesBytes"].isPresent ? fields["heldBodiesBytes"] : fields["bodyBytes"]
-            given.fail(
+            let field = fields["heldBodiesBytes"].isPresent ? fields["heldBodiesBytes"] : fields["bodyBytes"]
+            field.fail(
                 "heldBodiesBytes is \(heldBodiesBytes), bodyBytes \(bodyBytes); "
                     + "allowed: room for at least one whole body")
         }

@@ -20,16 +20,16 @@ package struct RelayConfiguration: Equatable, Sendable {
 extension RelayConfiguration {
     /// - Parameter carrier: nil unless relaying is enabled.
     package static func visit(_ carrier: inout Self?, _ table: SettingsTable) {
-        var (own, isEnabled) = (carrier ?? Self(), carrier != nil)
+        var (settings, isEnabled) = (carrier ?? Self(), carrier != nil)
         let table = table.comment("It carries calls to nodes that cannot take them, and reads nothing of what passes.")
         table.written(if: isEnabled).object("carrier", .optional) { table in
             table.order(first: ["enabled"])
-            table.integer("parkedPerNode", &own.parkedPerNode, in: 1...256)
-            table.integer("splices", &own.splices, in: 1...100_000)
-            table.seconds("idleSeconds", &own.idleSeconds, in: 1...86_400)
+            table.integer("parkedPerNode", &settings.parkedPerNode, in: 1...256)
+            table.integer("splices", &settings.splices, in: 1...100_000)
+            table.seconds("idleSeconds", &settings.idleSeconds, in: 1...86_400)
             table.boolean("enabled", &isEnabled)
         }
-        carrier = isEnabled ? own : nil
+        carrier = isEnabled ? settings : nil
     }
 }
 
@@ -51,17 +51,17 @@ package struct OutboundConfiguration: Equatable, Sendable {
 extension OutboundConfiguration {
     /// - Parameter outbound: nil for a node that is reachable at its own address.
     package static func visit(_ outbound: inout Self?, _ table: SettingsTable) {
-        var own = outbound ?? Self(carriers: [])
+        var settings = outbound ?? Self(carriers: [])
         table.comment("It takes no calls: these nodes carry them, over connections that it makes itself.")
-            .list("carriers", &own.carriers, atMost: maximumRelays) { $0.hostAndPort() }
-        table.written(if: outbound != nil).integer("parkedPerCarrier", &own.parkedPerCarrier, in: 1...64)
+            .list("carriers", &settings.carriers, atMost: maximumRelays) { $0.hostAndPort() }
+        table.written(if: outbound != nil).integer("parkedPerCarrier", &settings.parkedPerCarrier, in: 1...64)
         guard let fields = table.reading else { return }
-        outbound = own.carriers.isEmpty ? nil : own
+        outbound = settings.carriers.isEmpty ? nil : settings
         if outbound == nil, fields["parkedPerCarrier"].isPresent {
             fields["parkedPerCarrier"].fail("is set without carriers; allowed: together with carriers: [\"HOST:PORT\", …]")
         }
         let names = UniqueNames()
-        for carrier in own.carriers { names.claim(carrier.description, by: fields["carriers"]) }
+        for carrier in settings.carriers { names.claim(carrier.description, by: fields["carriers"]) }
     }
 }
 
@@ -153,10 +153,10 @@ extension LinkConfiguration {
         let table = table.comment("Other federations: what of ours is offered to them, and what of theirs is taken.")
         table.objects("links", &links, initial: initial, atMost: LinkedFederation.allowed) { item, table in
             item.visit(table)
-            guard let given = table.reading?["federation"] else { return }
-            names.claim(item.link.federation, by: given)
+            guard let field = table.reading?["federation"] else { return }
+            names.claim(item.link.federation, by: field)
             if own?.holds(item.link.federation) == true, !item.link.federation.isEmpty {
-                given.fail("found \(given.found), which is this node's own; allowed: another's")
+                field.fail("found \(field.found), which is this node's own; allowed: another's")
             }
         }
     }
@@ -170,7 +170,7 @@ extension LinkConfiguration {
         }
         Self.visitModels("takes", &link.takes, table)
         table.list("vouches", &link.vouches, atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
-        table.text("caFile", &caFile) { $0.futureFile() }
+        table.text("caFile", &caFile) { $0.uncheckedFile() }
         table.written(if: true).list("gateways", &gateways, atMost: 16) { $0.hostAndPort() }
     }
 
@@ -183,7 +183,7 @@ extension LinkConfiguration {
 
 extension ConfigurationCursor {
     /// The absolute path of a file that need not exist yet.
-    func futureFile() -> String {
+    func uncheckedFile() -> String {
         let path = string(length: 1...4096, allowed: "the path of a file")
         return path.isEmpty ? "" : ConfigurationFile.resolve(path, in: decoding.directory)
     }

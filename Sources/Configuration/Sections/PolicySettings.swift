@@ -145,9 +145,9 @@ extension DataPolicy: ConfigurationSection {
             table.order(last: ["class"])
             table.text("class", &rule.dataClass) { $0.label() }
             rule.users.visitUsers(table)
-            if let given = table.reading?["class"], given.isPresent, !rule.dataClass.isEmpty, !known.contains(rule.dataClass)
+            if let field = table.reading?["class"], field.isPresent, !rule.dataClass.isEmpty, !known.contains(rule.dataClass)
             {
-                given.fail("found \(given.found), which data.classes does not define; allowed: \(Quoting.list(known))")
+                field.fail("found \(field.found), which data.classes does not define; allowed: \(Quoting.list(known))")
             }
         }
     }
@@ -158,25 +158,18 @@ extension DataPolicy: ConfigurationSection {
                 ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: a name such as phi (a-z, 0-9, and - inside)"
         }
         classes = names.map { name in
-            var own = self[name] ?? DataClass(name: name, paths: [])
+            var dataClass = self[name] ?? DataClass(name: name, paths: [])
             table.object(name, .required) { table in
-                var paths = own.paths.sorted()
+                var paths = dataClass.paths.sorted()
                 table.list("paths", &paths, atLeast: 1, atMost: DataPath.allCases.count) {
                     $0.enumeration(DataPath.self) ?? .onSite
                 }
-                own.paths = Set(paths)
-                table.text("description", &own.description) { $0.string(length: 1...1024) }
+                dataClass.paths = Set(paths)
+                table.text("description", &dataClass.description) { $0.string(length: 1...1024) }
             }
-            return own
+            return dataClass
         }
     }
 }
 
 extension DataPath: SettingText {}
-
-extension Quoting {
-    /// Formats names as a list for a message.
-    package static func list(_ names: [String]) -> String {
-        names.isEmpty ? "none is defined" : names.map { json($0) }.joined(separator: ", ")
-    }
-}

@@ -59,9 +59,9 @@ extension FIPSRequirement {
 
     /// Applies MESHNODE_FIPS: `required`, or `off`, the default. Call this before anything uses OpenSSL. Child processes inherit the variable.
     package static func applyFromEnvironment() throws(CommandFailure) {
-        guard let given = Environment.value(variable) else { return }
-        guard let requirement = FIPSRequirement(rawValue: given) else {
-            throw CommandFailure(exitCode: 2, message: "\(variable) is \(Quoting.excerpt(given)); allowed: off, required")
+        guard let text = Environment.value(variable) else { return }
+        guard let requirement = FIPSRequirement(rawValue: text) else {
+            throw CommandFailure(exitCode: 2, message: "\(variable) is \(Quoting.excerpt(text)); allowed: off, required")
         }
         if requirement == .required { try enforce() }
     }

@@ -1,5 +1,45 @@
 import Gossip
 
+/// Syntax rules for names.
+package enum Names {
+    /// `[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?`
+    package static func isLabel(_ text: String) -> Bool {
+        let dash = UInt8(ascii: "-")
+        let bytes = text.utf8
+        return (1...63).contains(bytes.count) && bytes.first != dash && bytes.last != dash
+            && bytes.allSatisfy { isDigit($0) || (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0) || $0 == dash }
+    }
+
+    /// A federation's name, or a domain: labels, with dots between them.
+    package static func isFederation(_ text: String) -> Bool {
+        (1...253).contains(text.utf8.count)
+            && text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { isLabel(String($0)) }
+    }
+
+    /// Whether the text is a valid model name. Names appear in URLs, headers and HTML, and `@` is reserved for `model@site`.
+    package static func isModel(_ text: String) -> Bool {
+        text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F && !"\"'`@,<>&\\".utf8.contains($0) }
+    }
+
+    /// Whether the text is visible ASCII, as allowed in a header value or a token.
+    package static func isVisible(_ text: String) -> Bool { text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }
+
+    /// A UUID with its hyphens (RFC 9562 §4).
+    package static func isUUID(_ text: String) -> Bool {
+        text.utf8.count == 36
+            && text.utf8.enumerated().allSatisfy { index, byte in
+                [8, 13, 18, 23].contains(index)
+                    ? byte == UInt8(ascii: "-") : JSON5Reader.hexadecimalDigit(UnicodeScalar(byte)) != nil
+            }
+    }
+
+    package static func isDigit(_ byte: UInt8) -> Bool { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) }
+
+    package static func isLetter(_ byte: UInt8) -> Bool {
+        (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
+    }
+}
+
 /// The names of identity providers and their groups.
 extension Names {
     /// Maximum length of an issuer's URL. It leaves room for a subject's digest in the 256 bytes of an identity.

@@ -5,8 +5,8 @@ import Testing
 @testable import Routing
 @testable import Transport
 
-/// What compute nodes may send to the API port as our function's answer, and what comes of it.
-@Suite struct FunctionAnswerTests {
+/// Responses that our function streams from a compute node to the API port.
+@Suite struct FunctionResponseTests {
     private static let start = frame(.started, "{}") + frame(.head, #"{"status":200,"contentType":"text/event-stream"}"#)
 
     static func frame(_ kind: ResponseFrameDecoder.Kind, _ payload: String) -> [UInt8] {
@@ -19,7 +19,7 @@ import Testing
         [("Authorization", "Bearer \(callback.secret)")]
     }
 
-    @Test func anAnswerGoesThroughAndStartsTheTask() async throws {
+    @Test func forwardsResponseAndMarksTaskStarted() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
@@ -27,14 +27,14 @@ import Testing
             Self.start, Self.frame(.data, "data: a\n\n"), Self.frame(.data, "data: b\n\n"),
             Self.frame(.end, #"{"bytes":18}"#),
         ]
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let reply = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
         #expect(reply == #"200 {"status":"ok"}"#)
-        #expect(await answer == "200 data: a\n\ndata: b\n\n")
+        #expect(await response == "200 data: a\n\ndata: b\n\n")
         #expect(callback.hasStarted)
     }
 
-    @Test func strangersAreTurnedAway() async throws {
+    @Test func rejectsUnauthenticatedCallbacks() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
@@ -51,10 +51,10 @@ import Testing
             #expect(reply.hasPrefix("401 "), "\(wrong.prefix(8))")
         }
         #expect(await node.post(Self.path(callback.name), fields: [], chunks: body).hasPrefix("401 "))
-        #expect(!callback.answer.hasBegun)
+        #expect(!callback.response.hasBegun)
     }
 
-    @Test func anAnswerIsBroughtOnce() async throws {
+    @Test func acceptsOnlyOneResponse() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
@@ -80,49 +80,49 @@ import Testing
     ]
 
     @Test(arguments: bad)
-    func whatIsNoAnswerEndsIt(_ name: String, _ chunks: [[UInt8]], _ reason: String) async throws {
+    func invalidFramesFailTheResponse(_ name: String, _ chunks: [[UInt8]], _ reason: String) async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let reply = await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks)
         #expect(reply.hasPrefix("400 "), "\(name): \(reply)")
         #expect(reply.contains(reason), "\(name): \(reply)")
-        #expect(await answer.hasSuffix("<protocolViolation>"), "\(name)")
+        #expect(await response.hasSuffix("<protocolViolation>"), "\(name)")
     }
 
-    @Test func aFunctionThatGoesAwayBreaksTheAnswer() async throws {
+    @Test func functionDisconnectFailsTheResponse() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let chunks = [Self.start, Self.frame(.data, "abc")]
         #expect(
             await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: chunks, isEnded: false) == "left"
         )
-        #expect(await answer == "200 abc<connectionLost>")
+        #expect(await response == "200 abc<connectionLost>")
     }
 
-    @Test func anErrorBeforeTheHeadIsAnAnswerOfItsOwn() async throws {
+    @Test func errorBeforeHeadBecomesErrorResponse() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        async let answer = node.answer(callback)
+        async let response = node.response(callback)
         let frames = [
             Self.frame(.started, "{}"), Self.frame(.error, #"{"code":"upstream_timeout","message":"it took too long"}"#),
         ]
         #expect(await node.post(Self.path(callback.name), fields: Self.token(callback), chunks: frames).hasPrefix("200 "))
-        let text = await answer
+        let text = await response
         #expect(text.hasPrefix("504 "))
         #expect(text.contains("it took too long"))
     }
 
     /// The client has gone: the function is told at once, whatever it is doing.
-    @Test func whenNobodyListensTheFunctionIsToldToStop() async throws {
+    @Test func stopsFunctionWhenClientLeft() async throws {
         let node = try await CallbackNode()
         defer { node.stop() }
         let callback = node.callbacks.make()
-        callback.answer.abandon()
+        callback.response.abandon()
         let reply = await node.post(
             Self.path(callback.name), fields: Self.token(callback), chunks: [Self.start, Self.frame(.data, "abc")])
         #expect(!reply.hasPrefix("200 "))
