@@ -1,10 +1,7 @@
-import Base
-import CLinux
 import Configuration
 import Glibc
 import Gossip
 import Host
-import Routing
 import Storage
 import Transport
 
@@ -55,8 +52,7 @@ package final class NodeEnvironment: Sendable {
         let source = "\(configuration.site)/\(configuration.node)"
         var sinks: [any AuditSink] = []
         if configuration.audit.usesJournal {
-            sinks.append(
-                try JournalSink(socket: configuration.audit.journaldSocket, source: source) { log.warning($0) })
+            sinks.append(try JournalSink(socket: configuration.audit.journaldSocket, source: source) { log.warning($0) })
         }
         let syslog = configuration.audit.syslog.map { _ in
             SyslogSink(source: source, stateDirectory: configuration.stateDirectory)

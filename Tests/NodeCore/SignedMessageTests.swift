@@ -6,7 +6,7 @@ import Trust
 
 @testable import NodeCore
 
-/// What a node answers for, to one other node.
+/// Signing and verifying messages between two nodes.
 @Suite struct SignedMessageTests {
     private let folder: TemporaryDirectory
     private let key: IdentityKey
@@ -17,10 +17,10 @@ import Trust
     init() throws {
         folder = try TemporaryDirectory()
         let authority = try FederationAuthority.create(federation: "demo", directory: folder.path + "/federation")
-        let own = try PrivateKey.generate()
+        let privateKey = try PrivateKey.generate()
         certificate = try authority.issuer.issue(
-            id: try SPIFFEID(federation: "demo", site: "alpha", node: "a1"), publicKey: try own.publicKey())
-        key = IdentityKey(key: own, certificate: certificate)
+            id: try SPIFFEID(federation: "demo", site: "alpha", node: "a1"), publicKey: try privateKey.publicKey())
+        key = IdentityKey(key: privateKey, certificate: certificate)
     }
 
     private func read(
@@ -31,7 +31,7 @@ import Trust
         }
     }
 
-    @Test func itIsGoodForOneKindAndOnePeerAlone() throws {
+    @Test func isValidOnlyForItsKindAndPeers() throws {
         let content = Array(#"{"lends":"7"}"#.utf8)
         let sealed = try SignedMessage.seal(content, .leases, sides, by: key, now: 5)
         #expect(try read(sealed).content == content)
@@ -42,9 +42,9 @@ import Trust
         other = sides
         other.from = NodeID(site: "beta", node: "b2")
         #expect(throws: TrustError.self) { try read(sealed, .leases, other) }
-        for place in [10, sealed.count - 3] {
+        for index in [10, sealed.count - 3] {
             var changed = sealed
-            changed[place] ^= 1
+            changed[index] ^= 1
             #expect(throws: TrustError.self) { try read(changed) }
         }
         #expect(throws: TrustError.self) { try read(content) }

@@ -9,7 +9,7 @@ import Trust
 final class JournalSink: AuditSink {
     private let journal: UnixDatagramSender
     private let source: String
-    private let failing = Locked<Bool>(false)
+    private let isFailing = Locked<Bool>(false)
     private let log: @Sendable (String) -> Void
 
     /// The syslog severity: warning for actions against someone, and notice for the rest.
@@ -45,7 +45,7 @@ final class JournalSink: AuditSink {
                 ("MESHNODE_AUDIT_COUNT", "\(entry.count)"), ("MESHNODE_AUDIT_HASH", entry.hash.hex),
             ]
             // The fields of an entry contain no line breaks.
-            send(fields.map { "\($0)=\($1)\n" }.joined())
+            logStateChange(journal.send(fields.map { "\($0)=\($1)\n" }.joined()))
         }
     }
 
@@ -56,14 +56,12 @@ final class JournalSink: AuditSink {
         return "\(what) by \(entry.actor)\(entry.detail.isEmpty ? "" : ": \(entry.detail)")\(times)"
     }
 
-    private func send(_ text: String) { note(journal.send(text)) }
-
     /// Logs once when sending starts to fail, and once when it recovers.
-    private func note(_ reason: String?) {
-        let changed: Bool = failing.withLock {
-            let was = $0
+    private func logStateChange(_ reason: String?) {
+        let changed: Bool = isFailing.withLock {
+            let wasFailing = $0
             $0 = reason != nil
-            return was != $0
+            return wasFailing != $0
         }
         guard changed else { return }
         log(reason.map { "the journal does not accept audit entries: \($0)" } ?? "the journal accepts audit entries again")

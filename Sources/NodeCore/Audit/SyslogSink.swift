@@ -1,4 +1,3 @@
-import API
 import Base
 import Configuration
 import Glibc
@@ -18,7 +17,7 @@ package final class SyslogSink: AuditSink {
     /// Maximum number of queued messages.
     static let maxQueuedFrames = 10_000
     /// Maximum number of messages per write.
-    private static let batch = 64
+    private static let maxBatchFrames = 64
 
     private let message: SyslogMessage
     /// Each frame is a group of its own.
@@ -28,24 +27,25 @@ package final class SyslogSink: AuditSink {
     /// Replaced when the configuration is reloaded.
     let tls = TLSSource(nil)
     /// Holds the sequence number of the last entry that the server has acknowledged.
-    private let markFile: String
+    private let lastSentFile: String
 
     init(source: String, stateDirectory: String) {
         message = SyslogMessage(source: source)
-        markFile = stateDirectory + "/syslog-sent"
+        lastSentFile = stateDirectory + "/syslog-sent"
     }
 
     /// The entries that the last process wrote and could not deliver.
     func undelivered(upTo head: UInt64) -> ClosedRange<UInt64>? {
-        guard let bytes = try? SecretFile.read(markFile), let sent = UInt64(String(decoding: bytes, as: UTF8.self)) else {
-            mark(sent: head)
+        guard let bytes = try? SecretFile.read(lastSentFile), let sent = UInt64(String(decoding: bytes, as: UTF8.self))
+        else {
+            saveLastSent(head)
             return nil
         }
         return sent < head ? sent + 1...head : nil
     }
 
     /// Saves the last acknowledged sequence number. Blocks. If it fails, the next start counts too many entries as missing, never too few.
-    func mark(sent sequence: UInt64) { try? SecretFile.write(markFile, Array("\(sequence)".utf8)) }
+    func saveLastSent(_ sequence: UInt64) { try? SecretFile.write(lastSentFile, Array("\(sequence)".utf8)) }
 
     /// Sets the sender and starts sending the queued messages.
     func start(_ sender: SyslogSender) {
@@ -69,12 +69,12 @@ package final class SyslogSink: AuditSink {
     // MARK: For the sender
 
     /// The next batch to send. Nil if the queue is empty, which ends the sending.
-    func next() -> [Frame]? { frames.stopIfEmpty() ? nil : frames.first(about: Self.batch).flatMap(\.self) }
+    func next() -> [Frame]? { frames.stopIfEmpty() ? nil : frames.first(about: Self.maxBatchFrames).flatMap(\.self) }
 
     /// Removes the oldest `count` messages after they were sent.
     ///
     /// - Returns: the number of messages dropped since the last call.
-    func sent(_ count: Int) -> UInt64 {
+    func didSend(_ count: Int) -> UInt64 {
         frames.wrote(groups: count)
         return frames.takeDropped()
     }
@@ -93,7 +93,7 @@ package actor SyslogSender {
     private let dropped: @Sendable (UInt64) -> Void
     private var stream: Transport.Stream?
 
-    private static let pauseNanoseconds: [UInt64] = [1, 2, 5, 10, 30, 60].map { $0 * 1_000_000_000 }
+    private static let backoffNanoseconds: [UInt64] = [1, 2, 5, 10, 30, 60].map { $0 * 1_000_000_000 }
 
     /// - Parameters:
     ///   - log: called with errors.
@@ -127,8 +127,8 @@ package actor SyslogSender {
                 try await stream.flush()
                 // Wait for the TCP acknowledgement, because the kernel buffers megabytes even for a dead server.
                 try await stream.waitAcknowledged()
-                if let last = frames.last { _ = await onThread { sink.mark(sent: last.sequence) } }
-                let lost = sink.sent(frames.count)
+                if let last = frames.last { _ = await onThread { sink.saveLastSent(last.sequence) } }
+                let lost = sink.didSend(frames.count)
                 if lost > 0 { dropped(lost) }
                 if failures > 0 { log("the syslog server \(name) accepts audit entries again") }
                 failures = 0
@@ -136,7 +136,7 @@ package actor SyslogSender {
                 stream?.close()
                 stream = nil
                 if failures == 0 { log("the syslog server \(name) does not accept audit entries: \(error.message)") }
-                let pause = Self.pauseNanoseconds[min(failures, Self.pauseNanoseconds.count - 1)]
+                let pause = Self.backoffNanoseconds[min(failures, Self.backoffNanoseconds.count - 1)]
                 failures += 1
                 await Alarm(loop: loop).sleep(nanoseconds: pause)
             }

@@ -32,10 +32,10 @@ actor FederationLinks {
     private var published: [LinkedNode] = []
 
     /// The polling interval, and how long a response stays valid.
-    private static let pauseSeconds = 3.0
+    private static let pollIntervalSeconds = 3.0
     private static let maxAgeNanoseconds: UInt64 = 20_000_000_000
     private static let timeoutSeconds = 5.0
-    private static let rootsBytes = 1 << 20
+    private static let maxRootsBytes = 1 << 20
 
     init(_ configured: [LinkConfiguration], trust: MeshTrust, links: MeshLinks, mesh: MeshShell, log: Logger, loop: Loop) {
         states = configured.map { State(configured: $0) }
@@ -57,10 +57,10 @@ actor FederationLinks {
             // Poll each federation separately, so that slow gateways of one do not bring down the link with another.
             for index in states.indices where !states[index].configured.gateways.isEmpty && !states[index].isPolling {
                 states[index].isPolling = true
-                Task(executorPreference: loop) { await self.askNow(index) }
+                Task(executorPreference: loop) { await self.pollAndPublish(index) }
             }
             await publishNodes()
-            await alarm.sleep(nanoseconds: UInt64(Self.pauseSeconds * 1e9))
+            await alarm.sleep(nanoseconds: UInt64(Self.pollIntervalSeconds * 1e9))
         }
     }
 
@@ -70,7 +70,7 @@ actor FederationLinks {
         for index in states.indices {
             let file = states[index].configured.caFile
             do throws(TrustError) {
-                let bytes = try PublicFile.read(file, maximumBytes: Self.rootsBytes)
+                let bytes = try PublicFile.read(file, maximumBytes: Self.maxRootsBytes)
                 guard bytes != states[index].roots else { continue }
                 _ = try Certificate.load(pemFile: file)
                 states[index].roots = bytes
@@ -90,14 +90,14 @@ actor FederationLinks {
         trust.gate.link(bundles)
     }
 
-    private func askNow(_ index: Int) async {
-        await ask(index)
+    private func pollAndPublish(_ index: Int) async {
+        await pollGateways(index)
         states[index].isPolling = false
         await publishNodes()
     }
 
     /// Polls the gateway that last responded, then the others.
-    private func ask(_ index: Int) async {
+    private func pollGateways(_ index: Int) async {
         let configured = states[index].configured
         let federation = configured.link.federation
         guard !states[index].roots.isEmpty else { return }
@@ -106,7 +106,7 @@ actor FederationLinks {
             let address = configured.gateways[gateway].description
             do throws(TransportError) {
                 guard let upstream = links.upstream(at: address) else { continue }
-                let answer = try await pool.request(
+                let response = try await pool.request(
                     upstream, method: "POST", target: LinkList.path.description, body: [], limit: LinkList.bytesAllowed,
                     deadline: mesh_monotonic_ns() &+ UInt64(Self.timeoutSeconds * 1e9)
                 ) { (stream) throws(TransportError) in
@@ -114,9 +114,9 @@ actor FederationLinks {
                         throw TransportError(.tls, "no node of \(federation) answers there")
                     }
                 }
-                guard answer.status == 200, let list = LinkList.decode(answer.body, of: federation) else {
+                guard response.status == 200, let list = LinkList.decode(response.body, of: federation) else {
                     throw TransportError(
-                        .protocolViolation, "it answered \(answer.status), without a valid list of its offers")
+                        .protocolViolation, "it answered \(response.status), without a valid list of its offers")
                 }
                 if states[index].lastContactAt == nil { log.info("linked with \(federation) by \(address)") }
                 states[index].gateway = gateway
@@ -134,7 +134,9 @@ actor FederationLinks {
     private func publishNodes() async {
         let now = mesh_monotonic_ns()
         for index in states.indices {
-            guard let heard = states[index].lastContactAt, now - heard > Self.maxAgeNanoseconds else { continue }
+            guard let lastContactAt = states[index].lastContactAt, now - lastContactAt > Self.maxAgeNanoseconds else {
+                continue
+            }
             log.warning("the link with \(states[index].configured.link.federation) is down: no gateway answers")
             states[index].lastContactAt = nil
             states[index].nodes = []

@@ -39,9 +39,9 @@ struct GossipLog: Sendable {
                 "equivocation \(node)",
                 "\(node) signed two different records (\(kind)) of one version: a copy of it is running, or its key was stolen"
             )
-        case .doubting(let doubting):
+        case .doubting(let isSuspecting):
             log.warning(
-                doubting
+                isSuspecting
                     ? "more than half of the mesh looks dead: suspecting this node's own network first"
                     : "no longer suspecting this node's own network")
         case .paused(let seconds): log.warning("this process was stalled for \(Int(seconds)) s")
@@ -50,15 +50,15 @@ struct GossipLog: Sendable {
 
     /// Logs the failure of an exchange that this node started.
     func failed(_ contact: Contact, _ error: String, isRefusal: Bool) {
-        let who = contact.node.map { "\($0)" } ?? "seed"
+        let peer = contact.node.map { "\($0)" } ?? "seed"
         if isRefusal {
-            log.warnThrottled("link \(contact.address)", "link to \(who) at \(contact.address) refused: \(error)")
+            log.warnThrottled("link \(contact.address)", "link to \(peer) at \(contact.address) refused: \(error)")
         } else {
-            log.debug("gossip with \(who) at \(contact.address) failed: \(error)")
+            log.debug("gossip with \(peer) at \(contact.address) failed: \(error)")
         }
     }
 
-    func notUnderstood(_ peer: NodeID, _ error: CodecError) {
+    func decodingFailed(_ peer: NodeID, _ error: CodecError) {
         log.warnThrottled("gossip from \(peer)", "gossip from \(peer) cannot be decoded: \(error)")
     }
 }
@@ -79,9 +79,7 @@ package struct GossipMetrics: Sendable {
         }
         page.gauge("meshnode_gossip_record_bytes", "Size of all stored signed records, in bytes.", recordBytes)
         page.gauge("meshnode_gossip_graves", "Nodes that died or left, whose records are refused.", tombstones)
-        page.family(
-            .gauge, "meshnode_gossip_nodes", "Nodes of the federation, by state."
-        ) { series in
+        page.family(.gauge, "meshnode_gossip_nodes", "Nodes of the federation, by state.") { series in
             for state in Gossip.NodeState.allCases { series.add(["state": state.rawValue], nodes[state] ?? 0) }
         }
     }

@@ -22,7 +22,7 @@ package actor KnownPeerStore {
 
     /// The result of opening the store.
     package struct Opened: Sendable {
-        let memory: KnownPeerStore
+        let store: KnownPeerStore
         /// The stored nodes, most promising first.
         package let nodes: [Node]
         /// Where the previous file was moved, if it was corrupt.
@@ -42,14 +42,14 @@ package actor KnownPeerStore {
     package static let keptSeconds: Int64 = 30 * 86_400
 
     /// Rows dated further than this in the future are ignored.
-    private static let futureSeconds: Int64 = 86_400
+    private static let maxFutureSeconds: Int64 = 86_400
 
     /// - Throws: if the file is unusable. A corrupt file is moved aside instead.
     package static func open(_ path: String, thread: StorageThread, now: Int64) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: UInt64(max(0, now)))
         let nodes = try read(database, now: now)
         let damaged = database.damagedFile
-        return Opened(memory: KnownPeerStore(database, thread), nodes: nodes, damagedFile: damaged)
+        return Opened(store: KnownPeerStore(database, thread), nodes: nodes, damagedFile: damaged)
     }
 
     /// Reads a file that another process may be writing. It changes nothing, even if the file is corrupt or has an older schema.
@@ -104,7 +104,7 @@ package actor KnownPeerStore {
             """)
         try rows.bind(1, now - keptSeconds)
         try rows.bind(2, Int64(maxNodes))
-        try rows.bind(3, now + futureSeconds)
+        try rows.bind(3, now + maxFutureSeconds)
         var found: [Node] = []
         while try rows.step() {
             found.append(

@@ -40,9 +40,9 @@ package struct MeshLinks: Sendable {
     }
 
     package func upstream(at target: HostPort) -> Upstream {
-        let dialPath = dialPath(to: target.host)
-        return Upstream(
-            target: target, securedBy: tls, settings: upstreamSettings, dialPath: dialPath, handshakes: handshakes)
+        Upstream(
+            target: target, securedBy: tls, settings: upstreamSettings, dialPath: dialPath(to: target.host),
+            handshakes: handshakes)
     }
 
     /// How to reach a host: through the proxy if one covers it, otherwise directly.
@@ -50,15 +50,15 @@ package struct MeshLinks: Sendable {
 
     /// - Parameter known: the node's previous upstream. It is reused, with its connections, if the node is still reached through relays.
     package func upstream(to place: MeshLocation, known: Upstream? = nil) -> Upstream? {
-        guard let named = place.carriers else { return upstream(at: place.address) }
-        let carriers = named.compactMap { carrier in
-            upstream(at: carrier.address).map { RelayDialer.Carrier(node: carrier.node, upstream: $0) }
+        guard let locations = place.carriers else { return upstream(at: place.address) }
+        let relays = locations.compactMap { relay in
+            upstream(at: relay.address).map { RelayDialer.Carrier(node: relay.node, upstream: $0) }
         }
-        if let known, case .over(let dialer) = known.dialPath, let carried = dialer as? RelayDialer {
-            carried.setCarriers(carriers)
+        if let known, case .over(let dialer) = known.dialPath, let relayDialer = dialer as? RelayDialer {
+            relayDialer.setCarriers(relays)
             return known
         }
-        let dialPath = DialPath.over(RelayDialer(to: place.node, me: me, carriers: carriers, broker: broker))
+        let dialPath = DialPath.over(RelayDialer(to: place.node, me: me, carriers: relays, broker: broker))
         var settings = upstreamSettings
         settings.connectTimeout = RelayDialer.connectNanoseconds
         return Upstream(
@@ -74,7 +74,6 @@ package struct MeshLinks: Sendable {
         return settings
     }
 
-    /// The settings for keeping links warm.
     var keepWarmPolicy: ConnectionPool.KeepWarmPolicy {
         var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
         keepWarmPolicy.pingAfter = keepAlive
@@ -86,7 +85,7 @@ package struct MeshLinks: Sendable {
 struct PeerUpstreams {
     private let links: MeshLinks
     private var byAddress: [String: Upstream] = [:]
-    private var carried: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
+    private var relayed: [NodeID: (place: MeshLocation, upstream: Upstream)] = [:]
 
     /// The cache limit, needed because addresses come from peers' records.
     private static let maxEntries = 8192
@@ -96,7 +95,9 @@ struct PeerUpstreams {
     /// - Parameter view: shows which nodes are reached through relays.
     /// - Returns: nil if the address is invalid.
     mutating func upstream(for contact: Contact, in view: RoutingView) -> Upstream? {
-        if let node = contact.node, let place = view.mesh.place(of: node), place.carriers != nil { return carried(place) }
+        if let node = contact.node, let place = view.mesh.place(of: node), place.carriers != nil {
+            return relayedUpstream(to: place)
+        }
         if let known = byAddress[contact.address] { return known }
         guard let created = links.upstream(at: contact.address) else { return nil }
         if byAddress.count >= Self.maxEntries { byAddress.removeAll() }
@@ -104,12 +105,12 @@ struct PeerUpstreams {
         return created
     }
 
-    private mutating func carried(_ place: MeshLocation) -> Upstream? {
-        let known = carried[place.node]
+    private mutating func relayedUpstream(to place: MeshLocation) -> Upstream? {
+        let known = relayed[place.node]
         if let known, known.place == place { return known.upstream }
         guard let created = links.upstream(to: place, known: known?.upstream) else { return nil }
-        if carried.count >= Self.maxEntries { carried.removeAll() }
-        carried[place.node] = (place, created)
+        if relayed.count >= Self.maxEntries { relayed.removeAll() }
+        relayed[place.node] = (place, created)
         return created
     }
 }

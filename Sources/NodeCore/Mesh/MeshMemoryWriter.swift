@@ -11,32 +11,32 @@ import Synchronization
 package final class MeshMemoryWriter {
     private let writer: Writer
     private var saved: [NodeID: KnownPeerStore.Node] = [:]
-    private var nextAt: UInt64 = 0
-    private var seen: RoutingView?
+    private var nextSaveAt: UInt64 = 0
+    private var lastView: RoutingView?
 
     package static let fileName = "mesh.db"
     /// Maximum number of saved addresses that are tried when no seed responds.
-    static let addressesRemembered = 64
-    private static let pauseSeconds: UInt64 = 30
+    static let maxFallbackAddresses = 64
+    private static let saveIntervalSeconds: UInt64 = 30
     /// Interval between checks that find nothing to write.
-    private static let checkSeconds: UInt64 = 5
+    private static let checkIntervalSeconds: UInt64 = 5
     /// An unchanged node is written again once its saved last-contact time is this old.
     private static let resaveAfterSeconds: Int64 = 3600
 
     /// Performs the writes, and logs once when they start to fail and once when they recover.
     private final class Writer: Sendable {
-        private let memory: KnownPeerStore
+        private let store: KnownPeerStore
         private let log: Logger
         private let failed = Atomic<Bool>(false)
 
-        init(_ memory: KnownPeerStore, _ log: Logger) {
-            self.memory = memory
+        init(_ store: KnownPeerStore, _ log: Logger) {
+            self.store = store
             self.log = log
         }
 
         func write(_ nodes: [KnownPeerStore.Node], _ now: Int64) async {
             do throws(StorageError) {
-                try await memory.save(nodes, now: now)
+                try await store.save(nodes, now: now)
                 if failed.exchange(false, ordering: .relaxed) { log.info("the last known mesh is saved again") }
             } catch {
                 guard !failed.exchange(true, ordering: .relaxed) else { return }
@@ -57,7 +57,7 @@ package final class MeshMemoryWriter {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }
             let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
-            return (MeshMemoryWriter(Writer(opened.memory, log)), others.prefix(addressesRemembered).map(\.address))
+            return (MeshMemoryWriter(Writer(opened.store, log)), others.prefix(maxFallbackAddresses).map(\.address))
         } catch {
             log.warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
             return (nil, [])
@@ -67,16 +67,18 @@ package final class MeshMemoryWriter {
     /// Writes the changes if a write is due. Never blocks.
     package func save(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) {
         // A clock that was set back must not delay the write.
-        guard view !== seen, nowSeconds >= nextAt || nextAt > nowSeconds + Self.pauseSeconds else { return }
-        seen = view
-        nextAt = nowSeconds + Self.checkSeconds
+        guard view !== lastView, nowSeconds >= nextSaveAt || nextSaveAt > nowSeconds + Self.saveIntervalSeconds else {
+            return
+        }
+        lastView = view
+        nextSaveAt = nowSeconds + Self.checkIntervalSeconds
         let now = Int64(nowSeconds)
-        let changed = take(view.mesh, me, now) { old, new in
+        let changed = takeChanges(view.mesh, me, now) { old, new in
             old.address != new.address || old.generation != new.generation || old.state != new.state
                 || new.lastContactAt - old.lastContactAt >= Self.resaveAfterSeconds
         }
         guard !changed.isEmpty else { return }
-        nextAt = nowSeconds + Self.pauseSeconds
+        nextSaveAt = nowSeconds + Self.saveIntervalSeconds
         let writer = writer
         Task { await writer.write(changed, now) }
     }
@@ -84,12 +86,12 @@ package final class MeshMemoryWriter {
     /// Writes everything that is known, and returns when it is on disk.
     func saveNow(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) async {
         let now = Int64(nowSeconds)
-        let changed = take(view.mesh, me, now) { $0 != $1 }
+        let changed = takeChanges(view.mesh, me, now) { $0 != $1 }
         await writer.write(changed, now)
     }
 
     /// The nodes that differ from their saved rows.
-    private func take(
+    private func takeChanges(
         _ mesh: MeshView, _ me: NodeID, _ now: Int64, where differs: (KnownPeerStore.Node, KnownPeerStore.Node) -> Bool
     ) -> [KnownPeerStore.Node] {
         var changed: [KnownPeerStore.Node] = []

@@ -17,12 +17,12 @@ extension MeshShell {
     /// - Parameter isShort: whether it came on the short path, where an empty reply means `ack`.
     package func exchange(from peer: NodeID, _ bytes: [UInt8], isShort: Bool) -> GossipResponse {
         // Do not even decode a large message from a greylisted peer.
-        guard bytes.count <= Self.greylistedBytes || !machine.isGreylisted(peer) else { return .unanswered }
+        guard bytes.count <= Self.maxGreylistedBytes || !machine.isGreylisted(peer) else { return .unanswered }
         let message: Message
         do throws(CodecError) {
             message = try Message.decode(bytes)
         } catch {
-            gossipLog.notUnderstood(peer, error)
+            gossipLog.decodingFailed(peer, error)
             perform(machine.onGarbage(from: peer, now: now, wallSeconds: wallSeconds))
             return .notUnderstood
         }
@@ -36,7 +36,7 @@ extension MeshShell {
     }
 
     /// Maximum size of a message from a greylisted peer that is decoded.
-    private static let greylistedBytes = 4096
+    private static let maxGreylistedBytes = 4096
 
     // MARK: Directives
 
@@ -46,7 +46,7 @@ extension MeshShell {
             case .exchange(let id, let contact, let message, let timeout):
                 Task(executorPreference: loop) { await self.send(id, contact, message, timeoutSeconds: timeout) }
             case .changed(let change):
-                pace.note(change)
+                refreshSchedule.note(change)
                 gossipLog.note(change)
             case .persistGeneration(let generation): generationStore.save(generation)
             case .log(let notice): gossipLog.note(notice)
@@ -62,7 +62,7 @@ extension MeshShell {
         async
     {
         let nanoseconds = UInt64(timeoutSeconds * 1e9)
-        guard lateExchanges.values.count(where: { $0 == contact.address }) < Self.lateLimit else {
+        guard lateExchanges.values.count(where: { $0 == contact.address }) < Self.maxLateExchanges else {
             await Alarm(loop: pool.loop).sleep(nanoseconds: nanoseconds)
             return fail(id, contact, TransportError(.timedOut, "earlier messages are still unanswered"))
         }
@@ -76,7 +76,7 @@ extension MeshShell {
             lateExchanges[id] = nil
         }
         do throws(TransportError) {
-            let (peer, reply) = try await ask(contact, message, timeoutSeconds: timeoutSeconds + lateSeconds)
+            let (peer, reply) = try await sendAndReceive(contact, message, timeoutSeconds: timeoutSeconds + lateSeconds)
             guard lateExchanges[id] == nil else { return }
             perform(
                 machine.onReply(exchange: id, reply, from: peer, now: now, wallSeconds: wallSeconds, authority: authority))
@@ -86,7 +86,7 @@ extension MeshShell {
     }
 
     /// No new exchange is started with an address that has this many late ones.
-    private static let lateLimit = 2
+    private static let maxLateExchanges = 2
 
     private func fail(_ id: ExchangeID, _ contact: Contact, _ error: TransportError) {
         gossipLog.failed(contact, error.message, isRefusal: error.isRefusal)
@@ -96,7 +96,7 @@ extension MeshShell {
     }
 
     /// Sends a message, and returns the reply together with the node that the certificate identifies.
-    private func ask(
+    private func sendAndReceive(
         _ contact: Contact, _ message: Message, timeoutSeconds: Double
     ) async throws(TransportError) -> (peer: NodeID, reply: Message) {
         if let node = contact.node { try checkBlocks(node) }
@@ -108,7 +108,7 @@ extension MeshShell {
         try await pool.awaitTurn(for: upstream, deadline: deadline &- UInt64(timeoutSeconds / 2 * 1e9))
         var peer: NodeID?
         let path = message.usesShortPath ? MeshPort.shortGossipPath : MeshPort.gossipPath
-        let answer = try await pool.request(
+        let response = try await pool.request(
             upstream, method: "POST", target: path.description, body: message.encode(), host: MeshPort.gossipHost,
             limit: WireLimits.messageBytes, deadline: deadline
         ) { (stream) throws(TransportError) in
@@ -118,10 +118,10 @@ extension MeshShell {
             }
         }
         guard let peer else { throw TransportError(.protocolViolation, "the peer did not authenticate") }
-        if answer.status == 204, message.usesShortPath { return (peer, message.bareAck) }
-        guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
+        if response.status == 204, message.usesShortPath { return (peer, message.bareAck) }
+        guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
         do throws(CodecError) {
-            return (peer, try Message.decode(answer.body))
+            return (peer, try Message.decode(response.body))
         } catch {
             throw TransportError(.protocolViolation, "its reply is not gossip: \(error)")
         }
@@ -175,19 +175,19 @@ extension Message {
 /// Reports direct uses of a site's endpoints to its nodes when they are back.
 extension MeshShell {
     /// Interval between two attempts.
-    private static let usesPauseSeconds = 5.0
+    private static let usesReportIntervalSeconds = 5.0
 
     func reportDirectUses() {
         let sites = router.directUses.sites
-        guard !sites.isEmpty, usesQuietUntil <= now else { return }
+        guard !sites.isEmpty, nextUsesReportAt <= now else { return }
         for site in sites {
-            let isBack = router.view.mesh.nodes.first {
+            let reachable = router.view.mesh.nodes.first {
                 $0.id.site == site && $0.state == .alive
                     && router.blocks.current?.peer($0.id, nowSeconds: wallSeconds) == nil
             }
-            guard let node = isBack, let address = node.identity?.mesh else { continue }
+            guard let node = reachable, let address = node.identity?.mesh else { continue }
             let uses = router.directUses.take(of: site)
-            usesQuietUntil = now.adding(seconds: Self.usesPauseSeconds)
+            nextUsesReportAt = now.adding(seconds: Self.usesReportIntervalSeconds)
             if !uses.isEmpty { Task(executorPreference: loop) { await self.send(uses, to: node.id, at: address) } }
         }
     }
@@ -195,10 +195,10 @@ extension MeshShell {
     private func send(_ uses: [DirectUse], to node: NodeID, at address: String) async {
         do throws(TransportError) {
             guard let body = DirectUse.encode(uses) else { throw TransportError(.system, "the list cannot be encoded") }
-            let answer = try await post(
+            let response = try await post(
                 MeshPort.directUsesPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
                 limit: 65_536, seconds: 10)
-            guard answer.status == 200 else { throw TransportError(.protocolViolation, "it answered \(answer.status)") }
+            guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
             log.info("notified \(node) of \(uses.count) requests submitted to its endpoints while it was offline")
         } catch {
             router.directUses.putBack(uses, of: node.site)

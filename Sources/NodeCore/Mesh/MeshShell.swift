@@ -84,19 +84,19 @@ package actor MeshShell {
     package var identity: Identity
     var upstreams: PeerUpstreams
     var builder: RoutingViewBuilder
-    var pace = ViewRefreshSchedule()
+    var refreshSchedule = ViewRefreshSchedule()
     /// The versions of the load records whose audit heads were recorded.
     var witnessed: [NodeID: Gossip.Version] = [:]
     package var linked: [LinkedNode] = []
-    private var admitted: [String]?
+    private var vouchedDomains: [String]?
     /// The blocks that our published catalog reflects.
     var publishedBlocks: [String] = []
     var withholdsModels: Bool
     var withheldCatalog: Catalog?
-    var usesQuietUntil = Instant(nanoseconds: 0)
+    var nextUsesReportAt = Instant(nanoseconds: 0)
 
     /// Maximum interval between samples of our own load. The state machine decides what is worth publishing.
-    private static let longestSleep: UInt64 = 500_000_000
+    private static let maxSleepNanoseconds: UInt64 = 500_000_000
 
     package init(_ parts: Parts, loop: Loop) {
         machine = parts.machine
@@ -138,7 +138,7 @@ package actor MeshShell {
         publishCatalog()
         while isRunning {
             publishLoad()
-            if blocksShown != publishedBlocks { publishCatalog() }
+            if activeBlocks != publishedBlocks { publishCatalog() }
             checkAdmission()
             perform(machine.onTick(now: now, wallSeconds: wallSeconds, authority: authority))
             refreshView()
@@ -150,14 +150,14 @@ package actor MeshShell {
 
     private func sleep() async {
         let now = mesh_monotonic_ns()
-        let next = min(nextWork, now &+ Self.longestSleep)
+        let next = min(nextWork, now &+ Self.maxSleepNanoseconds)
         wakesAt = max(next, now &+ 1_000_000)
         await alarm.sleep(nanoseconds: wakesAt &- now)
         wakesAt = 0
     }
 
     private var nextWork: UInt64 {
-        min(machine.nextTick.nanoseconds, pace.dueAt(nodes: router.view.mesh.nodes.count))
+        min(machine.nextTick.nanoseconds, refreshSchedule.dueAt(nodes: router.view.mesh.nodes.count))
     }
 
     /// Call this after anything that may have made the next work due earlier.
@@ -167,10 +167,10 @@ package actor MeshShell {
 
     /// Refreshes the view if our site's vouching rights have changed, because they decide where our users can be served.
     private func checkAdmission() {
-        let now = vouches(machine.me.site)
-        guard now != admitted else { return }
-        admitted = now
-        pace.note(.now)
+        let domains = vouches(machine.me.site)
+        guard domains != vouchedDomains else { return }
+        vouchedDomains = domains
+        refreshSchedule.note(.now)
     }
 
     /// Announces that this node leaves, so that nobody waits for it. Each announcement times out after one second.
@@ -200,11 +200,11 @@ extension MeshShell {
     }
 
     /// The active blocks that our catalog depends on. They expire with time.
-    var blocksShown: [String] { router.blocks.current?.publishedKey(nowSeconds: wallSeconds) ?? [] }
+    var activeBlocks: [String] { router.blocks.current?.publishedKey(nowSeconds: wallSeconds) ?? [] }
 
     /// Publishes the catalog after the models have changed.
     package func publishCatalog() {
-        publishedBlocks = blocksShown
+        publishedBlocks = activeBlocks
         let blocks = router.blocks.current
         let seconds = wallSeconds
         let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
@@ -221,7 +221,7 @@ extension MeshShell {
         }
         perform(publish(.catalog(catalog)))
         publishLoad()
-        showOwnChange()
+        applyLocalChange()
     }
 
     /// Starts offering the models, once other nodes can reach this one.
@@ -245,24 +245,24 @@ extension MeshShell {
     package func update(_ change: @Sendable (inout Identity) -> Void) {
         change(&identity)
         perform(publish(.identity(identity)))
-        showOwnChange()
+        applyLocalChange()
     }
 
     /// Replaces the nodes of linked federations.
     func setLinked(_ nodes: [LinkedNode]) {
         linked = nodes
-        showOwnChange()
+        applyLocalChange()
     }
 
     /// Removes nodes that are no longer trusted from gossip and routing.
     package func forget(where isWithdrawn: @Sendable (NodeID, Identity) -> Bool) {
         perform(machine.forget(where: isWithdrawn, now: now, wallSeconds: wallSeconds))
-        showOwnChange()
+        applyLocalChange()
     }
 
     /// Applies a local change immediately, so that its author sees it in the next response.
-    private func showOwnChange() {
-        pace.note(.now)
+    private func applyLocalChange() {
+        refreshSchedule.note(.now)
         refreshView()
         wakeForWork()
     }
@@ -272,11 +272,11 @@ extension MeshShell {
     /// Builds a new view if one is due.
     func refreshView() {
         let now = mesh_monotonic_ns()
-        guard pace.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
-        pace.didRefresh(at: now)
+        guard refreshSchedule.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
+        refreshSchedule.didRefresh(at: now)
         var view = machine.view
-        if let withheldCatalog, let own = view.nodes.firstIndex(where: { $0.id == machine.me }) {
-            view.nodes[own].withheldCatalog = withheldCatalog
+        if let withheldCatalog, let index = view.nodes.firstIndex(where: { $0.id == machine.me }) {
+            view.nodes[index].withheldCatalog = withheldCatalog
         }
         witness(view)
         router.setView(builder.build(view, linked: linked, now: now))
@@ -287,8 +287,7 @@ extension MeshShell {
         for node in view.nodes where node.id != machine.me && witnessed[node.id] != node.loadVersion {
             witnessed[node.id] = node.loadVersion
             guard let head = node.load?.audit, let hash = SHA256Digest(hex: head.hash), head.sequence > 0 else { continue }
-            audit.witness(
-                site: node.id.site, node: node.id.node, head: ChainHead(sequence: head.sequence, hash: hash))
+            audit.witness(site: node.id.site, node: node.id.node, head: ChainHead(sequence: head.sequence, hash: hash))
         }
         if witnessed.count > 2 * view.nodes.count + 16 {
             let known = Set(view.nodes.map(\.id))

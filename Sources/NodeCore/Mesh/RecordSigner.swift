@@ -13,9 +13,9 @@ package final class RecordSigner: RecordAuthority, Sendable {
     }
 
     private let trust: MeshTrust
-    private let signing = Locked<IdentityKey?>(nil)
+    private let signingKey = Locked<IdentityKey?>(nil)
     /// Verified certificates, keyed by the contents of their identity record. A node's catalog and load records arrive many times.
-    private let checked = Locked<[String: VerifiedCertificate]>([:])
+    private let verified = Locked<[String: VerifiedCertificate]>([:])
 
     /// `typ` of a record's header.
     private static let type = "meshnode-record+jws"
@@ -37,11 +37,11 @@ package final class RecordSigner: RecordAuthority, Sendable {
     /// starting with the identity record that carries its certificate.
     private func signer(of record: Record) -> IdentityKey {
         let current = trust.current
-        return signing.withLock { signing in
+        return signingKey.withLock { signingKey in
             if case .identity(let identity) = record.body, identity.certificate == Base64.encode(current.certificate.der) {
-                signing = IdentityKey(key: current.key, certificate: current.certificate)
+                signingKey = IdentityKey(key: current.key, certificate: current.certificate)
             }
-            return signing ?? IdentityKey(key: current.key, certificate: current.certificate)
+            return signingKey ?? IdentityKey(key: current.key, certificate: current.certificate)
         }
     }
 
@@ -55,8 +55,8 @@ package final class RecordSigner: RecordAuthority, Sendable {
         } catch { throw .malformed }
         guard record.federation == trust.federation else { throw .foreignFederation }
         let presented: Identity
-        if case .identity(let own) = record.body {
-            presented = own
+        if case .identity(let embedded) = record.body {
+            presented = embedded
         } else {
             guard let identity else { throw .unknownOrigin }
             presented = identity
@@ -80,11 +80,11 @@ package final class RecordSigner: RecordAuthority, Sendable {
         let round = gate.round
         let issuers = identity.issuers ?? []
         let key = "\(origin) \(identity.certificate) \(issuers.joined(separator: " "))"
-        if let known = checked.withLock({ $0[key] }), known.round == round, PeerGate.now < known.certificate.notAfter {
+        if let known = verified.withLock({ $0[key] }), known.round == round, PeerGate.now < known.certificate.notAfter {
             return known.certificate
         }
         let certificate = try gate.certificate(identity.certificate, issuers: issuers, of: origin)
-        checked.withLock {
+        verified.withLock {
             // Evict expired entries, since each renewal leaves one behind.
             if $0[key] == nil, $0.count % 16 == 0 { $0 = $0.filter { PeerGate.now < $0.value.certificate.notAfter } }
             if $0.count >= Self.maximumCachedCertificates { $0.removeAll() }

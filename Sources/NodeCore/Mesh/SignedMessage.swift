@@ -81,7 +81,7 @@ package struct SignedMessage: Sendable {
         }
         try JWS.verify(parsed, certificate: certificate)
         content = Array(bytes.dropFirst(line.count + 1))
-        guard let statement = Self.decode(Statement.self, parsed.payload), statement.federation == sides.federation,
+        guard let statement = JSONCoding.decode(Statement.self, parsed.payload), statement.federation == sides.federation,
             statement.from == "\(sides.from)", statement.to == "\(sides.to)",
             statement.sha256 == Digest.hex(Digest.sha256(content))
         else { throw TrustError(.badSignature, "a statement by \(sides.from) does not match the message") }
@@ -96,7 +96,4 @@ package struct SignedMessage: Sendable {
         return bytes
     }
 
-    private static func decode<Value: Decodable>(_ type: Value.Type, _ bytes: [UInt8]) -> Value? {
-        JSONCoding.decode(type, bytes)
-    }
 }

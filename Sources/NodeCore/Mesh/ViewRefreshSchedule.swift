@@ -7,7 +7,7 @@ import Gossip
 /// millisecond of work: a load that matters also arrives with each response from its site.
 struct ViewRefreshSchedule: Equatable {
     /// How urgently a change must become visible. Later cases are more urgent.
-    enum Need: Int, Comparable {
+    enum Urgency: Int, Comparable {
         case none
         /// A load change.
         case load
@@ -16,7 +16,7 @@ struct ViewRefreshSchedule: Equatable {
         /// A change made by this node itself.
         case now
 
-        static func < (a: Need, b: Need) -> Bool { a.rawValue < b.rawValue }
+        static func < (a: Urgency, b: Urgency) -> Bool { a.rawValue < b.rawValue }
     }
 
     /// Minimum interval between views, in nanoseconds.
@@ -24,12 +24,12 @@ struct ViewRefreshSchedule: Equatable {
     /// Interval between views for load changes only, in nanoseconds per node of the mesh.
     static let loadIntervalPerNode: UInt64 = 1_000_000
     /// Maximum age of a view's last-contact times, in nanoseconds, unless five load intervals are longer.
-    static let longestPause: UInt64 = 5_000_000_000
+    static let maximumViewInterval: UInt64 = 5_000_000_000
 
-    private(set) var need = Need.now
-    private var madeAt: UInt64?
+    private(set) var urgency = Urgency.now
+    private var refreshedAt: UInt64?
 
-    mutating func note(_ need: Need) { self.need = max(self.need, need) }
+    mutating func note(_ urgency: Urgency) { self.urgency = max(self.urgency, urgency) }
 
     mutating func note(_ change: Change) {
         switch change {
@@ -40,18 +40,18 @@ struct ViewRefreshSchedule: Equatable {
 
     /// When the next view is due, in monotonic nanoseconds.
     func dueAt(nodes: Int) -> UInt64 {
-        guard let madeAt else { return 0 }
-        let loadPause = max(Self.minimumViewInterval, Self.loadIntervalPerNode * UInt64(nodes))
-        switch need {
+        guard let refreshedAt else { return 0 }
+        let loadInterval = max(Self.minimumViewInterval, Self.loadIntervalPerNode * UInt64(nodes))
+        switch urgency {
         case .now: return 0
-        case .soon: return madeAt &+ Self.minimumViewInterval
-        case .load: return madeAt &+ loadPause
-        case .none: return madeAt &+ max(Self.longestPause, 5 * loadPause)
+        case .soon: return refreshedAt &+ Self.minimumViewInterval
+        case .load: return refreshedAt &+ loadInterval
+        case .none: return refreshedAt &+ max(Self.maximumViewInterval, 5 * loadInterval)
         }
     }
 
     mutating func didRefresh(at now: UInt64) {
-        need = .none
-        madeAt = now
+        urgency = .none
+        refreshedAt = now
     }
 }

@@ -17,7 +17,7 @@ package final class MeshTrust: Sendable {
     package let files: IdentityFiles
     package let clocks = ClockSkewTable()
     private let caFile: String
-    private let held: Locked<Snapshot>
+    private let snapshot: Locked<Snapshot>
 
     private struct Snapshot {
         var identity: IdentityFiles.Identity
@@ -47,7 +47,7 @@ package final class MeshTrust: Sendable {
             certificateFile: configuration.trust.certificateFile, keyFile: configuration.trust.keyFile)
         let identity = try orFail(files.load)
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
-        held = Locked(Snapshot(identity: identity, keys: [key]))
+        snapshot = Locked(Snapshot(identity: identity, keys: [key]))
         do throws(PeerRefusal) {
             // With an expired certificate, the node still serves its own users and renews it. An authority also replaces one that is not valid
             // yet.
@@ -75,12 +75,12 @@ package final class MeshTrust: Sendable {
     package var federation: String { gate.federation }
     package var ledger: TrustLedger { gate.ledger }
     /// The identity currently presented to peers.
-    package var current: IdentityFiles.Identity { held.withLock { $0.identity } }
+    package var current: IdentityFiles.Identity { snapshot.withLock { $0.identity } }
 
     /// The key that a link was established with, by the name of its TLS context: the peer has seen that key's certificate. Falls back to the
     /// current key.
     package func key(of link: String) -> IdentityKey {
-        held.withLock { held in held.keys.first { $0.keyID == link } ?? held.keys[0] }
+        snapshot.withLock { snapshot in snapshot.keys.first { $0.keyID == link } ?? snapshot.keys[0] }
     }
 
     /// Why peers would reject our own certificate; nil if it is valid.
@@ -104,7 +104,7 @@ package final class MeshTrust: Sendable {
         }
         try files.commit(identity)
         let key = IdentityKey(key: identity.key, certificate: identity.certificate)
-        held.withLock { $0 = Snapshot(identity: identity, keys: [key] + $0.keys.prefix(Self.maxCachedKeys - 1)) }
+        snapshot.withLock { $0 = Snapshot(identity: identity, keys: [key] + $0.keys.prefix(Self.maxCachedKeys - 1)) }
         try swapContexts()
     }
 

@@ -21,7 +21,7 @@ package final class PeerGate: Sendable {
     /// Up to two nodes that have connected to us. One may be `doctor`, using this node's own certificate.
     private let callers = Locked<Set<NodeID>>([])
     /// Incremented on each ledger change, so that earlier checks are repeated.
-    private let rounds = Atomic<UInt64>(0)
+    private let ledgerRound = Atomic<UInt64>(0)
 
     /// - Parameter admits: Throws if this node's operator has blocked an otherwise trusted peer.
     init(_ ledger: TrustLedger, admits: @escaping @Sendable (NodeID) throws -> Void = { _ in }) {
@@ -41,7 +41,7 @@ package final class PeerGate: Sendable {
 
     /// The current verifier.
     package var current: PeerVerifier { verifier.withLock { $0 } }
-    package var round: UInt64 { rounds.load(ordering: .acquiring) }
+    package var round: UInt64 { ledgerRound.load(ordering: .acquiring) }
 
     /// Rebuilds the verifier after a ledger change, and drops the certificates that are no longer valid.
     package func refresh() {
@@ -50,7 +50,7 @@ package final class PeerGate: Sendable {
             verifier = Self.verifier(ledger, linked.withLock { $0 })
             return verifier
         }
-        rounds.add(1, ordering: .releasing)
+        ledgerRound.add(1, ordering: .releasing)
         verifiedCertificates.retain { node, entry in
             let identity = try? fresh.verify(
                 leaf: entry.leaf, intermediates: entry.intermediates, now: Self.now, expected: (node.site, node.node))
@@ -73,9 +73,8 @@ package final class PeerGate: Sendable {
     /// - Parameter isDialed: Whether we initiated the connection.
     /// - Throws: `PeerRefusal`; for a revoked peer, a `TransportError` with that code, so that the peer is notified.
     package func admit(_ presented: PeerCertificates, isDialed: Bool) throws -> NodeID {
-        let (chain, moment) = (
-            [presented.leaf] + presented.intermediates, RecentChains.Moment(round: round, second: Self.now)
-        )
+        let chain = [presented.leaf] + presented.intermediates
+        let moment = RecentChains.Moment(round: round, second: Self.now)
         if let node = recent.withLock({ $0.node(of: chain, at: moment) }) { return try admit(node, isDialed: isDialed) }
         let leaf = try Certificate(der: presented.leaf)
         let intermediates = try presented.intermediates.map { try Certificate(der: $0) }
@@ -212,36 +211,36 @@ final class VerifiedCertificates: Sendable {
     private static let maxPerNode = 8
     private static let maxNodes = 8192
 
-    private let held = Locked<[NodeID: [Entry]]>([:])
+    private let entriesByNode = Locked<[NodeID: [Entry]]>([:])
 
     func add(_ leaf: Certificate, intermediates: [Certificate], of node: NodeID) {
         let entry = Entry(keyID: Digest.hex(leaf.thumbprint), leaf: leaf, intermediates: intermediates)
-        held.withLock { held in
-            if held[node] == nil, held.count >= Self.maxNodes { held.removeAll() }
-            var entries = held[node] ?? []
+        entriesByNode.withLock { entriesByNode in
+            if entriesByNode[node] == nil, entriesByNode.count >= Self.maxNodes { entriesByNode.removeAll() }
+            var entries = entriesByNode[node] ?? []
             // Move it to the end, so that the least recently used is evicted first.
             entries.removeAll { $0.keyID == entry.keyID }
             entries.append(entry)
             if entries.count > Self.maxPerNode { entries.removeFirst() }
-            held[node] = entries
+            entriesByNode[node] = entries
         }
     }
 
     func entry(of node: NodeID, keyID: String) -> Entry? {
-        held.withLock { $0[node]?.first { $0.keyID == keyID } }
+        entriesByNode.withLock { $0[node]?.first { $0.keyID == keyID } }
     }
 
     /// Drops the entries that are no longer valid. Entries added concurrently are kept.
-    func retain(where isGood: (NodeID, Entry) -> Bool) {
-        var bad: [NodeID: Set<String>] = [:]
-        for (node, entries) in held.withLock({ $0 }) {
-            for entry in entries where !isGood(node, entry) { bad[node, default: []].insert(entry.keyID) }
+    func retain(where isValid: (NodeID, Entry) -> Bool) {
+        var invalid: [NodeID: Set<String>] = [:]
+        for (node, entries) in entriesByNode.withLock({ $0 }) {
+            for entry in entries where !isValid(node, entry) { invalid[node, default: []].insert(entry.keyID) }
         }
-        guard !bad.isEmpty else { return }
-        held.withLock { held in
-            for (node, keyIDs) in bad {
-                held[node]?.removeAll { keyIDs.contains($0.keyID) }
-                if held[node]?.isEmpty == true { held[node] = nil }
+        guard !invalid.isEmpty else { return }
+        entriesByNode.withLock { entriesByNode in
+            for (node, keyIDs) in invalid {
+                entriesByNode[node]?.removeAll { keyIDs.contains($0.keyID) }
+                if entriesByNode[node]?.isEmpty == true { entriesByNode[node] = nil }
             }
         }
     }

@@ -1,4 +1,3 @@
-import CLinux
 import Glibc
 import Host
 import Storage
@@ -13,6 +12,7 @@ package struct StatementStore: Sendable {
 
     /// Maximum number of bundles stored. A node whose roots file could not be rewritten replays the older ones at startup.
     private static let maxBundles = 16
+    private static let newline = UInt8(ascii: "\n")
 
     package init(directory: String, log: Logger) {
         path = "\(directory)/\(Self.fileName)"
@@ -49,15 +49,13 @@ package struct StatementStore: Sendable {
 
     /// The file content for these statements. It has at least a newline, because an empty file indicates damage.
     package static func content(_ tokens: [[UInt8]]) -> [UInt8] {
-        Array(tokens.joined(separator: [UInt8(ascii: "\n")])) + [UInt8(ascii: "\n")]
+        Array(tokens.joined(separator: [newline])) + [newline]
     }
-
-    private let newline = UInt8(ascii: "\n")
 
     private func tokens() -> [[UInt8]] {
         guard access(path, F_OK) == 0 else { return [] }
         do throws(TrustError) {
-            return try PublicFile.read(path, maximumBytes: Self.maximumBytes).split(separator: newline).map(Array.init)
+            return try PublicFile.read(path, maximumBytes: Self.maximumBytes).split(separator: Self.newline).map(Array.init)
         } catch {
             log.warning("the federation operator's stored statements cannot be read: \(error)")
             return []
