@@ -1,8 +1,13 @@
-import Base
 import API
+import Base
 import Configuration
+import Gossip
+import Host
 import NodeCore
 import Routing
+import Storage
+import Transport
+import Trust
 
 /// Access control for the node: API keys, logins, access rules, the operator's blocks, and the audit log's routes.
 package struct AccessCapability: Capability {
@@ -35,5 +40,130 @@ package struct AccessCapability: Capability {
             api.policy.replace(with: EntryPolicy(next))
             PolicyDigests.note(next, audit, log)
         }
+    }
+}
+
+/// A node's access control, built from its configuration: tokens, keys, logins and rules.
+package struct NodeAccess: Sendable {
+    let authenticator: AuthenticationChain
+    package let keys: KeyStore
+    package let login: LoginInfo?
+    package let blocks: BlockStore
+    private let globus: GlobusAccess?
+    private let providers: IdentityProviders
+    /// SHA-256 of each static token, by its name.
+    private let tokens: Snapshot<[String: SHA256Digest]>
+
+    /// - Throws: exit 1 and one line naming what cannot be used.
+    package init(_ environment: NodeEnvironment) throws(CommandFailure) {
+        let (configuration, thread, log) = (environment.configuration, environment.disk, environment.log)
+        let replacedTokens = PolicyDigests.note(configuration, environment.audit, log)
+        blocks = try Self.blockStore(configuration, on: thread, environment.audit, log: log)
+        let tokens = Snapshot(Self.digests(of: configuration.tokens))
+        self.tokens = tokens
+        let roles = RoleRules(configuration.access.roles)
+        keys = try orFail {
+            try KeyStore(
+                path: configuration.stateDirectory + "/keys.db", site: configuration.site,
+                settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
+                staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
+        }
+        let globus = try Self.globus(configuration)
+        self.globus = globus
+        let providers = try IdentityProviders(configuration, globus: globus)
+        self.providers = providers
+        authenticator = AuthenticationChain(
+            tokens: StaticTokens(configured: configuration.tokens), keys: keys,
+            users: providers.isEmpty ? nil : LoggedInUsers(roles: roles) { await providers.identify($0, from: $1) })
+        login = configuration.authentication.globus.map {
+            LoginInfo(
+                authorizationServer: $0.services.auth, scope: $0.requiredScope, isShared: $0.isShared,
+                nativeClientID: $0.nativeClientID, policies: $0.policies)
+        }
+        adopt(configuration)
+    }
+
+    private static func globus(_ configuration: NodeConfiguration) throws(CommandFailure) -> GlobusAccess? {
+        guard let globus = configuration.authentication.globus else { return nil }
+        return try GlobusAccess(globus, proxy: try configuration.proxy?.httpProxy())
+    }
+
+    /// Switches to the tokens and named users of a new configuration.
+    func adopt(_ configuration: NodeConfiguration) {
+        tokens.replace(with: Self.digests(of: configuration.tokens))
+        authenticator.replaceTokens(with: StaticTokens(configured: configuration.tokens))
+        let access = configuration.access
+        let rules = [access.federation, access.site, access.roles.operator, access.roles.viewer, access.roles.user]
+        globus?.namedUsers.replace(with: Set((rules + configuration.policies.map(\.rule)).flatMap { $0?.users ?? [] }))
+    }
+
+    /// The login with Globus at `/login`; nil if it is not offered.
+    var webLogin: (any WebLoginFlow)? { globus?.webLogin }
+
+    package func identification(_ configuration: NodeConfiguration, apiURL: String) -> NodeAPI.Identification {
+        let proxies = configuration.trustedProxies
+        return NodeAPI.Identification(
+            authenticator: authenticator, keys: keys, login: login, issuers: providers.offered(apiURL: apiURL),
+            isProxy: { address in proxies.contains { $0.contains(address.host) } })
+    }
+
+    /// Opens the node's block store.
+    ///
+    /// - Throws: a failure with exit code 1 that names the unusable file.
+    private static func blockStore(
+        _ configuration: NodeConfiguration, on thread: StorageThread, _ audit: AuditLog, log: Logger
+    ) throws(CommandFailure) -> BlockStore {
+        try orFail {
+            try BlockStore(
+                path: configuration.stateDirectory + "/blocks.db", thread: thread, nowSeconds: wallSeconds()
+            ) { level, message in
+                log.log(level, message)
+                if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }
+            }
+        }
+    }
+
+    private static func digests(of tokens: [TokenConfiguration]) -> [String: SHA256Digest] {
+        Dictionary(
+            tokens.compactMap { token in SHA256Digest(hex: token.sha256).map { (token.name, $0) } },
+            uniquingKeysWith: { first, _ in first })
+    }
+}
+
+extension EntryPolicy {
+    init(_ configuration: NodeConfiguration) {
+        self.init(
+            rules: configuration.entryRules, projects: ProjectList(configuration.projects),
+            clusters: configuration.clusters.sites, crossOrigin: configuration.cors)
+    }
+}
+
+extension KeySettings {
+    init(_ configuration: KeyConfiguration) {
+        self.init()
+        maximumDays = configuration.maximumDays
+        reauthenticationDays = configuration.reauthenticationDays
+        unseenDays = configuration.unseenDays
+        recheckSeconds = UInt64(configuration.recheckSeconds)
+        perUser = configuration.perUser
+    }
+}
+
+extension RoleRules {
+    init(_ configuration: AccessConfiguration.RoleRules) {
+        self.init(operate: configuration.operator, viewer: configuration.viewer, user: configuration.user)
+    }
+}
+
+extension StaticTokens {
+    /// Creates the tokens from a configuration, which has already validated them.
+    init(configured tokens: [TokenConfiguration]) {
+        var callers: [SHA256Digest: Caller] = [:]
+        for token in tokens {
+            guard let digest = SHA256Digest(hex: token.sha256), let role = Role(name: token.role.rawValue) else { continue }
+            callers[digest] = Caller(
+                user: RequestUser(UserIdentity(staticToken: token.name)), role: role, token: digest)
+        }
+        self.init(callers)
     }
 }

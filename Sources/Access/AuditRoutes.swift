@@ -31,17 +31,18 @@ extension AccessCapability {
     }
 
     /// Maximum number of entries or heads in one response.
-    private static let auditLimit = 1000
+    private static let maxAuditItems = 1000
 
     /// `GET /mesh/audit?after=N&limit=N`: entries in order. Without `after`, the latest.
     func auditEntries(_ call: HTTPCall) async throws(APIError) {
-        let limit = try number("limit", call, 1...UInt64(Self.auditLimit)) ?? 100
+        let limit = try integerParameter("limit", call, 1...UInt64(Self.maxAuditItems)) ?? 100
         let head = audit.head
-        let after = try number("after", call, 0...UInt64(Int64.max)) ?? (head.sequence > limit ? head.sequence - limit : 0)
+        let after =
+            try integerParameter("after", call, 0...UInt64(Int64.max)) ?? (head.sequence > limit ? head.sequence - limit : 0)
         let found: [AuditEntry]
         do throws(StorageError) {
             found = try await audit.entries(after: after, limit: Int(limit))
-        } catch { throw unavailable(error) }
+        } catch { throw storageUnavailable(error) }
         await call.json(
             JSONWriter.object { root in
                 root.object("head") { describe(head, &$0) }
@@ -55,8 +56,8 @@ extension AccessCapability {
         let found: [AuditWitness]
         do throws(StorageError) {
             found = try await audit.witnesses(
-                site: call.exchange.query("site"), node: call.exchange.query("node"), limit: Self.auditLimit)
-        } catch { throw unavailable(error) }
+                site: call.exchange.query("site"), node: call.exchange.query("node"), limit: Self.maxAuditItems)
+        } catch { throw storageUnavailable(error) }
         await call.json(
             JSONWriter.object { root in
                 root.field("witness", "\(router.me)")
@@ -86,7 +87,9 @@ extension AccessCapability {
         writer.field("hash", entry.hash.hex)
     }
 
-    private func number(_ name: String, _ call: HTTPCall, _ allowed: ClosedRange<UInt64>) throws(APIError) -> UInt64? {
+    private func integerParameter(_ name: String, _ call: HTTPCall, _ allowed: ClosedRange<UInt64>) throws(APIError)
+        -> UInt64?
+    {
         guard let text = call.exchange.query(name) else { return nil }
         guard let value = UInt64(text), allowed.contains(value) else {
             throw APIError(
@@ -96,7 +99,7 @@ extension AccessCapability {
         return value
     }
 
-    private func unavailable(_ error: StorageError) -> APIError {
+    private func storageUnavailable(_ error: StorageError) -> APIError {
         log.error("the audit log cannot be read: \(error)")
         return APIError(
             503, type: "server_error", code: "storage_unavailable", "the audit log is temporarily unavailable",

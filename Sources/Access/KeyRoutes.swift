@@ -68,8 +68,8 @@ extension AccessCapability {
     private func makeKey(_ call: HTTPCall) async throws(APIError) {
         let (keys, caller) = try keyStore(call)
         let body = try await call.body(limit: CreateKeyRequest.bodyBytes)
-        let order = try CreateKeyRequest(json: body)
-        for name in order.limits.models ?? [] where api.routes(of: name) == nil {
+        let request = try CreateKeyRequest(json: body)
+        for name in request.limits.models ?? [] where api.routes(of: name) == nil {
             guard let at = name.lastIndex(of: "@"), let model = api.routes(of: String(name[..<at])) else { continue }
             throw APIError(
                 400, code: "invalid_parameter", parameter: "models",
@@ -78,11 +78,11 @@ extension AccessCapability {
         // A user whom the federation does not admit gets no keys either.
         var needs = RequestNeeds(model: "")
         try api.admit(caller, &needs)
-        if let project = order.limits.project, let projects = api.projects {
+        if let project = request.limits.project, let projects = api.projects {
             try api.check(project, projects.membership(of: caller.user.identity))
         }
         let created = try await keys.make(
-            order, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
+            request, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
         audit.record(
             .operator, actor: caller.user.identity.auditName, subject: "key \(created.key.id)",
             detail: "made, until \(Timestamp.text(seconds: created.key.expiresAt))")
@@ -132,15 +132,15 @@ extension AccessCapability {
 
     /// `GET /v1/projects`: lists the caller's projects.
     func listProjects(_ call: HTTPCall) async throws(APIError) {
-        let own = call.caller.flatMap { api.projects?.membership(of: $0.user.identity) } ?? ProjectList.Membership()
+        let membership = call.caller.flatMap { api.projects?.membership(of: $0.user.identity) } ?? ProjectList.Membership()
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.objects("data", own.names) { item, name in
+                root.objects("data", membership.names) { item, name in
                     item.field("id", name)
                     item.field("object", "project")
                     item.field("name", name)
-                    item.field("default", name == own.defaultProject)
+                    item.field("default", name == membership.defaultProject)
                 }
             })
     }

@@ -1,9 +1,6 @@
-import API
 import Configuration
 import Glibc
-import Gossip
 import Host
-import Routing
 import Storage
 import Trust
 
@@ -50,18 +47,18 @@ struct PolicyDigests: Equatable {
     @discardableResult
     static func note(_ configuration: NodeConfiguration, _ audit: AuditLog, _ log: Logger) -> Set<String> {
         let path = configuration.stateDirectory + "/policy"
-        let marks = PolicyDigests(configuration)
+        let digests = PolicyDigests(configuration)
         do throws(TrustError) {
             let before = access(path, F_OK) == 0 ? String(decoding: try SecretFile.read(path), as: UTF8.self) : nil
             var replaced: Set<String> = []
             if let before {
                 let old = PolicyDigests(text: before)
-                guard let changes = marks.changes(since: old) else { return [] }
+                guard let changes = digests.changes(since: old) else { return [] }
                 replaced = Self.replaced(configuration.tokens, since: old)
                 audit.record(
                     .policy, actor: "configuration", subject: "\(configuration.site)/\(configuration.node)", detail: changes)
             }
-            try SecretFile.write(path, Array(marks.text.utf8))
+            try SecretFile.write(path, Array(digests.text.utf8))
             return replaced
         } catch {
             log.warning("cannot determine whether the policy changed since the last start: \(error)")

@@ -20,9 +20,9 @@ extension AccessCapability {
 
     /// `GET /v1/policy?model=M[&data_class=C]`: where the caller's requests may run, without sending one.
     func explainPolicy(_ call: HTTPCall) async throws(APIError) {
-        let (routes, needs) = try asked(call)
+        let (routes, needs) = try parseQuery(call)
         try api.checkKey(call.caller, model: routes.id)
-        await answer(
+        await sendReport(
             call, routes, needs,
             entryRefusal: api.rules.refusal(of: needs.user?.identity, nowSeconds: needs.nowSeconds))
     }
@@ -30,13 +30,13 @@ extension AccessCapability {
     /// `GET /mesh/policy?model=M&as=USER[&domain=D&group=G&class=C]`: where a described user's requests may run.
     func explainPolicyOfAnother(_ call: HTTPCall) async throws(APIError) {
         let described = try DescribedUser(call.exchange)
-        let (routes, needs) = try asked(call, as: described.identity)
-        await answer(
+        let (routes, needs) = try parseQuery(call, as: described.identity)
+        await sendReport(
             call, routes, needs, entryRefusal: api.rules.refusal(of: described.identity, nowSeconds: needs.nowSeconds))
     }
 
     /// - Parameter described: the user to evaluate; nil for the caller.
-    private func asked(
+    private func parseQuery(
         _ call: HTTPCall, as described: UserIdentity? = nil
     ) throws(APIError) -> (ModelRoutes, RequestNeeds) {
         guard let model = call.exchange.query("model"), !model.isEmpty else {
@@ -52,7 +52,9 @@ extension AccessCapability {
         return (routes, needs)
     }
 
-    private func answer(_ call: HTTPCall, _ routes: ModelRoutes, _ needs: RequestNeeds, entryRefusal: AccessRefusal?) async {
+    private func sendReport(_ call: HTTPCall, _ routes: ModelRoutes, _ needs: RequestNeeds, entryRefusal: AccessRefusal?)
+        async
+    {
         let report = PolicyReport(
             model: routes.id, candidates: routes.candidates.filter { needs.sites?.contains($0.node.siteName) ?? true },
             needs: needs, choice: router.choice, entryRefusal: entryRefusal, known: api.settings.data)

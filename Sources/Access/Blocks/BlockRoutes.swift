@@ -37,12 +37,12 @@ extension AccessCapability {
 
     /// `GET /mesh/blocks`: lists the active blocks.
     private func listBlocks(_ call: HTTPCall) async throws(APIError) {
-        let found = access.blocks.list(nowSeconds: wallSeconds())
+        let blocks = access.blocks.list(nowSeconds: wallSeconds())
         await call.json(
             JSONWriter.object { root in
                 root.field("at", Timestamp.now)
-                root.field("isolated", found.contains { $0.kind == .isolation })
-                root.objects("blocks", found) { describe($1, &$0) }
+                root.field("isolated", blocks.contains { $0.kind == .isolation })
+                root.objects("blocks", blocks) { describe($1, &$0) }
             })
     }
 
@@ -58,63 +58,61 @@ extension AccessCapability {
 
     /// `POST /mesh/blocks`: blocks a peer, user, key or model at this node.
     private func block(_ call: HTTPCall) async throws(APIError) {
-        let store = access.blocks
-        var order = try BlockRequest(json: try await call.body(limit: BlockRequest.bodyBytes))
-        try validate(&order, call.caller)
-        await answer(try await set(order, store, call), call, status: 201)
+        var request = try BlockRequest(json: try await call.body(limit: BlockRequest.maxBodyBytes))
+        try validate(&request, call.caller)
+        await respond(try await addBlock(request, call), call, status: 201)
     }
 
     /// `POST /mesh/isolate`: starts or ends isolation, in which this node serves only its own users with its own models.
-    package func isolate(_ call: HTTPCall) async throws(APIError) {
-        let store = access.blocks
-        guard let order = try BlockRequest.isolation(json: try await call.body(limit: BlockRequest.bodyBytes)) else {
-            let lifted = try await store.lift(nowSeconds: wallSeconds()) { $0.kind == .isolation }
+    func isolate(_ call: HTTPCall) async throws(APIError) {
+        guard let request = try BlockRequest.isolation(json: try await call.body(limit: BlockRequest.maxBodyBytes)) else {
+            let lifted = try await access.blocks.lift(nowSeconds: wallSeconds()) { $0.kind == .isolation }
             await recordLifted(lifted, call)
             return await call.json(#"{"isolated":false}"#)
         }
-        await answer(try await set(order, store, call), call, status: 201)
+        await respond(try await addBlock(request, call), call, status: 201)
     }
 
     /// `DELETE /mesh/blocks/{id}`.
-    package func unblock(_ call: HTTPCall) async throws(APIError) {
+    func unblock(_ call: HTTPCall) async throws(APIError) {
         let id = String(call.path.dropFirst("/mesh/blocks/".count))
         let lifted = try await access.blocks.lift(nowSeconds: wallSeconds()) { $0.id == id }
         guard let block = lifted.first else {
             throw APIError(404, code: "block_not_found", "there is no active block \(id.prefix(64)) on this node")
         }
         await recordLifted(lifted, call)
-        await answer(block, call, status: 200)
+        await respond(block, call, status: 200)
     }
 
-    private func set(_ order: BlockRequest, _ store: BlockStore, _ call: HTTPCall) async throws(APIError) -> Block {
-        let who = call.actor
+    private func addBlock(_ request: BlockRequest, _ call: HTTPCall) async throws(APIError) -> Block {
+        let actor = call.actor
         let block: Block
         do throws(APIError) {
-            block = try await store.add(order, by: who, nowSeconds: wallSeconds())
+            block = try await access.blocks.add(request, by: actor, nowSeconds: wallSeconds())
         } catch {
             // If only the disk write failed, the block is still active.
             if error.status == 503 { await blocksChanged() }
             throw error
         }
-        let what = block.kind == .isolation ? "isolation" : "\(block.kind.rawValue) \(block.subject)"
+        let subject = block.auditSubject
         let until = block.until.map { " until \(Timestamp.text(seconds: $0))" } ?? ""
-        audit.record(.block, actor: who, subject: what, detail: "set\(until), block \(block.id): \(block.reason)")
-        log.warning("\(what) blocked by \(who)\(until): \(block.reason)")
+        audit.record(.block, actor: actor, subject: subject, detail: "set\(until), block \(block.id): \(block.reason)")
+        log.warning("\(subject) blocked by \(actor)\(until): \(block.reason)")
         await blocksChanged()
         return block
     }
 
     private func recordLifted(_ lifted: [Block], _ call: HTTPCall) async {
-        let who = call.actor
+        let actor = call.actor
         for block in lifted {
-            let what = block.kind == .isolation ? "isolation" : "\(block.kind.rawValue) \(block.subject)"
-            audit.record(.block, actor: who, subject: what, detail: "lifted, block \(block.id)")
-            log.warning("\(what) unblocked by \(who)")
+            let subject = block.auditSubject
+            audit.record(.block, actor: actor, subject: subject, detail: "lifted, block \(block.id)")
+            log.warning("\(subject) unblocked by \(actor)")
         }
         await blocksChanged()
     }
 
-    private func answer(_ block: Block, _ call: HTTPCall, status: Int) async {
+    private func respond(_ block: Block, _ call: HTTPCall, status: Int) async {
         await call.json(
             JSONWriter.object {
                 describe(block, &$0)
@@ -142,21 +140,21 @@ extension AccessCapability {
     // MARK: Validation
 
     /// Validates and normalizes the block's subject, and prevents operators from locking themselves out.
-    private func validate(_ order: inout BlockRequest, _ caller: Caller?) throws(APIError) {
-        switch order.kind {
-        case .peer: try validatePeer(order.subject)
+    private func validate(_ request: inout BlockRequest, _ caller: Caller?) throws(APIError) {
+        switch request.kind {
+        case .peer: try validatePeer(request.subject)
         case .user:
             let identity = caller?.user.identity
             let names = [identity?.subject, identity?.username].compactMap { $0?.lowercased() }
-            guard !names.contains(order.subject.lowercased()) else { throw lockedOut("that is you") }
+            guard !names.contains(request.subject.lowercased()) else { throw lockedOut("that is you") }
         case .key:
-            let block = Block(id: "", kind: .key, subject: order.subject, reason: "", by: "", at: 0)
+            let block = Block(id: "", kind: .key, subject: request.subject, reason: "", by: "", at: 0)
             if BlockSet([block]).key(caller?.key?.id, of: caller?.user.identity, nowSeconds: 0) != nil {
                 throw lockedOut("that is the credential of this request")
             }
         case .model:
             // Resolve an alias to its model.
-            if let routes = router.view.routes[order.subject] { order.subject = routes.id }
+            if let routes = router.view.routes[request.subject] { request.subject = routes.id }
         case .isolation: break
         }
     }
@@ -179,9 +177,13 @@ extension AccessCapability {
         }
     }
 
-    private func lockedOut(_ why: String) -> APIError {
-        APIError(409, code: "block_of_self", parameter: "subject", "\(why): not blocked")
+    private func lockedOut(_ reason: String) -> APIError {
+        APIError(409, code: "block_of_self", parameter: "subject", "\(reason): not blocked")
     }
+}
+
+extension Block {
+    fileprivate var auditSubject: String { kind == .isolation ? "isolation" : "\(kind.rawValue) \(subject)" }
 }
 
 extension Schema {
@@ -192,11 +194,11 @@ extension Schema {
 
     fileprivate static let blockRequest: Schema = [
         "kind": .word(["peer", "user", "key", "model"]), "subject": .line(Block.subjectBytes),
-        "reason": .line(Block.reasonBytes), "seconds": .optional(.maybe(.seconds(BlockRequest.secondsAllowed))),
+        "reason": .line(Block.reasonBytes), "seconds": .optional(.maybe(.seconds(BlockRequest.secondsRange))),
     ]
 
     fileprivate static let isolation: Schema = [
         "isolated": .boolean, "reason": .optional(.maybe(.line(Block.reasonBytes))),
-        "seconds": .optional(.maybe(.seconds(BlockRequest.secondsAllowed))),
+        "seconds": .optional(.maybe(.seconds(BlockRequest.secondsRange))),
     ]
 }

@@ -1,6 +1,5 @@
 import API
 import Base
-import Gossip
 import Host
 import Routing
 import Storage
@@ -50,16 +49,16 @@ package final class BlockStore: Sendable {
 
     /// Adds a block, replacing any with the same kind and subject.
     func add(
-        _ order: BlockRequest, by actor: String, nowSeconds: UInt64
+        _ request: BlockRequest, by actor: String, nowSeconds: UInt64
     ) async throws(APIError) -> Block {
         let block = Block(
-            id: Self.makeID(), kind: order.kind, subject: order.subject, reason: order.reason, by: actor, at: nowSeconds,
-            until: order.seconds.map { nowSeconds + $0 })
-        guard let gone = put(block, nowSeconds) else {
+            id: Self.makeID(), kind: request.kind, subject: request.subject, reason: request.reason, by: actor,
+            at: nowSeconds, until: request.seconds.map { nowSeconds + $0 })
+        guard let removed = put(block, nowSeconds) else {
             throw APIError(
                 409, code: "too_many_blocks", "this node holds \(Block.allowed) blocks, which is the limit: lift some")
         }
-        try await persist(block, insteadOf: gone, "the block is active until this node restarts")
+        try await persist(block, replacing: removed, "the block is active until this node restarts")
         return block
     }
 
@@ -67,39 +66,39 @@ package final class BlockStore: Sendable {
     ///
     /// - Returns: the lifted blocks that were active.
     func lift(nowSeconds: UInt64, where matches: (Block) -> Bool) async throws(APIError) -> [Block] {
-        let gone = held(matches)
-        guard !gone.isEmpty else { return [] }
-        try await persist(nil, insteadOf: gone.map(\.id), "the block is still active: it was to be lifted")
-        take(gone)
-        return gone.filter { $0.isActive(nowSeconds: nowSeconds) }
+        let removed = storedBlocks(matches)
+        guard !removed.isEmpty else { return [] }
+        try await persist(nil, replacing: removed.map(\.id), "the block is still active: it was to be lifted")
+        remove(removed)
+        return removed.filter { $0.isActive(nowSeconds: nowSeconds) }
     }
 
     private func put(_ block: Block, _ nowSeconds: UInt64) -> [String]? {
-        state.withLock { held in
-            let gone = held.filter {
+        state.withLock { stored in
+            let removed = stored.filter {
                 !$0.isActive(nowSeconds: nowSeconds) || $0.kind == block.kind && $0.subject == block.subject
             }
-            guard held.count - gone.count < Block.allowed else { return nil }
-            held.removeAll { gone.contains($0) }
-            held.append(block)
+            guard stored.count - removed.count < Block.allowed else { return nil }
+            stored.removeAll { removed.contains($0) }
+            stored.append(block)
             // Update memory first, under the lock: the block takes effect now, even if the disk write fails.
-            blocks.set(held)
-            return gone.map(\.id)
+            blocks.set(stored)
+            return removed.map(\.id)
         }
     }
 
-    private func held(_ matches: (Block) -> Bool) -> [Block] { state.withLock { $0.filter(matches) } }
+    private func storedBlocks(_ matches: (Block) -> Bool) -> [Block] { state.withLock { $0.filter(matches) } }
 
-    private func take(_ gone: [Block]) {
-        state.withLock { held in
-            held.removeAll { gone.contains($0) }
-            blocks.set(held)
+    private func remove(_ removed: [Block]) {
+        state.withLock { stored in
+            stored.removeAll { removed.contains($0) }
+            blocks.set(stored)
         }
     }
 
-    private func persist(_ block: Block?, insteadOf gone: [String], _ state: String) async throws(APIError) {
+    private func persist(_ block: Block?, replacing removed: [String], _ state: String) async throws(APIError) {
         do throws(StorageError) {
-            try await storage.write(block, insteadOf: gone)
+            try await storage.write(block, replacing: removed)
         } catch {
             log(.error, "cannot save a change to the blocks: \(error)")
             throw APIError(
@@ -114,9 +113,9 @@ actor BlockDatabase {
     private let thread: StorageThread
     nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
     private let database: Database
-    /// IDs of active blocks that could not be written. `overdue` holds the rows they replaced, which the next write deletes.
+    /// IDs of active blocks that could not be written. `pendingDeletes` holds the rows they replaced, which the next write deletes.
     private var unwritten: Set<String> = []
-    private var overdue: Set<String> = []
+    private var pendingDeletes: Set<String> = []
 
     static let migrations = [
         """
@@ -164,17 +163,17 @@ actor BlockDatabase {
 
     /// Writes a change in one transaction.
     ///
-    /// - Parameter gone: IDs of blocks that were lifted or replaced, or have expired. Even if `added` cannot be written it still replaces them:
+    /// - Parameter removed: IDs of blocks that were lifted or replaced, or have expired. Even if `added` cannot be written it still replaces them:
     ///   none returns once writes succeed again.
-    func write(_ added: Block?, insteadOf gone: [String]) throws(StorageError) {
+    func write(_ added: Block?, replacing removed: [String]) throws(StorageError) {
         do throws(StorageError) {
-            try write(added, without: overdue.union(gone))
-            overdue = []
-            unwritten.subtract(gone)
+            try write(added, without: pendingDeletes.union(removed))
+            pendingDeletes = []
+            unwritten.subtract(removed)
         } catch {
             if let added {
-                overdue.formUnion(gone.filter { !unwritten.contains($0) })
-                unwritten.subtract(gone)
+                pendingDeletes.formUnion(removed.filter { !unwritten.contains($0) })
+                unwritten.subtract(removed)
                 unwritten.insert(added.id)
             }
             throw error
@@ -203,8 +202,8 @@ struct BlockRequest: Sendable, Equatable {
     var seconds: UInt64?
 
     /// Maximum size of the request body.
-    static let bodyBytes = 8192
-    static let secondsAllowed: ClosedRange<UInt64> = 1...315_360_000
+    static let maxBodyBytes = 8192
+    static let secondsRange: ClosedRange<UInt64> = 1...315_360_000
 
     private struct Body: Decodable {
         var kind: String?
@@ -227,7 +226,7 @@ extension BlockRequest {
         }
         self.init(
             kind: kind, subject: subject, reason: try Self.reason(body.reason),
-            seconds: try Self.secondsAllowed.seconds(body.seconds, of: "seconds"))
+            seconds: try Self.secondsRange.seconds(body.seconds, of: "seconds"))
     }
 
     /// Parses the body of `POST /mesh/isolate`. Returns nil if it asks to end the isolation.
@@ -237,7 +236,7 @@ extension BlockRequest {
         guard isolated else { return nil }
         return BlockRequest(
             kind: .isolation, subject: "", reason: try reason(body.reason),
-            seconds: try secondsAllowed.seconds(body.seconds, of: "seconds"))
+            seconds: try secondsRange.seconds(body.seconds, of: "seconds"))
     }
 
     private static func read(_ json: [UInt8]) throws(APIError) -> Body {

@@ -27,15 +27,11 @@ extension AccessCapability {
                 answer: ["resource": .text, "authorization_servers": [.text], "scopes_supported": .optional([.text])]))
     }
 
-    private func showWellKnown(_ call: HTTPCall) async { await call.json(wellKnown(call)) }
-
-    private func showProtectedResource(_ call: HTTPCall) async throws(APIError) { await call.json(try protectedResource()) }
-
     /// `GET /.well-known/meshnode`: what a client needs to know before it has a token. Other sites' scopes come from their nodes' signed records.
-    func wellKnown(_ call: HTTPCall) -> String {
+    private func showWellKnown(_ call: HTTPCall) async {
         let mesh = router.view.mesh
         let scopes = scopesBySite()
-        return JSONWriter.object {
+        let json = JSONWriter.object {
             $0.field("federation", api.settings.federation)
             $0.field("site", router.me.site)
             $0.field("node", router.me.node)
@@ -69,6 +65,30 @@ extension AccessCapability {
                 }
             }
         }
+        await call.json(json)
+    }
+
+    /// One entry of `authentication.issuers` in `/.well-known/meshnode`.
+    private func describe(_ issuer: OfferedIssuer, _ writer: inout JSONWriter) {
+        let others = router.view.mesh.nodes.filter { $0.id != router.me }
+        writer.object {
+            $0.field("name", issuer.name)
+            $0.field("title", issuer.title)
+            $0.field("issuer", issuer.url)
+            $0.field("scopes", issuer.scopes)
+            $0.field("nativeClientId", issuer.nativeClientID)
+            $0.field("nativePort", issuer.nativePort)
+            $0.array("sites") { list in
+                for site in Set([router.me.site] + issuer.sharedWith).sorted() {
+                    let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }
+                    list.object {
+                        $0.field("site", site)
+                        $0.field("scope", "openid")
+                        $0.field("apis", (site == router.me.site ? [api.settings.apiURL] : []) + apis)
+                    }
+                }
+            }
+        }
     }
 
     /// Whether this node knows of other nodes and reaches none of them.
@@ -78,8 +98,8 @@ extension AccessCapability {
     }
 
     /// Returns the proof for a token challenge. A wrong challenge is a token guess and is audited as one.
-    private func proof(for question: String, _ call: HTTPCall) -> String? {
-        let proof = access.authenticator.tokens.current.proof(for: question, api: api.settings.apiURL)
+    private func proof(for challenge: String, _ call: HTTPCall) -> String? {
+        let proof = access.authenticator.tokens.current.proof(for: challenge, api: api.settings.apiURL)
         if proof == nil {
             audit.record(
                 .refusal, actor: api.clientAddress(call.exchange)?.host ?? "unknown", subject: "API: invalid_challenge",
@@ -96,26 +116,27 @@ extension AccessCapability {
         for node in router.view.mesh.nodes where node.id != router.me {
             guard let identity = node.identity, let scope = identity.scope else { continue }
             // An offline site still owns its scope.
-            let isAway = node.state == .dead || node.state == .left
-            claims.append(SiteScope(site: node.id.site, scope: scope, apis: isAway ? [] : [identity.api]))
+            let isOffline = node.state == .dead || node.state == .left
+            claims.append(SiteScope(site: node.id.site, scope: scope, apis: isOffline ? [] : [identity.api]))
         }
         return SiteScope.credibleClaims(
             claims, site: router.me.site, scope: api.login?.scope, isShared: api.login?.isShared ?? false)
     }
 
     /// `GET /.well-known/oauth-protected-resource` (RFC 9728 §3.2).
-    func protectedResource() throws(APIError) -> String {
+    private func showProtectedResource(_ call: HTTPCall) async throws(APIError) {
         let servers = [api.login?.authorizationServer].compactMap(\.self) + api.issuers.map(\.url)
         guard !servers.isEmpty else {
             throw APIError(404, code: "no_authorization_server", "this node accepts static tokens and API keys only")
         }
-        return JSONWriter.object {
+        let json = JSONWriter.object {
             $0.field("resource", api.settings.apiURL)
             $0.field("authorization_servers", servers)
             if let scope = api.login?.scope { $0.field("scopes_supported", [scope]) }
             $0.field("bearer_methods_supported", ["header"])
             $0.field("resource_name", "MeshNode \(api.settings.federation), site \(router.me.site)")
         }
+        await call.json(json)
     }
 }
 
@@ -147,31 +168,6 @@ struct SiteScope: Equatable {
             }
         }
         return found
-    }
-}
-
-extension AccessCapability {
-    /// One entry of `authentication.issuers` in `/.well-known/meshnode`.
-    func describe(_ issuer: OfferedIssuer, _ writer: inout JSONWriter) {
-        let others = router.view.mesh.nodes.filter { $0.id != router.me }
-        writer.object {
-            $0.field("name", issuer.name)
-            $0.field("title", issuer.title)
-            $0.field("issuer", issuer.url)
-            $0.field("scopes", issuer.scopes)
-            $0.field("nativeClientId", issuer.nativeClientID)
-            $0.field("nativePort", issuer.nativePort)
-            $0.array("sites") { list in
-                for site in Set([router.me.site] + issuer.sharedWith).sorted() {
-                    let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }
-                    list.object {
-                        $0.field("site", site)
-                        $0.field("scope", "openid")
-                        $0.field("apis", (site == router.me.site ? [api.settings.apiURL] : []) + apis)
-                    }
-                }
-            }
-        }
     }
 }
 

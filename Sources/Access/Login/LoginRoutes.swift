@@ -35,15 +35,15 @@ extension AccessCapability {
 
     private static let cookie = "meshnode_login"
     /// Maximum size of the key creation form.
-    private static let formBytes = 8192
+    private static let maxFormBytes = 8192
 
     private func webLogins() throws(APIError) -> [(name: String, title: String, flow: any WebLoginFlow)] {
-        var found = api.issuers.compactMap { issuer in issuer.webLogin.map { (issuer.name, issuer.title, $0) } }
-        if let flow = access.webLogin { found.insert((LoginStates.globus, "Globus", flow), at: 0) }
-        guard !found.isEmpty, api.keys != nil else {
+        var flows = api.issuers.compactMap { issuer in issuer.webLogin.map { (issuer.name, issuer.title, $0) } }
+        if let flow = access.webLogin { flows.insert((LoginStates.globus, "Globus", flow), at: 0) }
+        guard !flows.isEmpty, api.keys != nil else {
             throw APIError(404, code: "no_login_page", "this node has no login page; use `meshnode login`")
         }
-        return found
+        return flows
     }
 
     /// `GET /login`: sends the browser to the identity provider, or asks which one.
@@ -54,15 +54,15 @@ extension AccessCapability {
             let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: router.me.site)
             return await show(call, wanted == nil ? 200 : 400, page)
         }
-        let begun = logins.begin(issuer: login.name, nowSeconds: wallSeconds())
-        let challenge = Base64.encodeURL(Digest.sha256(Array(begun.verifier.utf8)))
+        let pending = logins.begin(issuer: login.name, nowSeconds: wallSeconds())
+        let challenge = Base64.encodeURL(Digest.sha256(Array(pending.verifier.utf8)))
         let url: String
         do throws(AuthenticationRefusal) {
-            url = try await login.flow.authorizationURL(state: begun.state, challenge: challenge)
+            url = try await login.flow.authorizationURL(state: pending.state, challenge: challenge)
         } catch { return await show(call, error.status, LoginPage.failed(error.message)) }
         await call.exchange.respond(status: 302, contentType: "text/plain; charset=utf-8", body: "continue at \(url)\n") {
             $0.field("Location", url)
-            $0.field("Set-Cookie", self.cookieText(begun.browser, seconds: LoginStates.lifetimeSeconds))
+            $0.field("Set-Cookie", self.cookieText(pending.browser, seconds: LoginStates.lifetimeSeconds))
             $0.field("Cache-Control", "no-store")
             $0.field("Referrer-Policy", "no-referrer")
             call.fields($0)
@@ -93,7 +93,7 @@ extension AccessCapability {
         case .active(let identity):
             let nowSeconds = wallSeconds()
             api.keys?.recordIdentity(identity, nowSeconds: nowSeconds)
-            let ticket = logins.admit(identity, browser: browser, nowSeconds: nowSeconds)
+            let ticket = logins.issueTicket(identity, browser: browser, nowSeconds: nowSeconds)
             await show(
                 call, 200,
                 LoginPage.form(
@@ -110,25 +110,25 @@ extension AccessCapability {
         let exchange = call.exchange
         let range: Range<Int>
         do throws(HTTPSyntaxError) {
-            range = try await exchange.readBody(limit: Self.formBytes)
+            range = try await exchange.readBody(limit: Self.maxFormBytes)
         } catch { throw APIError(error) }
         let form = Self.form(Array(exchange.headBytes[range]))
         guard let browser = cookie(exchange), let ticket = form["ticket"],
-            let identity = logins.take(ticket, browser: browser, nowSeconds: wallSeconds())
+            let identity = logins.redeemTicket(ticket, browser: browser, nowSeconds: wallSeconds())
         else {
             return await show(call, 400, LoginPage.failed("This form was already used, or has expired."))
         }
         do throws(APIError) {
-            var order = CreateKeyRequest(name: form["name"] ?? "")
+            var request = CreateKeyRequest(name: form["name"] ?? "")
             if let days = form["days"].flatMap({ UInt64($0) }), (1...365).contains(days) {
-                order.expiresInSeconds = days * 86_400
+                request.expiresInSeconds = days * 86_400
             }
-            try order.check()
+            try request.check()
             let caller = Caller(user: RequestUser(identity), role: .user)
             var needs = RequestNeeds(model: "")
             try api.admit(caller, &needs)
             // `make` checks the role rules.
-            let created = try await keys.make(order, for: identity, nowSeconds: wallSeconds())
+            let created = try await keys.make(request, for: identity, nowSeconds: wallSeconds())
             let expires = Timestamp.text(seconds: created.key.expiresAt)
             audit.record(
                 .operator, actor: identity.auditName, subject: "key \(created.key.id)",

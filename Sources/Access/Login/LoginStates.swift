@@ -33,14 +33,14 @@ final class LoginStates: Sendable {
     static let maxUsedStates = 4096
 
     private let key = Random.bytes(32)
-    private let tickets = Locked(BoundedMap<Ticket>(allowed: maxTickets))
-    private let used = Locked(BoundedMap<Void>(allowed: maxUsedStates))
+    private let tickets = Locked(BoundedMap<Ticket>(capacity: maxTickets))
+    private let used = Locked(BoundedMap<Void>(capacity: maxUsedStates))
 
     /// - Parameter issuer: the provider's name; the state is valid for no other.
     func begin(issuer: String = globus, nowSeconds: UInt64) -> PendingLogin {
         let end = nowSeconds + Self.lifetimeSeconds
         let content = withUnsafeBytes(of: end.bigEndian) { Array($0) } + Random.bytes(Self.nonceBytes)
-        let state = Base64.encodeURL(content + code("state \(issuer)", content))
+        let state = Base64.encodeURL(content + mac("state \(issuer)", content))
         return PendingLogin(state: state, browser: secret("browser", state), verifier: secret("verifier", state))
     }
 
@@ -52,7 +52,7 @@ final class LoginStates: Sendable {
             bytes.count == Self.stateBytes
         else { return nil }
         let content = Array(bytes.prefix(8 + Self.nonceBytes))
-        guard constantTimeEqual(Array(bytes.suffix(32)), code("state \(issuer)", content)) else { return nil }
+        guard constantTimeEqual(Array(bytes.suffix(32)), mac("state \(issuer)", content)) else { return nil }
         let end = content.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         guard nowSeconds < end, used.withLock({ $0.put(SHA256Digest.of(state), ()) }),
             constantTimeEqual(Array(browser.utf8), Array(secret("browser", state).utf8))
@@ -63,7 +63,7 @@ final class LoginStates: Sendable {
     /// Issues a ticket that lets a logged-in user create a key.
     ///
     /// - Returns: the ticket's unguessable ID.
-    func admit(_ identity: UserIdentity, browser: String, nowSeconds: UInt64) -> String {
+    func issueTicket(_ identity: UserIdentity, browser: String, nowSeconds: UInt64) -> String {
         let name = Random.token()
         let ticket = Ticket(
             identity: identity, browser: SHA256Digest.of(browser), expiresAt: nowSeconds + Self.lifetimeSeconds)
@@ -72,7 +72,7 @@ final class LoginStates: Sendable {
     }
 
     /// Consumes a ticket, whatever the outcome. Returns nil unless it belongs to this browser and has not expired.
-    func take(_ name: String, browser: String, nowSeconds: UInt64) -> UserIdentity? {
+    func redeemTicket(_ name: String, browser: String, nowSeconds: UInt64) -> UserIdentity? {
         let ticket = tickets.withLock { $0.remove(SHA256Digest.of(name)) }
         guard let ticket, ticket.expiresAt > nowSeconds, ticket.browser == SHA256Digest.of(browser) else { return nil }
         return ticket.identity
@@ -81,35 +81,35 @@ final class LoginStates: Sendable {
     private static let nonceBytes = 16
     private static let stateBytes = 8 + nonceBytes + 32
 
-    private func code(_ purpose: String, _ content: [UInt8]) -> [UInt8] {
+    private func mac(_ purpose: String, _ content: [UInt8]) -> [UInt8] {
         Digest.hmac(Array(purpose.utf8) + [0] + content, key: key)
     }
 
     private func secret(_ purpose: String, _ state: String) -> String {
-        Base64.encodeURL(code(purpose, Array(state.utf8)))
+        Base64.encodeURL(mac(purpose, Array(state.utf8)))
     }
 }
 
 /// A bounded map that evicts its oldest entry.
 private struct BoundedMap<Value> {
-    let allowed: Int
+    let capacity: Int
     private var entries: [SHA256Digest: (number: Int, value: Value)] = [:]
     /// A ring of the keys in insertion order.
     private var order: [SHA256Digest] = []
     private var added = 0
 
-    init(allowed: Int) { self.allowed = allowed }
+    init(capacity: Int) { self.capacity = capacity }
 
     /// - Returns: false if the key is already present.
     mutating func put(_ name: SHA256Digest, _ value: Value) -> Bool {
         guard entries[name] == nil else { return false }
-        let place = added % allowed
-        if order.count < allowed {
+        let slot = added % capacity
+        if order.count < capacity {
             order.append(name)
         } else {
             // Skip an entry that has since been removed or inserted again.
-            if entries[order[place]]?.number == added - allowed { entries[order[place]] = nil }
-            order[place] = name
+            if entries[order[slot]]?.number == added - capacity { entries[order[slot]] = nil }
+            order[slot] = name
         }
         entries[name] = (added, value)
         added += 1

@@ -4,7 +4,6 @@ import Configuration
 import Globus
 import Gossip
 import Host
-import Routing
 import Transport
 
 /// A node's use of Globus Auth: token introspection, and logins through its own page.
@@ -89,7 +88,7 @@ private struct GlobusWebLogin: WebLoginFlow {
                 return .unavailable(retryAfterSeconds: 10, "Globus Auth returned no token")
             }
             let found = await introspect(Array(token.utf8))
-            do throws(GlobusError) { try await login.revoke(token) } catch {}
+            try? await login.revoke(token)
             return found
         } catch {
             if error.isTransient {

@@ -23,10 +23,9 @@ struct IdentityProviders: Sendable {
             settings.asksUserinfo = configured.asksUserinfo
             settings.cacheSeconds = UInt64(configured.cacheSeconds)
             settings.staleSeconds = UInt64(configured.staleSeconds)
-            var reach = GlobusServicesConfiguration.initial
-            reach.caFile = configured.caFile
-            let web = reach.webSettings(
-                try configuration.proxy?.httpProxy())
+            var services = GlobusServicesConfiguration.initial
+            services.caFile = configured.caFile
+            let web = services.webSettings(try configuration.proxy?.httpProxy())
             issuers.append(
                 (
                     configured, Array((configured.name + OfferedIssuer.tagSeparator).utf8),

@@ -1,7 +1,7 @@
 import Configuration
 import Globus
 
-/// The settings of the capability `Access`: how callers prove who they are. The rules on what they may use belong to the node's core.
+/// The settings of the `Access` capability: how callers prove who they are. The rules on what they may use belong to the node's core.
 package struct AccessSettings: CapabilitySettings {
     var tokens: [TokenConfiguration] = []
     var authentication = AuthenticationConfiguration()
@@ -55,8 +55,8 @@ extension AuthenticationConfiguration: ConfigurationSection {
 
 /// Globus Auth settings. This node is a resource server and introspects the tokens that users present.
 package struct GlobusConfiguration: Equatable, Sendable {
-    static let cacheSecondsAllowed = 30.0...600.0
-    static let staleSecondsAllowed = 0.0...86_400.0
+    static let cacheSecondsRange = 30.0...600.0
+    static let staleSecondsRange = 0.0...86_400.0
 
     /// The UUID of the confidential client that tokens must be issued for.
     package var clientID: String
@@ -66,23 +66,23 @@ package struct GlobusConfiguration: Equatable, Sendable {
     /// The scope that users consent to; nil for the client's `action_all`.
     package var scope: String?
     /// Whether other sites of the federation use the same client.
-    package var isShared = false
+    var isShared = false
     /// UUID of the public client that `meshnode login` uses.
-    package var nativeClientID: String?
+    var nativeClientID: String?
     /// Authentication policies that are evaluated with each token.
     package var policies: [String] = []
     /// Whether groups are looked up.
     package var groups = true
     /// How long a token's introspection result is cached.
-    package var cacheSeconds = 300.0
+    var cacheSeconds = 300.0
     /// How much longer a cached result is used while Globus is unreachable.
-    package var staleSeconds = 3600.0
+    var staleSeconds = 3600.0
     /// `services` in the file: the URLs of the Globus services, and how to connect to them.
     package var reach = GlobusServicesConfiguration.initial
     /// For a user with several linked identities, the domains whose identity is preferred.
-    package var preferredDomains: [String] = []
+    var preferredDomains: [String] = []
     /// The login page's redirect URL: this node's `/login/callback` as registered. Nil disables the page.
-    package var redirectURL: String?
+    var redirectURL: String?
 
     /// The URLs of the Globus services: the hosted ones unless overridden.
     package var services: (auth: String, groups: String) { (reach.services.auth, reach.services.groups) }
@@ -107,8 +107,8 @@ extension GlobusConfiguration: ConfigurationSection {
         table.text("nativeClientId", &nativeClientID) { $0.uuid() }
         table.list("policies", &policies, atMost: 32) { $0.uuid() }
         table.written(if: !groups).boolean("groups", &groups)
-        table.seconds("cacheSeconds", &cacheSeconds, in: Self.cacheSecondsAllowed)
-        table.seconds("staleSeconds", &staleSeconds, in: Self.staleSecondsAllowed)
+        table.seconds("cacheSeconds", &cacheSeconds, in: Self.cacheSecondsRange)
+        table.seconds("staleSeconds", &staleSeconds, in: Self.staleSecondsRange)
         table.section("services", &reach)
         table.list("preferredDomains", &preferredDomains, atMost: 32) { $0.domain() }
         table.text("redirectURL", &redirectURL) { $0.webAddress() }
@@ -129,11 +129,11 @@ extension GlobusConfiguration: ConfigurationSection {
 
 /// API keys.
 package struct KeyConfiguration: Equatable, Sendable {
-    package var maximumDays = 90
-    package var reauthenticationDays = 30
-    package var unseenDays = 30
-    package var recheckSeconds = 600.0
-    package var perUser = 50
+    var maximumDays = 90
+    var reauthenticationDays = 30
+    var unseenDays = 30
+    var recheckSeconds = 600.0
+    var perUser = 50
 }
 
 extension KeyConfiguration: ConfigurationSection {

@@ -9,22 +9,22 @@ package struct IssuerConfiguration: Equatable, Sendable {
     static let defaultScopes = ["openid", "profile", "email"]
 
     package var name: String
-    package var title: String?
+    var title: String?
     package var rules: ClaimRules
     package var clientID: String?
     package var secretFile: String?
     package var secretEnvironment: String?
-    package var nativeClientID: String?
-    package var nativePort: Int?
-    package var scopes = defaultScopes
-    package var asksUserinfo = false
-    package var hasLoginPage = false
-    package var sharedWith: [String] = []
+    var nativeClientID: String?
+    var nativePort: Int?
+    var scopes = defaultScopes
+    var asksUserinfo = false
+    var hasLoginPage = false
+    var sharedWith: [String] = []
     package var caFile: String?
-    package var cacheSeconds = 300.0
-    package var staleSeconds = 3600.0
+    var cacheSeconds = 300.0
+    var staleSeconds = 3600.0
 
-    package var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
+    var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
 
     static func visit(_ issuers: inout [IssuerConfiguration], _ table: SettingsTable) {
         let (names, urls, domains) = (UniqueNames(), UniqueNames(), UniqueNames())
@@ -53,8 +53,8 @@ package struct IssuerConfiguration: Equatable, Sendable {
         table.flag("loginPage", &hasLoginPage)
         table.list("sharedWith", &sharedWith, atMost: Vouching.sitesAllowed) { $0.label() }
         table.file("caFile", &caFile)
-        table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsAllowed)
-        table.seconds("staleSeconds", &staleSeconds, in: GlobusConfiguration.staleSecondsAllowed)
+        table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsRange)
+        table.seconds("staleSeconds", &staleSeconds, in: GlobusConfiguration.staleSecondsRange)
     }
 
     private func check(_ fields: ConfigurationFields) {
