@@ -20,10 +20,10 @@ package actor QuotaService {
     private lazy var alarm = Alarm(loop: loop)
     private var written: QuotaSnapshot?
     /// The earliest time of the next write, in monotonic nanoseconds.
-    private var writesAt: UInt64 = 0
+    private var nextWriteAt: UInt64 = 0
 
-    private static let turnNanoseconds: UInt64 = 250_000_000
-    private static let turnsInTick = 4
+    private static let stepNanoseconds: UInt64 = 250_000_000
+    private static let stepsPerTick = 4
     /// Timeout for a request to another node.
     private static let requestTimeoutSeconds = 2.0
     /// Maximum age of the saved state, which also records when this node was last running.
@@ -34,26 +34,26 @@ package actor QuotaService {
     package init(_ configuration: NodeConfiguration, loop: Loop, log: Logger) {
         self.loop = loop
         file = QuotaFile(directory: configuration.stateDirectory, log: log)
-        var memory = file.load()
+        var snapshot = file.load()
         ledger = QuotaLedger(
             me: NodeID(site: configuration.site, node: configuration.node), isAlone: configuration.seeds.isEmpty,
-            memory: memory)
-        guard memory?.isComplete == true else { return }
+            memory: snapshot)
+        guard snapshot?.isComplete == true else { return }
         // The saved state is no longer final.
-        memory?.isComplete = false
-        if let memory { file.save(memory) }
+        snapshot?.isComplete = false
+        if let snapshot { file.save(snapshot) }
     }
 
     /// The route for other nodes' lease requests. Granted leases are signed with this node's key.
     package nonisolated func route(_ trust: MeshTrust) -> MeshRoute {
         let route = ledger.route
         return MeshRoute(route.path, bodyLimit: route.bodyLimit) { call in
-            let answer = await route.answer(call)
-            guard answer.status == 200 else { return answer }
+            let response = await route.answer(call)
+            guard response.status == 200 else { return response }
             let sides = SignedMessage.Sides(federation: trust.federation, from: trust.me, to: call.peer)
             do throws(TrustError) {
                 let body = try SignedMessage.seal(
-                    answer.body, .leases, sides, by: trust.key(of: ""), now: mesh_realtime_ns() / 1_000_000)
+                    response.body, .leases, sides, by: trust.key(of: ""), now: mesh_realtime_ns() / 1_000_000)
                 return MeshResponse(200, "application/octet-stream", body)
             } catch { return .refusal(500, "not_signed", "this node cannot sign what it lends: \(error.message)") }
         }
@@ -64,13 +64,13 @@ package actor QuotaService {
         ledger.connect { node, body in
             guard let address = router.view.mesh[node]?.identity?.mesh else { return nil }
             do throws(TransportError) {
-                let answer = try await mesh.post(
+                let response = try await mesh.post(
                     QuotaLedger.path, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
                     limit: QuotaLedger.messageBytes + SignedMessage.statementBytes, seconds: Self.requestTimeoutSeconds)
-                guard answer.status == 200 else { return (answer.status, Array(answer.body)) }
+                guard response.status == 200 else { return (response.status, Array(response.body)) }
                 let sides = SignedMessage.Sides(federation: trust.federation, from: node, to: trust.me)
                 do throws(TrustError) {
-                    let message = try SignedMessage(Array(answer.body), .leases, sides) {
+                    let message = try SignedMessage(Array(response.body), .leases, sides) {
                         trust.gate.certificate(of: $0, keyID: $1)
                     }
                     return (200, message.content)
@@ -84,19 +84,19 @@ package actor QuotaService {
     }
 
     /// Saves the final state. Call this after the last request.
-    package nonisolated func end() { file.save(ledger.memory(isComplete: true)) }
+    nonisolated func end() { file.save(ledger.memory(isComplete: true)) }
 
     private func run(_ router: Router) async {
-        var turn = 0
+        var step = 0
         while true {
-            if turn == 0 {
+            if step == 0 {
                 ledger.onTick(Self.nodes(router))
                 saveIfChanged()
             } else {
                 ledger.onDeadlines()
             }
-            turn = (turn + 1) % Self.turnsInTick
-            await alarm.sleep(nanoseconds: Self.turnNanoseconds)
+            step = (step + 1) % Self.stepsPerTick
+            await alarm.sleep(nanoseconds: Self.stepNanoseconds)
         }
     }
 
@@ -112,21 +112,21 @@ package actor QuotaService {
     /// Saves changes off the event loop: at most once a second, and less often if writing is slow.
     private func saveIfChanged() {
         let startedAt = mesh_monotonic_ns()
-        guard startedAt >= writesAt else { return }
-        let memory = ledger.memory()
-        if let written, !memory.differs(from: written), memory.at <= written.at + Self.maximumAgeMilliseconds { return }
-        written = memory
-        writesAt = .max
+        guard startedAt >= nextWriteAt else { return }
+        let snapshot = ledger.memory()
+        if let written, !snapshot.differs(from: written), snapshot.at <= written.at + Self.maximumAgeMilliseconds { return }
+        written = snapshot
+        nextWriteAt = .max
         let file = file
         Task(executorPreference: loop) {
-            await Task.detached { file.save(memory) }.value
-            await self.hasWritten(since: startedAt)
+            await Task.detached { file.save(snapshot) }.value
+            await self.didWrite(since: startedAt)
         }
     }
 
-    private func hasWritten(since startedAt: UInt64) {
+    private func didWrite(since startedAt: UInt64) {
         let now = mesh_monotonic_ns()
-        writesAt = now + (now - startedAt) * Self.writePauseFactor
+        nextWriteAt = now + (now - startedAt) * Self.writePauseFactor
     }
 }
 
@@ -159,7 +159,7 @@ package final class QuotaFile: Sendable {
     /// Returns nil if there is no file. A damaged file is moved aside, with a warning.
     package func load() -> QuotaSnapshot? {
         guard access(path, F_OK) == 0 else { return nil }
-        if let memory = Self.memory(at: path) { return memory }
+        if let snapshot = Self.snapshot(at: path) { return snapshot }
         let aside = path + ".damaged"
         rename(path, aside)
         log.warning("the quota file was damaged, so today's counts restart on this node; it is set aside as \(aside)")
@@ -167,23 +167,22 @@ package final class QuotaFile: Sendable {
     }
 
     /// Returns nil if there is no readable file.
-    package static func memory(in directory: String) -> QuotaSnapshot? { memory(at: "\(directory)/\(name)") }
+    package static func memory(in directory: String) -> QuotaSnapshot? { snapshot(at: "\(directory)/\(name)") }
 
-    private static func memory(at path: String) -> QuotaSnapshot? {
+    private static func snapshot(at path: String) -> QuotaSnapshot? {
         guard let bytes = try? PublicFile.read(path, maximumBytes: maximumFileBytes) else { return nil }
         return JSONCoding.decode(QuotaSnapshot.self, bytes)
     }
 
     /// Saves the counters. After a complete (final) state, nothing more is written.
-    package func save(_ memory: QuotaSnapshot) {
+    package func save(_ snapshot: QuotaSnapshot) {
         isClosed.withLock { isClosed in
             guard !isClosed else { return }
-            isClosed = memory.isComplete
+            isClosed = snapshot.isComplete
             do {
-                try SecretFile.write(path, Array(JSONEncoder().encode(memory)))
+                try SecretFile.write(path, Array(JSONEncoder().encode(snapshot)))
             } catch {
-                log.warnThrottled(
-                    "quotas", "cannot save quota counts, a restart will lose them: \(error)")
+                log.warnThrottled("quotas", "cannot save quota counts, a restart will lose them: \(error)")
             }
         }
     }

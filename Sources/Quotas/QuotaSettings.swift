@@ -2,7 +2,7 @@ import Configuration
 import Gossip
 import Routing
 
-/// The settings of the capability `Quotas`.
+/// The settings of the `Quotas` capability.
 package struct QuotaSettings: CapabilitySettings {
     var quotas: [QuotaRule] = []
 

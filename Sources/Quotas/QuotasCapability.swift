@@ -25,7 +25,7 @@ package struct QuotasCapability: Capability {
                 text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
                 answer: .quotas))
         registry.peerRoutes.append(service.route(node.trust))
-        registry.metrics.append(addQuotas)
+        registry.metrics.append(addMetrics)
     }
 
     package func start() { service.start(mesh, router, node.trust) }
@@ -34,21 +34,16 @@ package struct QuotasCapability: Capability {
 
     package func stop() { service.end() }
 
-    private func showQuotas(_ call: HTTPCall) async { await call.json(quotas()) }
-
     /// Maximum number of quotas in one response.
-    private static let quotaLimit = 500
+    private static let maxQuotas = 500
 
     /// `GET /mesh/quotas`: quota usage at this node, fullest first.
-    package func quotas() -> String {
-        JSONWriter.object { root in
-            root.field("at", Timestamp.now)
-            root.array("quotas") { list in
-                for report in service.ledger.reports(atMost: Self.quotaLimit) {
-                    list.object { describe(report, &$0) }
-                }
-            }
-        }
+    private func showQuotas(_ call: HTTPCall) async {
+        await call.json(
+            JSONWriter.object { root in
+                root.field("at", Timestamp.now)
+                root.objects("quotas", service.ledger.reports(atMost: Self.maxQuotas)) { describe($1, &$0) }
+            })
     }
 
     private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
@@ -65,11 +60,9 @@ package struct QuotasCapability: Capability {
         writer.field("resetSeconds", report.status.resetSeconds)
         writer.field("shared", count.quota.isShared)
     }
-}
 
-extension QuotasCapability {
     /// Adds the metrics of quota rejections and of leases between nodes.
-    func addQuotas(to page: inout MetricsPage) {
+    private func addMetrics(to page: inout MetricsPage) {
         if let quotas = router.quotas {
             page.family(
                 .counter, "meshnode_quota_refusals_total",
