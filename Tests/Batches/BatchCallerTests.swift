@@ -53,7 +53,7 @@ private let token = SHA256Digest.of("the token ci")
         #expect(code(BatchJob(withToken, BatchState(), present), present) == nil)
         #expect(code(BatchJob(withToken, BatchState(), replaced), replaced) == "key_owner_gone")
         #expect(code(BatchJob(withToken, BatchState(), removed), removed) == "key_owner_gone")
-        // Release ce80511 did not store the token, so the one configured at the next start is adopted for good.
+        // Release ce80511 did not store the token, so the one configured at the next start is adopted permanently.
         let old = BatchJob(try manifest(of: robot), BatchState(), present)
         #expect(code(old, present) == nil)
         #expect(old.refreshCreator())

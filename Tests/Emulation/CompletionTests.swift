@@ -3,11 +3,11 @@ import Transport
 
 @testable import Emulation
 
-@Suite("Text from a simulated server", .timeLimit(.minutes(1)))
+@Suite("Text generation of the simulated server", .timeLimit(.minutes(1)))
 struct CompletionTests {
     static let chat = #"{"model":"test/model","messages":[{"role":"user","content":"Hello there"}],"max_tokens":7}"#
 
-    @Test("a whole answer says what it is and counts what it used")
+    @Test("a non-streamed response has its metadata and usage")
     func nonStreamed() async throws {
         let harness = try Harness(Harness.settings())
         let response = try await harness.post("/v1/chat/completions", Self.chat)
@@ -24,7 +24,7 @@ struct CompletionTests {
         await harness.stop()
     }
 
-    @Test("servers agree on the text of a prompt, whatever their seed and speed; other prompts give other text")
+    @Test("the text depends only on the prompt, not on the server's seed or speed")
     func deterministic() async throws {
         let first = try Harness(Harness.settings { $0.seed = 1 })
         let second = try Harness(
@@ -45,7 +45,7 @@ struct CompletionTests {
     }
 
     @Test(
-        "a stream has a role, one event a token, a finish and, when asked for, the usage; it adds up to the whole answer",
+        "a stream has a role, one event per token, a finish reason and optional usage, and equals the non-streamed response",
         arguments: [
             ("/v1/chat/completions", #""messages":[{"role":"user","content":"x"}]"#, 1, false),
             ("/v1/chat/completions", #""messages":[{"role":"user","content":"x"}]"#, 3, true),
@@ -79,7 +79,7 @@ struct CompletionTests {
         await harness.stop()
     }
 
-    @Test("without a limit the text ends by itself, and sooner where the context is nearly full")
+    @Test("without a token limit the text ends by itself, sooner if the context is nearly full")
     func defaultLength() async throws {
         let harness = try Harness(Harness.settings { $0.contextTokens = 20 })
         let full = try Completion.read(try await harness.post("/v1/completions", Self.prompt(bytes: 40)).body)
@@ -93,7 +93,7 @@ struct CompletionTests {
         await roomy.stop()
     }
 
-    @Test("a model's name may be written with escapes")
+    @Test("a model name may contain JSON escapes")
     func escapedName() async throws {
         let harness = try Harness(Harness.settings())
         let response = try await harness.post("/v1/completions", #"{"model":"test\/\u006dodel","prompt":"x"}"#)

@@ -3,7 +3,7 @@ import Transport
 
 @testable import Emulation
 
-@Suite("A simulated server that goes on with an answer")
+@Suite("Continuing a response on the simulated server")
 struct ContinuedChatTests {
     private static let question = #"{"role":"user","content":"Tell me."}"#
 
@@ -21,7 +21,7 @@ struct ContinuedChatTests {
 
     private static let continuation = #","continue_final_message":true,"add_generation_prompt":false"#
 
-    @Test("it goes on exactly where the text ends, wherever that is", arguments: [0, 1, 2, 7, 40])
+    @Test("continues exactly where the text ends", arguments: [0, 1, 2, 7, 40])
     func prefix(_ length: Int) async throws {
         let harness = try Harness(Harness.settings())
         let complete = try await text(harness, Self.question, #","max_tokens":12"#).text
@@ -54,7 +54,7 @@ struct ContinuedChatTests {
     }
 
     @Test(
-        "without the fields an assistant's text is a message like any other, and another's text is gone on with as a prompt")
+        "without the continuation fields an assistant's text is a normal message, and foreign text is continued as a prompt")
     func others() async throws {
         let harness = try Harness(Harness.settings())
         let other = #",{"role":"assistant","content":"Certainly not a word of ours"}"#
@@ -65,7 +65,7 @@ struct ContinuedChatTests {
         await harness.stop()
     }
 
-    @Test("both fields at once are refused in vLLM's words")
+    @Test("setting both fields is rejected with vLLM's message")
     func refused() async throws {
         let harness = try Harness(Harness.settings())
         let response = try await harness.post(

@@ -5,7 +5,7 @@ import Transport
 
 @testable import Emulation
 
-@Suite("Vectors from a simulated server", .timeLimit(.minutes(1)))
+@Suite("Embeddings of the simulated server", .timeLimit(.minutes(1)))
 struct EmbeddingTests {
     // The protocol's own names.
     // swift-format-ignore: AlwaysUseLowerCamelCase
@@ -21,7 +21,7 @@ struct EmbeddingTests {
     }
 
     @Test(
-        "an input gives its vector, of length 1, alone or in a list",
+        "an input has the same unit vector, alone or in a list",
         arguments: [
             (#""alpha""#, 1), (#"["alpha"]"#, 1), (#"[ "alpha" , "be,]\"ta" ]"#, 2), ("[1,2,3]", 1), ("[[1,2],[3]]", 2),
         ])
@@ -50,7 +50,7 @@ struct EmbeddingTests {
         await harness.stop()
     }
 
-    @Test("an empty list and one too long are refused", arguments: [0, 2049])
+    @Test("an empty or oversized list is rejected", arguments: [0, 2049])
     func counts(_ count: Int) async throws {
         let harness = try Harness(Harness.settings())
         let input = Array(repeating: "\"x\"", count: count).joined(separator: ",")
@@ -59,7 +59,7 @@ struct EmbeddingTests {
         await harness.stop()
     }
 
-    @Test("base64 carries the same numbers", arguments: [8, 9, 10])
+    @Test("base64 encodes the same numbers", arguments: [8, 9, 10])
     func packed(_ dimensions: Int) async throws {
         let harness = try Harness(Harness.settings())
         let body = #"{"model":"test/model","input":"x","dimensions":\#(dimensions),"encoding_format":"base64"}"#

@@ -3,7 +3,7 @@ import FoundationEssentials
 import Testing
 import Transport
 
-/// A simulated server and a client, each on a loop of its own.
+/// A simulated server and a client, each on its own event loop.
 struct Harness {
     let server: SimulatedServerHandle
     let client: Worker

@@ -3,10 +3,10 @@ import Transport
 
 @testable import Emulation
 
-@Suite("What a simulated server refuses", .timeLimit(.minutes(1)))
+@Suite("Requests that the simulated server rejects", .timeLimit(.minutes(1)))
 struct RefusalTests {
     @Test(
-        "requests are refused in vLLM's words",
+        "rejects invalid requests with vLLM's messages",
         arguments: [
             (#"{"model":"other","prompt":"x"}"#, 404, "NotFoundError", "The model `other` does not exist."),
             (#"{"prompt":"x"}"#, 400, "BadRequestError", "Field required: model"),
@@ -53,7 +53,7 @@ struct RefusalTests {
         await harness.stop()
     }
 
-    @Test("one answer has a million tokens at most", arguments: [(1_000_001, 1), (10_000, 101)])
+    @Test("a response has at most a million tokens", arguments: [(1_000_001, 1), (10_000, 101)])
     func tooMany(_ tokens: Int, _ choices: Int) async throws {
         let harness = try Harness(Harness.settings { $0.contextTokens = 1_000_000_000 })
         let body = CompletionTests.prompt(bytes: 4, #","max_tokens":\#(tokens),"n":\#(choices)"#)
@@ -61,7 +61,7 @@ struct RefusalTests {
         await harness.stop()
     }
 
-    @Test("a body larger than 32 MiB is refused from its head alone")
+    @Test("rejects a body over 32 MiB based on its headers")
     func largeBody() async throws {
         let harness = try Harness(Harness.settings())
         let request = try await harness.begin("/v1/completions", "", announcing: 32 << 20 + 1)
@@ -82,7 +82,7 @@ struct RefusalTests {
     }
 
     @Test(
-        "settings out of range are named",
+        "reports settings that are out of range",
         arguments: [
             ("address", Harness.settings { $0.address = "localhost" }), ("model", Harness.settings { $0.model = "" }),
             ("timeToFirstTokenSeconds", Harness.settings { $0.timeToFirstTokenSeconds = -1 }),

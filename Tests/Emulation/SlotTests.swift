@@ -7,7 +7,7 @@ import Transport
 struct SlotTests {
     static let endless = CompletionTests.prompt(bytes: 4, #","max_tokens":8000,"stream":true"#)
 
-    @Test("no more run than there are slots, the others wait, and whoever leaves makes room at once")
+    @Test("requests beyond the slots are queued, and a disconnect frees a slot at once")
     func queueing() async throws {
         let harness = try Harness(
             Harness.settings {
@@ -20,7 +20,7 @@ struct SlotTests {
         // A queued client disconnects.
         await open[3].disconnect(harness)
         try await harness.waitUntil(running: 2, waiting: 2)
-        // Running, before the first token: the next two move up.
+        // A running request disconnects before its first token, and the queue advances.
         await open[0].disconnect(harness)
         await open[1].disconnect(harness)
         try await harness.waitUntil(running: 2, waiting: 0)
@@ -31,7 +31,7 @@ struct SlotTests {
         await harness.stop()
     }
 
-    @Test("a client that leaves in the middle of its stream frees the slot and ends the writing")
+    @Test("a disconnect in mid-stream frees the slot and stops generation")
     func midStream() async throws {
         let harness = try Harness(
             Harness.settings {
@@ -47,7 +47,7 @@ struct SlotTests {
         await harness.stop()
     }
 
-    @Test("a client that takes no data holds up the writing, not the server, and leaving frees the slot")
+    @Test("a client that does not read blocks only its own stream, and its disconnect frees the slot")
     func backPressure() async throws {
         let harness = try Harness(Harness.settings { $0.slots = 1 })
         let body = CompletionTests.prompt(bytes: 4, #","max_tokens":8000,"n":100,"stream":true"#)
@@ -60,7 +60,7 @@ struct SlotTests {
         await harness.stop()
     }
 
-    @Test("a line is served to its end")
+    @Test("all queued requests are served")
     func allServed() async throws {
         let harness = try Harness(
             Harness.settings {
@@ -79,7 +79,7 @@ struct SlotTests {
         await harness.stop()
     }
 
-    @Test("a stopped server cuts off what it was doing")
+    @Test("stopping the server aborts in-flight requests")
     func stop() async throws {
         let harness = try Harness(Harness.settings { $0.tokensPerSecond = 1 })
         let response = Task { await harness.send("POST", "/v1/completions", Self.endless) }

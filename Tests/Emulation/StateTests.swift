@@ -18,7 +18,7 @@ struct StateTests {
     }
 
     @Test(
-        "each first state shows as pollers expect it",
+        "each initial state is reported as pollers expect",
         arguments: [
             (.running, 200, 200, 1, 200), (.starting, 503, 503, 0, 503), (.queued, 503, 503, 0, 503),
             (.stopped, 200, 200, 0, 503),
@@ -45,7 +45,7 @@ struct StateTests {
         await harness.stop()
     }
 
-    @Test("an offline server ends connections without a word")
+    @Test("an offline server closes connections without a response")
     func offline() async throws {
         let harness = try Harness(Harness.settings { $0.firstState = .offline })
         for _ in 0..<3 {
@@ -55,7 +55,7 @@ struct StateTests {
     }
 
     @Test(
-        "a server that starts answers once it has",
+        "a starting server responds once it has started",
         arguments: [SimulatedServerSettings.FirstState.running, .starting, .queued])
     func startup(_ state: SimulatedServerSettings.FirstState) async throws {
         let harness = try Harness(
@@ -91,7 +91,7 @@ struct StateTests {
         return outcomes
     }
 
-    @Test("the share of failures is kept, streams also break off in the middle, and the seed decides which")
+    @Test("requests fail at the configured rate, streams also in the middle, as determined by the seed")
     func failures() async throws {
         #expect(try await outcomes(0, seed: 1, streams: true).allSatisfy { $0 == .succeeded })
         #expect(try await outcomes(1, seed: 1, streams: false).allSatisfy { $0 == .refused })

@@ -6,7 +6,7 @@ import Testing
 @Suite("Text in JSON and in metrics")
 struct TextTests {
     @Test(
-        "strings are written with what JSON wants escaped",
+        "strings are escaped for JSON",
         arguments: [
             ("plain", #""plain""#), ("a\"b\\c", #""a\"b\\c""#), ("line\nend\u{1}", #""line\nend\u0001""#),
             ("é漢😀", #""é漢😀""#),
@@ -28,12 +28,12 @@ struct TextTests {
         #expect(found.map { String(decoding: bytes[$0], as: UTF8.self) } == expected)
     }
 
-    @Test("a model's name cannot end its label")
+    @Test("a model name is escaped in a metric label")
     func label() {
         #expect(prometheusEscaped("a\"b\\c\nd") == #"a\"b\\c\nd"#)
     }
 
-    @Test("buckets count all that is not above their bound")
+    @Test("histogram buckets are cumulative")
     func histogram() {
         var histogram = Histogram(bounds: [0.5, 1])
         for nanoseconds: UInt64 in [500_000_000, 700_000_000, 3_000_000_000] { histogram.add(nanoseconds: nanoseconds) }
@@ -44,7 +44,7 @@ struct TextTests {
         #expect(lines.contains(#"t_count{m="x"} 3"#))
     }
 
-    @Test("words need no escape")
+    @Test("generated words need no escaping")
     func words() {
         #expect(SyntheticText.words.allSatisfy { $0.utf8.allSatisfy { (97...122).contains($0) } })
         #expect(Set(SyntheticText.words).count == SyntheticText.words.count)

@@ -50,7 +50,7 @@ import Testing
         #expect(frameworks?["vllm"]?["models"]?.items?.map(\.text) == ["c"])
     }
 
-    /// FIRST's own `cluster_status` is empty here; ours counts.
+    /// FIRST returns an empty `cluster_status` here; ours has counts.
     @Test func jobsOfAClusterUnderMaintenance() throws {
         try expectSameJSON(
             FirstCluster(name: "sophia", models: [Self.model(Self.llama, .maintenance)], isUp: false).jobs(nowSeconds: 0),

@@ -16,7 +16,7 @@ import Transport
                     #"{"detail": "Error: Missing ('Authorization': 'Bearer <your-access-token>') in request headers."}"#))
     }
 
-    /// Ours: status and code; FIRST's: status, code and `info`.
+    /// Our status and code, then FIRST's status, code and `info`.
     static let errors: [(Int, String, Int, String, String)] = [
         (401, "invalid_token", 401, "unauthorized", "{}"),
         (403, "access_denied", 401, "unauthorized", "{}"),

@@ -82,7 +82,7 @@ import Testing
         let request = SiteBatchRequest(inputFile: "/d/in", model: "m", outputFolder: folder)
         let text = SiteBatches.arguments(
             request, Self.id, username: "alice@x.org", at: target, secret: style == .first ? nil : "secret")
-        // Packed: a length, the serializer's mark, the list of arguments.
+        // The packed form is a length, the serializer's prefix and the list of arguments.
         let start = try #require(text.firstIndex(of: "["))
         let end = try #require(text.firstRange(of: "]5\n11\n{}")?.lowerBound)
         return try #require(try WireJSON.parse(String(text[start...end])).items?.first)

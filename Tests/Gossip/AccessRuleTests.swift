@@ -100,7 +100,7 @@ private let cases: [RuleCase] = [
 
 @Suite struct ProjectTests {
     @Test(
-        "names",
+        "project names",
         arguments: [
             ("climate", true), ("proj_abc.2026-x", true), ("7", true), (String(repeating: "a", count: 64), true),
             (String(repeating: "a", count: 65), false), ("", false), ("-a", false), ("a.", false), ("a b", false),

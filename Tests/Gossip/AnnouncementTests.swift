@@ -14,7 +14,7 @@ import Testing
         #expect(fetched(in: harness.tick(after: 0.3)).isEmpty)
         #expect(harness.machine.nextTick <= harness.now.adding(seconds: 0.1 + 1e-6))
         #expect(fetched(in: harness.tick(after: 0.11)) == [node("second")])
-        // Now it is the second's turn, and nobody else is known to have it.
+        // The second request times out too, and no other peer is known to have the record.
         #expect(fetched(in: harness.tick(after: 0.5)).isEmpty)
     }
 
@@ -42,7 +42,7 @@ import Testing
         #expect(announced(in: directives + harness.tick(after: 0.1)).contains(update.origin))
     }
 
-    /// Changed catalogs use up the announcements of a round; a node that drains is announced all the same.
+    /// Catalog changes use up a round's announcements, but a draining node is still announced.
     @Test func urgentChangesDoNotWaitForTheNextRound() {
         var harness = Harness()
         for index in 0..<20 { harness.introduce("n\(index)") }

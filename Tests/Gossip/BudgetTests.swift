@@ -3,7 +3,7 @@ import Testing
 @testable import Gossip
 
 @Suite struct BudgetTests {
-    /// Twenty nodes with a kilobyte or two each, behind a budget of a few kilobytes a message.
+    /// Twenty nodes with one or two kilobytes each, and a budget of a few kilobytes per message.
     @Test(arguments: [1024, 4096, 65_536])
     func aDeltaKeepsItsBudgetAndItsOrder(budget: Int) {
         var settings = Settings()
@@ -151,7 +151,7 @@ import Testing
         _ = harness.tick(after: 1)
         _ = harness.publish(.load(load(running: 4)))
         #expect(sequence(harness) == 1)
-        // One of eight slots: not enough.
+        // A change by one of eight slots is too small to publish.
         _ = harness.publish(.load(load(running: 5)))
         #expect(sequence(harness) == 1)
         _ = harness.tick(after: 5)
@@ -165,7 +165,7 @@ import Testing
         }
         #expect(harness.now.seconds(since: Instant(nanoseconds: 1_000_000_000)) == 11)
         #expect(harness.machine.view[harness.me]?.load == load(running: 4, waiting: 1))
-        // A quarter of the slots more: at once, but at most once a second.
+        // A change by a quarter of the slots is published at once, but at most once a second.
         _ = harness.tick(after: 1)
         _ = harness.publish(.load(load(running: 8)))
         #expect(sequence(harness) == 3)
@@ -186,7 +186,7 @@ import Testing
         for step in 0..<200 { network.script(.publish("s1", .catalog(catalog("m\(step)"))), .run(0.005)) }
         network.perform(.run(1))
         #expect(network.models(of: "s1", at: "s2") == ["m199"])
-        // Ten announcements to each of two, each with its answer, its records and their acknowledgement, and passed on.
+        // Ten announcements to each of two peers, each with a reply, records and an acknowledgement, plus forwarding.
         #expect(network.messages - before < 200)
     }
 

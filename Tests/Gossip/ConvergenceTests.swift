@@ -22,7 +22,7 @@ import Testing
                 network.models(of: "s1", at: "s0") == ["new", "newer"]
                     && network.models(of: "s1", at: "s2") == ["new", "newer"]
             })
-        // Announcement, answer, records: three times the latency of 5 ms.
+        // Announcement, reply and records: three times the latency of 5 ms.
         #expect(seconds <= 0.02)
     }
 
@@ -43,7 +43,7 @@ import Testing
         network.perform(.run(20))
         let before = network.bytes
         network.perform(.run(100))
-        // A summary of 16 bytes and an acknowledgement of 4, a round and a node.
+        // A 16-byte summary and a 4-byte acknowledgement per round and node.
         #expect(Double(network.bytes - before) / 100 / 20 < 40)
     }
 

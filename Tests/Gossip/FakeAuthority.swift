@@ -1,7 +1,7 @@
 import Foundation
 import Gossip
 
-/// Signs with a hash over a secret that follows from the signer's name. A token: name length, name, signature, JSON.
+/// Signs with a hash of a secret derived from the signer's name. A token is the name's length, the name, the signature and the JSON.
 struct FakeAuthority: RecordAuthority {
     var signer: NodeID
     /// Signs with a key that nobody certified.

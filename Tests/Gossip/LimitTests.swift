@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test func bytesPerOriginAreLimited() {
-        // A third of it for each kind.
+        // Each record kind gets a third of the limit.
         var harness = harness(0) { $0.bytesPerOrigin = 6144 }
         harness.introduce("x")
         let many = Catalog(models: (0..<30).map { Variant(id: "model-\($0)", state: .running, backend: "simulated") })

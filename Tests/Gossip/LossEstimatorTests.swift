@@ -47,7 +47,7 @@ import Testing
         _ = harness.receive(harness.item("n0", .identity(identity(of: node("n0"))), sequence: 2))
         #expect(harness.machine.nodes.state(of: hash) == (isLossy ? .suspect : .alive))
         guard isLossy else { return }
-        // It does not answer: back to the verdict, without another round of witnesses.
+        // The peer does not respond, so the verdict follows without another round of indirect probes.
         var ticks = 0
         while harness.machine.nodes.state(of: hash) == .suspect, ticks < 200 {
             _ = harness.tick(after: 0.1)

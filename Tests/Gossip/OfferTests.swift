@@ -3,7 +3,7 @@ import Gossip
 import Testing
 
 @Suite struct DirectOfferTests {
-    /// A dead node whose catalog lets others use its endpoints is kept for that, and no longer.
+    /// A dead node is retained longer, but not forever, if its catalog offers its endpoints to others.
     @Test func aNodeThatOffersItsEndpointsIsKeptLonger() throws {
         var settings = Settings()
         settings.deadAfterSeconds = 10

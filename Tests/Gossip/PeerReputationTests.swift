@@ -176,7 +176,7 @@ import Testing
         #expect(harness.machine.view.nodes.allSatisfy { $0.state == .alive })
     }
 
-    /// A known node is not down because someone says so in the message that brings its newer identity.
+    /// A claim that a node is down is ignored if the same message brings the node's newer identity.
     @Test func aClaimCannotCancelTheRefutationThatItCameWith() {
         var harness = harness("peer", "x")
         harness.now = harness.now.adding(seconds: 10)

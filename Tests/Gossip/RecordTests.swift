@@ -49,14 +49,14 @@ import Testing
         let first = harness.item("x", Self.body)
         _ = harness.receive(first)
         let opened = harness.machine.counters.recordsOpened
-        // The same bytes again are not even opened.
+        // Identical bytes are not verified again.
         _ = harness.receive(first)
         #expect(harness.machine.counters.recordsOpened == opened)
         #expect(harness.machine.counters.recordsKnown == 1)
-        // The same content signed again is no fault.
+        // The same content with a new signature is not a violation.
         _ = harness.receive(harness.item("x", Self.body, by: FakeAuthority(signer: node("x"), salt: 9)))
         #expect(harness.refusals(.equivocation) == 0)
-        // Other content is.
+        // Different content is a violation.
         let directives = harness.receive(harness.item("x", .identity(identity(of: node("x"), draining: true))))
         #expect(harness.refusals(.equivocation) == 1)
         #expect(directives.contains(.log(.refused(.equivocation, from: node("peer"), origin: node("x")))))

@@ -4,14 +4,14 @@ import Gossip
 enum Operation {
     case start(String, generation: UInt64? = nil, seeds: [String]? = nil)
     case publish(String, RecordBody)
-    /// kill -9: what is sent to it is refused at once.
+    /// Like `kill -9`: connections to the node are refused at once.
     case crash(String)
     case leave(String)
-    /// Nothing passes from the first to the second.
+    /// Drops all messages from the first node to the second.
     case cut(String, to: String)
     case partition([String], [String])
     case heal
-    /// Runs for so many virtual seconds.
+    /// Runs for this many virtual seconds.
     case run(Double)
     /// SIGSTOP: events are deferred until `resume`.
     case pause(String)
@@ -157,7 +157,7 @@ final class TestNetwork {
     }
 
     private func schedule(_ kind: Event.Kind, at: Instant) {
-        // Kept sorted; events of one moment in the order in which they were made.
+        // Events are sorted by time, and simultaneous ones by creation order.
         var low = 0
         var high = queue.count
         while low < high {

@@ -24,7 +24,7 @@ import Testing
         #expect(directives.contains(.changed(.forgotten(node("x")))))
         #expect(harness.machine.view[node("x")] == nil)
         #expect(harness.machine.view[node("y")]?.catalog != nil)
-        // Nobody is sent it any more either.
+        // Its records are no longer sent to peers either.
         let reply = harness.receive(.digest(mask: .max, [])).reply
         guard case .delta(let delta) = reply?.body else {
             Issue.record("no delta")

@@ -97,7 +97,7 @@ private let claims: [VouchedClaim] = [
 }
 
 @Test func aSiteCannotTurnAPersonIntoAServiceAccount() {
-    // Programs are not asked how they logged in.
+    // Client identities are exempt from login policies.
     let rule = AccessRule(policies: ["p9"], users: ["alice@anl.gov", "c1"])
     let claimed = edited { $0.isServiceAccount = true }
     for by in [vouching(["*"]), vouching(["anl.gov"])] {
@@ -105,7 +105,7 @@ private let claims: [VouchedClaim] = [
     }
     let clients = vouching(["clients.auth.globus.org"])
     #expect(rule.refusal(of: clients.seen(program), rule: "r", nowSeconds: 200) == nil)
-    // Its subject is in its name; another's is not.
+    // A client's subject must match its name.
     let other = edited(program) { $0.subject = "c2" }
     #expect(AccessRule(users: ["c2"]).refusal(of: clients.seen(other), rule: "r", nowSeconds: 200) != nil)
 }
@@ -125,10 +125,10 @@ private let claims: [VouchedClaim] = [
     #expect(!admits(AccessRule(groups: ["g1"]), effective))
     #expect(admits(AccessRule(users: ["static:ci@alpha"]), effective))
     #expect(admits(AccessRule(users: ["ci@alpha"]), effective))
-    // A site cannot speak for another's by its name.
+    // A site cannot claim another site's token by its name.
     let foreign = vouching(["*"]).seen(UserIdentity(staticToken: "ci@beta"))
     #expect(!admits(AccessRule(users: ["static:ci@beta", "ci@beta"]), foreign))
-    // Between nodes of one site it keeps its name, and nothing else.
+    // Between nodes of one site, a static token keeps only its name.
     #expect(vouching(["*"], own: true).seen(claimed) == UserIdentity(staticToken: "ci"))
 }
 

@@ -19,7 +19,7 @@ private let scenario = {
 }()
 
 @Suite struct SimulationReportTests {
-    @Test("one run")
+    @Test("a single run")
     func run() {
         let held = RunReport(scenario: scenario, outcome: outcome(7, seconds: 1.23456))
         #expect(
@@ -37,7 +37,7 @@ private let scenario = {
                 + #""figures":[{"name":"bytes","value":1234.5,"unit":"B/s"}]}"# + "\n")
     }
 
-    @Test("a run that failed")
+    @Test("a failed run")
     func failed() {
         let failure = Failure(kind: .expectation(0), text: "expected it", step: 4, seconds: 33.25)
         let report = RunReport(scenario: scenario, outcome: outcome(7, seconds: nil, failure: failure))
@@ -46,7 +46,7 @@ private let scenario = {
         #expect(failure.line(seed: 7) == "expected it; step 4, 33.3 s, seed 7")
     }
 
-    @Test("many seeds")
+    @Test("several seeds")
     func seeds() {
         let failure = Failure(kind: .resurrected, text: "a ghost", step: nil, seconds: 3)
         let outcomes = [outcome(4, seconds: 1), outcome(5, seconds: nil, failure: failure), outcome(6, seconds: 3)]

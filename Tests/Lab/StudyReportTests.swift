@@ -25,7 +25,7 @@ import Testing
         return StudyReport(table: StudyTable(study, [[oracle], [other]]), range: SeedRange(first: 1, last: 5))
     }
 
-    @Test("for people")
+    @Test("as text")
     func text() {
         let report = Self.report(atMost: 1.4)
         #expect(
@@ -45,7 +45,7 @@ import Testing
         #expect(Self.report(atMost: 1.5).failure == nil)
     }
 
-    @Test("for programs")
+    @Test("as JSON")
     func json() {
         let json = Self.report(atMost: 1.5).json
         #expect(

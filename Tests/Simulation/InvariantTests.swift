@@ -34,7 +34,7 @@ import Testing
         let dead = observation(7, .dead, endedGeneration: 7)
         #expect(world.checkObservation(0, 1, dead, observation(7, state, endedGeneration: 7))?.kind == .resurrected)
         #expect(world.checkObservation(0, 1, dead, observation(8, state, endedGeneration: 7)) == nil)
-        // Forgotten, and back.
+        // A node that was forgotten and has returned.
         var forgotten = ObservedNode()
         forgotten.endedGeneration = 7
         #expect(world.checkObservation(0, 1, forgotten, observation(6, state))?.kind == .resurrected)

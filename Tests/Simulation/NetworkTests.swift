@@ -42,7 +42,7 @@ import Testing
         #expect(times.allSatisfy { $0.isFinite })
         let late = times.filter { $0 > 0.2 }.count
         #expect((140...260).contains(late))
-        // Twice lost: 0.2 and 0.4 s.
+        // Two losses add 0.2 and 0.4 s.
         #expect((8...40).contains(times.filter { $0 > 0.6 }.count))
     }
 
@@ -84,7 +84,7 @@ import Testing
         #expect(!use(122, dialer: 2))
         links.close(0, 1)
         #expect(!use(123, dialer: 2))
-        // The way back is a connection of its own.
+        // The reverse direction uses a separate connection.
         let wayBack = links.use(1, 0, dialer: 1, listener: 2, now: 123, keptFor: 60)
         #expect(!wayBack)
     }

@@ -23,7 +23,7 @@ import Testing
     }
 
     @Test func repairsAreRemovedWithTheirFaults() throws {
-        // Nothing is wrong but that it takes a second too long.
+        // The only failure is that convergence misses its deadline.
         let scenario = Scenario.idle(4, seconds: 60).naming(1, 2).doing(
             Step(at: 5, .publish("n2", .catalog, mark: nil)),
             Step(at: 10, .partition(["n1", "n2"])), Step(at: 12, .pause("n1")), Step(at: 20, .resume("n1")),

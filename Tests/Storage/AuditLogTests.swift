@@ -8,7 +8,7 @@ import Trust
 
 @testable import Storage
 
-/// One thread for the databases of all these tests, as a node has one.
+/// One storage thread for all these tests, as in a node.
 private let thread: StorageThread = {
     let thread = StorageThread()
     try? thread.start()
@@ -36,7 +36,7 @@ private func check(_ folder: Folder, _ witnessed: [ChainHead] = []) throws -> Au
     try AuditVerification.check(directory: folder.path, witnessed: witnessed)
 }
 
-/// Why SQLite does not run a statement; nil if it does.
+/// SQLite's error for a statement, or nil if it runs.
 private func refusal(of sql: String, _ folder: Folder) -> String? {
     do throws(StorageError) {
         try Database(path: "\(folder.path)/\(AuditFile.name)", creates: false).execute(sql)
@@ -44,7 +44,7 @@ private func refusal(of sql: String, _ folder: Folder) -> String? {
     } catch { return error.message }
 }
 
-/// Changes a file behind the log's back, as somebody with the file could.
+/// Tampers with a log file directly, as an attacker with file access could.
 private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.name) throws {
     let path = "\(folder.path)/\(file)"
     try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: path)
@@ -144,7 +144,7 @@ func tamperingIsDetected(_ sql: String, _ sequence: UInt64, _ expected: String) 
     await log.flush()
     let entries = try await log.entries(after: 0, limit: 100)
     let witnessed = entries.filter { [4, 10].contains($0.sequence) }.map { ChainHead(sequence: $0.sequence, hash: $0.hash) }
-    // Somebody who knows how hashes are made leaves out what was number 3.
+    // An attacker removes entry 3 and recomputes the hashes.
     var previous = AuditChain.genesis(federation: "tests", site: "alpha", node: "a1")
     var forged: [AuditEntry] = []
     for entry in entries where entry.sequence != 3 {
@@ -184,10 +184,10 @@ func tamperingIsDetected(_ sql: String, _ sequence: UInt64, _ expected: String) 
     #expect(try await log.witnesses(site: "beta", node: nil).count == 1, "witnesses go along")
     let report = try check(folder, [log.head])
     #expect(report.fault == nil && report.start.sequence == oldest.first - 1)
-    // And again after a start.
+    // The same holds after a restart.
     let next = try open(folder, settings: settings)
     #expect(next.head == log.head)
-    // A file between is altered.
+    // An archive in the middle is altered.
     let path = AuditArchive.list(folder.path)[1].path
     try alter(
         folder, "UPDATE entries SET actor = 'x' WHERE sequence % 10 = 5", file: String(path.split(separator: "/").last ?? "")
@@ -204,7 +204,7 @@ func tamperingIsDetected(_ sql: String, _ sequence: UInt64, _ expected: String) 
         for index in 1...4 { log.record(.policy, actor: "ops", detail: "\(index)") }
         await log.flush()
     }
-    // After the old file was set aside, and before the new one took its place.
+    // Simulate a crash after the old file was archived, but before the new one replaced it.
     let database = try Database(path: "\(folder.path)/\(AuditFile.name)", creates: false)
     try database.execute("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA journal_mode=DELETE")
     try FileManager.default.moveItem(
@@ -244,7 +244,7 @@ func tamperingIsDetected(_ sql: String, _ sequence: UInt64, _ expected: String) 
     let folder = try Folder()
     let recorder = Recorder()
     let log = try open(folder, recorder)
-    // The storage's thread is held, so that nothing is written meanwhile.
+    // Block the storage thread, so that nothing is written meanwhile.
     let gate = ThreadGate()
     let blocker = ThreadBlocker(thread: thread)
     let held = Task { await blocker.hold(gate) }
@@ -283,7 +283,7 @@ extension SHA256Digest {
     }
 }
 
-/// Holds a thread until it is opened.
+/// Blocks a thread until it is opened.
 final class ThreadGate: Sendable {
     private let isHeld = Atomic<Bool>(false)
     private let isOpen = Atomic<Bool>(false)

@@ -48,7 +48,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         var left: [String] = []
         for id in ["a", "b", "c", "d", "e"] where try await store.find(id, now: 1_000_000) != nil { left.append(id) }
         #expect(left == ["b", "c", "d", "e"])
-        // The oldest make room for a large one, and one that is larger than all that the user may have is not kept.
+        // The oldest responses are evicted for a large one. A response larger than the user's whole limit is not stored.
         #expect(try await store.save(response("f", text: String(repeating: "x", count: 997)), now: 1_000_000))
         #expect(try await store.find("d", now: 1_000_000) == nil)
         #expect(try await store.save(response("g", text: String(repeating: "x", count: 999)), now: 1_000_000) == false)

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Storage
 
-/// The numbers are those of `stat -f -c %t` there.
+/// The magic numbers are those that `stat -f -c %t` prints on these file systems.
 @Test(arguments: [
     (0x6969, "NFS"), (0x0bd0_0bd0, "Lustre"), (0x4750_4653, "GPFS"), (0x1983_0326, "BeeGFS"), (0xff53_4d42, "SMB"),
     (0xfe53_4d42, "SMB"), (0x5346_414f, "AFS"), (0x00c3_6400, "Ceph"),

@@ -6,7 +6,7 @@ import Testing
 struct StatementReuseTests {
     private let tables = ["CREATE TABLE fruit (number INTEGER PRIMARY KEY, name TEXT, colour TEXT, weight INTEGER)"]
 
-    /// Rows whose texts are short, long, empty, absent or hold a zero, each beside the others.
+    /// Covers all combinations of short, long, empty and null texts, and texts with a NUL byte.
     @Test func rowsAreReadBackAsTheyWereWritten() throws {
         let folder = try Folder()
         let database = try DatabaseFile.open(folder.file, migrations: tables, nowSeconds: 1)
@@ -56,7 +56,7 @@ struct StatementReuseTests {
             }
             #expect(found == [1, 2, 3, 2, 3, 3])
         }
-        // What was bound for one use is forgotten before the next.
+        // Bindings are cleared between uses.
         var unbound = try database.statement(sql)
         #expect(try !unbound.step())
     }

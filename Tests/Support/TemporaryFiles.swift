@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
 
-/// Files of a test, removed with it.
+/// A temporary directory for a test's files, removed on deinit.
 public final class TemporaryDirectory {
     public let path: String
 
@@ -13,7 +13,7 @@ public final class TemporaryDirectory {
 
     public struct Unusable: Error { var code: Int32 }
 
-    /// Writes a file and gives its path.
+    /// Writes a file and returns its path.
     public func write(_ name: String, _ text: String) throws -> String {
         let file = "\(path)/\(name)"
         let descriptor = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
@@ -37,7 +37,7 @@ public final class TemporaryDirectory {
     }
 }
 
-/// A folder of one test, gone with it.
+/// A temporary folder, removed on deinit.
 public final class Folder {
     public let path: String
 

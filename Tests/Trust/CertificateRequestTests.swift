@@ -24,7 +24,7 @@ import Testing
         #expect(request.publicKey.subjectPublicKeyInfo == (try key.publicKey().subjectPublicKeyInfo))
     }
 
-    /// Any bit changed breaks the signature, or the form.
+    /// Flipping any bit breaks the signature or the encoding.
     @Test func aChangedRequestIsRefused() {
         for index in stride(from: 0, to: request.der.count, by: 3) {
             var changed = request.der

@@ -38,7 +38,7 @@ import Testing
         }
     }
 
-    /// Any one bit changed: refused, or a certificate whose signature no longer holds; never a crash.
+    /// With any one bit flipped, the certificate is rejected or its signature fails. It never crashes.
     @Test func flippedBits() throws {
         let key = try PrivateKey.generate()
         let root = try CertificateBuilder.authority("root", from: 0, until: 2_000_000_000).sign(

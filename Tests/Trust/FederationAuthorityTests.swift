@@ -99,7 +99,7 @@ import Testing
         }
     }
 
-    /// Names that would smuggle in others, or none at all.
+    /// Names that are empty or would inject other names.
     @Test(
         arguments: [
             (["localhost,URI:spiffe://demo/site/x/node/y"], []), ([""], []), (["a b"], []), (["*.example.org"], []),
@@ -156,7 +156,7 @@ import Testing
         let first = try created.issuer.sign(admission, now: now)
         #expect(try ledger.take(first, now: now)?.body == admission)
         let serial = try #require(ledger.held.first { $0.statement.subject == "admission/alpha" }).statement.serial
-        // In the same second, and after the clock was set back, a statement still replaces the one before.
+        // A statement replaces the previous one even in the same second, or after the clock was set back.
         let later = try created.issuer.sign(
             .admission(Admission(site: "alpha", domains: [], nodes: 1)), now: now - 100, previous: serial)
         #expect(try ledger.take(later, now: now) != nil)
@@ -255,7 +255,7 @@ import Testing
         #expect(try FederationAuthority.load(directory: directory).federation == "demo")
     }
 
-    /// A key that OpenSSL finds by a URI: the same way leads to PKCS #11.
+    /// OpenSSL loads the key from a URI, as it does for PKCS #11.
     @Test func aRootKeyBehindAStoreURI() throws {
         let passphrase = Array("correct horse".utf8)
         let path = scratch.path + "/held.key"

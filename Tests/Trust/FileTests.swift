@@ -27,7 +27,7 @@ import Trust
         #expect(throws: TrustError.self) { try SecretFile.read(path) }
     }
 
-    /// A file written again over one with a wider mode does not keep that mode.
+    /// Replacing a file does not inherit its wider permissions.
     @Test func modeIsNarrowedWhenReplaced() throws {
         let path = try scratch.write("secret", [1], mode: 0o666)
         try SecretFile.write(path, [2])

@@ -55,7 +55,7 @@ import Testing
         #expect(throws: TrustError.self) { try JWS.verify(try JWS.parse(other, maxBytes: 1024), key: key) }
     }
 
-    /// Each byte of a token matters: changed, it is refused or its signature fails.
+    /// Changing any byte of a token makes it invalid or breaks its signature.
     @Test func everyByteIsSigned() throws {
         let token = try Self.token()
         let key = try Self.key.get().publicKey()
@@ -121,7 +121,7 @@ import Testing
         #expect(error?.code == .malformedToken)
     }
 
-    /// Other spellings of the same bytes: a token has one spelling alone.
+    /// A token has only one valid encoding.
     @Test func otherSpellingsRefused() throws {
         let parts = try #require(String(validating: Self.token(), as: UTF8.self)).split(separator: ".").map(String.init)
         let last = try #require(parts[2].last)

@@ -39,7 +39,7 @@ import Testing
         }
     }
 
-    /// Zeros and lengths other than 64 (r = s = 0 passed in a known flaw of others, CVE-2022-21449).
+    /// All-zero signatures and lengths other than 64. Other libraries have accepted r = s = 0 (CVE-2022-21449).
     @Test(arguments: [0, 1, 63, 64, 65, 72, 128])
     func degenerateSignatures(count: Int) throws {
         let publicKey = try PrivateKey.generate().publicKey()
@@ -47,7 +47,7 @@ import Testing
         #expect(!publicKey.verifiesES256([UInt8](repeating: 0xff, count: count), over: [1]))
     }
 
-    /// r and s keep their width when they begin with zeros: about one in 128 does.
+    /// r and s keep their width despite leading zeros, which about one signature in 128 has.
     @Test func shortHalvesArePadded() throws {
         let key = try PrivateKey.generate()
         let publicKey = try key.publicKey()
@@ -122,7 +122,7 @@ import Testing
         #expect(try edwardsKey().publicKey().kind == .other("ED25519"))
     }
 
-    /// The tests' own process is not under FIPS: Tests/Mesh/test_fips.py runs the program under it.
+    /// The test process does not run in FIPS mode. Tests/Mesh/test_fips.py covers that mode.
     @Test func fipsIsOffByDefault() {
         #expect(!FIPS.isOn && FIPS.module == nil)
     }

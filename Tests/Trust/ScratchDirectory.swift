@@ -1,6 +1,6 @@
 import Glibc
 
-/// A directory of one test, removed with it.
+/// A temporary directory, removed on deinit.
 final class ScratchDirectory {
     let path: String
 

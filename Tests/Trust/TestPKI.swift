@@ -14,11 +14,11 @@ struct TestPKI: Sendable {
     static let uri = "spiffe://demo/site/alpha/node/a1"
     static let shared = Result { try TestPKI() }
 
-    /// The federation's authority, with room for issuers below it.
+    /// The federation's root, whose path length allows intermediate issuers.
     let root: Signer
     /// Another authority of exactly the same name.
     let stranger: Signer
-    /// The own root of site gamma, and that of the linked federation `friends`.
+    /// The roots of site gamma and of the linked federation `friends`.
     let siteRoot: Signer
     let friend: Signer
     let nodeKey: PrivateKey

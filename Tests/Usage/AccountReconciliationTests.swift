@@ -168,7 +168,7 @@ extension AccountStore {
         #expect(siteBatch.inputTokens == 10 && siteBatch.outputTokens == 900)
     }
 
-    @Test("A file cannot have taken more than servers can read since it began", arguments: [true, false])
+    @Test("A site batch's usage is limited to what servers could have processed since it began", arguments: [true, false])
     func siteBatchUsageHasAnUpperBound(isReported: Bool) async throws {
         let pair = try Pair()
         let id = "sitebatch_b_b1_1"
@@ -212,7 +212,9 @@ extension AccountStore {
         #expect(rows.map(\.project) == ["climate", "climate"] && rows.map(\.at) == [local.at, local.at])
     }
 
-    @Test("While a node was down nothing came to it", arguments: [(UInt64(0), true), (2, false), (60, false), (119, false)])
+    @Test(
+        "Requests reported for a time when the node was down are disputed",
+        arguments: [(UInt64(0), true), (2, false), (60, false), (119, false)])
     func requestsDuringDowntimeAreDisputed(minutes: UInt64, isAdopted: Bool) async throws {
         let pair = try Pair()
         try await pair.a.extendSpan(now: noon + 900)
@@ -223,7 +225,7 @@ extension AccountStore {
         #expect(try await restarted.all().count == (isAdopted ? 1 : 0))
     }
 
-    /// A node that runs but cannot write loses rows all the while.
+    /// A running node that cannot write may lose rows at any time.
     @Test func rowsLostToWriteFailuresAreAdopted() async throws {
         let pair = try Pair()
         try await pair.a.save([row("first")], now: noon + 2000)
@@ -246,7 +248,7 @@ extension AccountStore {
         #expect(try await pair.b.disputes(limit: 9).count == 1)
     }
 
-    /// A peer that keeps replying "later", or claims to have forgotten a recent request, denies it.
+    /// A peer that keeps replying "later", or claims to have forgotten a recent request, is treated as denying it.
     @Test(arguments: [ReconciliationReply.Verdict.later, .forgotten], [true, false])
     func anImplausibleLaterOrForgottenReplyIsDisputed(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
         let pair = try Pair()

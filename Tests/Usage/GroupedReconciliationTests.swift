@@ -174,7 +174,7 @@ extension AccountStore {
         return record
     }
 
-    /// What one node writes about a request.
+    /// The rows that one node records for a request.
     private static func copies(of record: AccountRow, side: Int, _ random: inout SplitMix64) -> [AccountRow] {
         var copy = record
         if record.outputTokens % 30 == side { copy.project = "climate" }

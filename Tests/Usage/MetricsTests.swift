@@ -5,7 +5,7 @@ import Testing
 @testable import Routing
 @testable import Usage
 
-@Suite("Metrics of requests")
+@Suite("Request metrics")
 struct MetricsTests {
     private static let me = NodeID(site: "a", node: "a1")
     private static let other = NodeID(site: "b", node: "b1")
@@ -30,7 +30,7 @@ struct MetricsTests {
         return page.document.split(separator: "\n")
     }
 
-    @Test("A request counts where it came to and where it ran")
+    @Test("A request is counted at its entry node and at its serving node")
     func sides() {
         let metrics = ModelMetrics(me: Self.me)
         metrics.take([account("home")])
@@ -48,7 +48,7 @@ struct MetricsTests {
         #expect(!lines.contains { $0.hasPrefix("vllm:prompt_tokens_total{model_name=\"away\"") })
     }
 
-    @Test("An answer that two sites gave is one request, with the tokens of both")
+    @Test("A response continued at a second site is one request, with the tokens of both")
     func parts() {
         let metrics = ModelMetrics(me: Self.me)
         let first = account("m") { ($0.wasContinued, $0.outcome) = (true, .interrupted) }
@@ -61,7 +61,7 @@ struct MetricsTests {
         #expect(output.count == 2 && output.allSatisfy { $0.hasSuffix(" 5") })
     }
 
-    @Test("However many models other sites name, there are so many series")
+    @Test("The number of series is bounded, however many models other sites name")
     func limit() {
         let metrics = ModelMetrics(me: Self.me)
         for number in 0..<1000 { metrics.take([account("m\(number)", server: Self.other)]) }

@@ -83,7 +83,7 @@ extension String {
         #expect(try await store.find(requestID: "req_26", entry: "a/a1") != nil)
     }
 
-    /// Earlier versions wrote a row for each request: what they wrote is found, joined with what is written now, and purged.
+    /// Earlier versions wrote one row per request. Those rows are found, merged with new ones, and purged.
     @Test func readsRowsOfEarlierVersions() async throws {
         let folder = try Folder()
         do {

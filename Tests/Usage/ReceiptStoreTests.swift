@@ -103,7 +103,7 @@ private func ids(_ texts: [String]) -> [String] { texts.map { String($0.dropFirs
         // The count does not drift: there is room for as many as before.
         try await store.save((401...700).map { row($0, at: 31 * day) }, now: 31 * day)
         #expect(try await stored().count == 100)
-        // A limit that was lowered holds from the next start.
+        // A lowered limit applies from the next start.
         let few = ReceiptStore.Limits(count: 10, bytes: 50_000, days: 10)
         let second = try ReceiptStore.open(path, thread: thread, limits: few, now: 31 * day)
         #expect(

@@ -88,7 +88,7 @@ import Testing
             #expect(read.decision?.replaysTheSame == true && read.decision?.steps.count == 2)
             #expect(try await store.find(requestID: receipt.requestID) == text)
         }
-        // Later ids are above all of them, whatever the clock says.
+        // New ids are higher than all stored ones, regardless of the clock.
         #expect(ring.latest(1).oldest > receipts.keys.max() ?? .max)
         var filter = ReceiptStore.Filter()
         filter.reason = "failover"
@@ -112,7 +112,7 @@ import Testing
         #expect(stored == ReceiptWriter.burst)
         #expect(ring.size.count == ReceiptConfiguration().recentCount)
         #expect(lines.count == 1 && lines[0].contains("receipts exceeded the write limit"), "\(lines)")
-        // As time goes by there is room for more.
+        // The allowance refills over time.
         recorder.now.add(2_000_000_000, ordering: .relaxed)
         for _ in 0..<300 {
             _ = ring.add(TrailSlot(one))
@@ -125,7 +125,7 @@ import Testing
     /// Requests continue, and the queue stays bounded.
     @Test func aHungDiskDoesNotBlockRequests() throws {
         let directory = try TemporaryDirectory()
-        // Its thread does not run.
+        // The storage thread is never started.
         let (ring, writer) = ReceiptWriter.open(
             ReceiptConfiguration(), directory: directory.path, choice: choice, thread: StorageThread(), log: log)
         let one = trail(5)

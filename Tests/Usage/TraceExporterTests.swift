@@ -5,14 +5,14 @@ import Testing
 @testable import Routing
 @testable import Usage
 
-@Suite("Traces on their way")
+@Suite("Trace export")
 struct TraceExporterTests {
     private func trace(spans count: Int) -> RecordedTrace {
         let spans = (1...count).map { TraceSpan("try", id: UInt64($0), parent: 0, startedAt: 1, ended: 2) }
         return RecordedTrace(traceID: "0af7651916cd43dd8448eb211c80319c", spans: spans, epoch: 0)
     }
 
-    @Test("While nobody takes them, so many are held, and the others counted")
+    @Test("While the collector is down, a bounded number of traces is buffered and the rest are counted as dropped")
     func limit() throws {
         let exporter = try TraceExporter(
             TracingConfiguration(endpoint: "http://127.0.0.1:1"), of: NodeID(site: "a", node: "a1"), federation: "f"
@@ -27,7 +27,7 @@ struct TraceExporterTests {
     }
 
     @Test(
-        "Without a path, traces go where OTLP has them",
+        "An endpoint without a path uses OTLP's default path",
         arguments: [
             ("http://h:4318", "http://h:4318/v1/traces"), ("http://h:4318/", "http://h:4318/v1/traces"),
             ("https://h/otlp/v1/traces", "https://h/otlp/v1/traces"),

@@ -4,7 +4,7 @@ import Trust
 
 @testable import Usage
 
-@Suite("Fields sent with traces")
+@Suite("Trace export headers")
 struct TraceHeadersTests {
     private func read(_ text: String) throws -> [String] {
         let path = NSTemporaryDirectory() + "trace-headers-\(UUID().uuidString)"
@@ -13,7 +13,7 @@ struct TraceHeadersTests {
         return try TraceHeaders(file: path).fields.map { "\($0.name)=\($0.value)" }
     }
 
-    @Test("A line each")
+    @Test("Reads one header per line")
     func valid() throws {
         #expect(
             try read("Authorization: Basic a:b\n\nX-Scope-OrgID:tenant\r\n") == [
@@ -23,14 +23,14 @@ struct TraceHeadersTests {
     }
 
     @Test(
-        "What is none is said by its line, not by what it holds",
+        "The error for an invalid line does not reveal its contents",
         arguments: ["secret", "a: 1\nsecret\n", "a b: secret", "a:"])
     func invalid(text: String) {
         let error = #expect(throws: TrustError.self) { try read(text) }
         #expect(error.map { "\($0)".contains("Name: value") && !"\($0)".contains("secret") } == true)
     }
 
-    @Test("More lines than a few are refused")
+    @Test("Too many lines are rejected")
     func limit() {
         let line = "a: 1\n"
         #expect(throws: Never.self) { try read(String(repeating: line, count: TraceHeaders.maxLines)) }

@@ -8,7 +8,7 @@ import Transport
 struct GlobusAuthTests {
     typealias Harness = GlobusHarness
 
-    @Test("a user's token, with all that can be included")
+    @Test("introspects a user's token with all optional fields")
     func active() async throws {
         try await Harness.run { harness in
             let reply = try await harness.introspect(
@@ -35,7 +35,7 @@ struct GlobusAuthTests {
         }
     }
 
-    @Test("what was not asked for is not told")
+    @Test("omits fields that were not requested")
     func plain() async throws {
         try await Harness.run { harness in
             let reply = try await harness.introspect("Ag-alice")
@@ -47,7 +47,7 @@ struct GlobusAuthTests {
         }
     }
 
-    @Test("tokens that are not active", arguments: ["Ag-expired", "Ag-nobody", ""])
+    @Test("inactive tokens", arguments: ["Ag-expired", "Ag-nobody", ""])
     func inactive(_ token: String) async throws {
         try await Harness.run { harness in
             let response = try await harness.form("/v2/oauth2/token/introspect", [("token", token)])
@@ -56,7 +56,7 @@ struct GlobusAuthTests {
         }
     }
 
-    @Test("another resource server sees nothing, a revoked token is gone")
+    @Test("a token is inactive for another resource server, and after revocation")
     func foreignAndRevoked() async throws {
         try await Harness.run { harness in
             #expect(try await harness.introspect("Ag-alice", as: Harness.asNode) == ["active": false])
@@ -71,7 +71,7 @@ struct GlobusAuthTests {
     }
 
     @Test(
-        "clients that are not let in",
+        "rejects unauthorized clients",
         arguments: [
             Harness.basic(Harness.gateway, "wrong"), Harness.basic("nobody", "gateway-secret"),
             Harness.basic(Harness.native, ""), "Basic !!!", "Bearer Ag-alice", nil,
@@ -86,7 +86,7 @@ struct GlobusAuthTests {
         }
     }
 
-    @Test("client credentials: one object, the other servers' tokens inside")
+    @Test("client credentials return one object that contains the other servers' tokens")
     func clientCredentials() async throws {
         try await Harness.run { harness in
             let compute = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
@@ -118,7 +118,7 @@ struct GlobusAuthTests {
         }
     }
 
-    @Test("dependent tokens are an array; Groups tells memberships by status")
+    @Test("dependent tokens are an array; Groups lists memberships by status")
     func groups() async throws {
         try await Harness.run { harness in
             let grant = ("grant_type", "urn:globus:auth:grant_type:dependent_token")

@@ -23,7 +23,7 @@ struct GlobusComputeTests {
     }
 
     @Test(
-        "a function in each form runs and returns",
+        "runs a function in each serialization format",
         arguments: [
             (GlobusCompute.packed("st\nf:\(source)"), true), (GlobusCompute.packed(pickledSource("f", source)), true),
             (source, false),
@@ -43,7 +43,7 @@ struct GlobusComputeTests {
         }
     }
 
-    @Test("a registered function is told as it was, and is gone when deleted")
+    @Test("a registered function can be read back and deleted")
     func functions() async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -61,7 +61,7 @@ struct GlobusComputeTests {
     }
 
     @Test(
-        "how failures are told",
+        "reports task failures",
         arguments: [
             (
                 "def f():\n    raise Exception('API request failed with status code: 404\\nResponse text: {}')\n",
@@ -85,7 +85,7 @@ struct GlobusComputeTests {
     }
 
     @Test(
-        "what each release of the agent understands",
+        "each agent version accepts only its own serialization formats",
         arguments: [
             ([2, 28, 0], false, "Invalid header: st"), ([2, 28, 0], true, "00\n"), ([3, 3, 0], false, "00\n"),
             ([3, 6, 0], false, "11\n"), ([4, 19, 0], true, "11\n"),
@@ -102,7 +102,7 @@ struct GlobusComputeTests {
         }
     }
 
-    @Test("the second serializer is tried where the first cannot")
+    @Test("falls back to the second serializer")
     func secondSerializer() async throws {
         try await Harness.run { harness in
             let both: WireValue = [
@@ -123,7 +123,7 @@ struct GlobusComputeTests {
         ("GET", "/v2/taskgroup/x"),
     ]
 
-    @Test("no route answers without a good token for Compute", arguments: 0..<routes.count)
+    @Test("every route requires a valid Compute token", arguments: 0..<routes.count)
     func unauthenticated(_ index: Int) async throws {
         let (method, path) = Self.routes[index]
         try await Harness.run { harness in
@@ -137,7 +137,7 @@ struct GlobusComputeTests {
         }
     }
 
-    @Test("a token that is too old")
+    @Test("rejects a token that is too old")
     func expired() async throws {
         try await Harness.run({ $0.tokenSeconds = 0 }) { harness in
             let token = try await harness.computeToken()
@@ -146,7 +146,7 @@ struct GlobusComputeTests {
     }
 
     @Test(
-        "what is not there",
+        "unknown resources return 404",
         arguments: [
             ("/v2/endpoints/x", "ENDPOINT_NOT_FOUND"), ("/v2/endpoints/x/status", "ENDPOINT_NOT_FOUND"),
             ("/v3/endpoints/x/allowed_functions", "ENDPOINT_NOT_FOUND"), ("/v2/functions/x", "FUNCTION_NOT_FOUND"),
@@ -161,7 +161,7 @@ struct GlobusComputeTests {
         }
     }
 
-    @Test("endpoints tell what their kind of agent tells")
+    @Test("an endpoint's status depends on its kind of agent")
     func endpoints() async throws {
         try await Harness.run({
             var core = $0.endpoints[0]

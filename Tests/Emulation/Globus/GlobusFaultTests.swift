@@ -4,11 +4,11 @@ import Transport
 
 @testable import Emulation
 
-@Suite("Faults on demand, log and state of the emulation of Globus")
+@Suite("Fault injection, log and state of the Globus emulation")
 struct GlobusFaultTests {
     typealias Harness = GlobusHarness
 
-    @Test("a status, so many times, for the route and client named")
+    @Test("injects a status a given number of times, for one route and client")
     func status() async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -27,7 +27,7 @@ struct GlobusFaultTests {
         }
     }
 
-    @Test("connections cut before and after the request is handled", arguments: [("closeBefore", 0), ("closeAfter", 1)])
+    @Test("closes connections before or after the request is handled", arguments: [("closeBefore", 0), ("closeAfter", 1)])
     func cut(_ fault: String, _ submitted: Int) async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -65,7 +65,7 @@ struct GlobusFaultTests {
         }
     }
 
-    @Test("services that are down do not answer; clearing brings them back", arguments: ["auth", "groups", "compute"])
+    @Test("services that are down do not respond until the fault is cleared", arguments: ["auth", "groups", "compute"])
     func down(_ service: String) async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -87,7 +87,7 @@ struct GlobusFaultTests {
         }
     }
 
-    @Test("a delay")
+    @Test("injects a delay")
     func delay() async throws {
         try await Harness.run { harness in
             try await harness.fault(["match": ["route": "introspect"], "delaySeconds": WireValue(0.2)])
@@ -98,7 +98,7 @@ struct GlobusFaultTests {
         }
     }
 
-    @Test("the log tells who asked what, and no secrets")
+    @Test("the log records clients and requests, but no secrets")
     func log() async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -120,7 +120,7 @@ struct GlobusFaultTests {
     }
 
     @Test(
-        "faults that cannot be made",
+        "rejects invalid faults",
         arguments: [
             "{\"status\": 9}", "{\"unknown\": 1}", "{\"match\": {\"route\": \"none\"}}", "{\"down\": [\"all\"]}", "{",
             "{\"endpoint\": \"none\", \"state\": \"offline\"}", "{\"times\": 0}", "[1]",

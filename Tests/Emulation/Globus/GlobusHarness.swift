@@ -5,7 +5,7 @@ import Trust
 
 @testable import Emulation
 
-/// An emulation of Globus and a client, each on a loop of its own.
+/// A Globus emulation and a client, each on its own event loop.
 struct GlobusHarness {
     static let gateway = "11111111-1111-4111-8111-111111111111"
     static let node = "22222222-2222-4222-8222-222222222222"
@@ -35,7 +35,7 @@ struct GlobusHarness {
         client.stop()
     }
 
-    /// Runs a test with an emulation that ends with it.
+    /// Runs a test with an emulation, and stops it afterwards.
     static func run(
         _ change: (inout GlobusEmulationSettings) -> Void = { _ in }, _ body: (GlobusHarness) async throws -> Void
     ) async throws {
@@ -155,7 +155,7 @@ struct GlobusHarness {
         return try #require(try response.json["function_uuid"]?.text)
     }
 
-    /// The arguments of a task, packed, both as JSON.
+    /// A task's positional and keyword arguments, serialized as JSON.
     static func arguments(_ arguments: String = "[]") -> WireValue {
         .string(GlobusCompute.packed("11\n" + arguments) + GlobusCompute.packed("11\n{}"))
     }
@@ -183,7 +183,7 @@ struct GlobusHarness {
         }
     }
 
-    /// Registers, submits, waits.
+    /// Registers a function, submits a task and waits for its outcome.
     func call(_ source: String, _ arguments: String = "[]", serializers: WireValue? = json) async throws -> WireValue {
         let token = try await computeToken()
         let function = try await register(source: source, token)

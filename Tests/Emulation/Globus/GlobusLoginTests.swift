@@ -34,7 +34,7 @@ struct GlobusLoginTests {
         [("grant_type", "authorization_code"), ("code", code), ("redirect_uri", redirect)]
     }
 
-    @Test("a native application: a code by redirect, tokens with PKCE, renewal, whose they are")
+    @Test("native application: redirect with a code, PKCE exchange, refresh and token owner")
     func native() async throws {
         try await Harness.run { harness in
             let login = try await harness.send(
@@ -64,12 +64,12 @@ struct GlobusLoginTests {
             #expect(try await harness.form("/v2/oauth2/token", renewal).status == 400, "another client's")
             _ = try await harness.form("/v2/oauth2/token/revoke", [("token", refresh)] + clientField, as: nil)
             #expect(try await harness.form("/v2/oauth2/token", renewal + clientField, as: nil).status == 400)
-            // A code is good once.
+            // A code can be used only once.
             #expect(try await harness.form("/v2/oauth2/token", exchange, as: nil).status == 400)
         }
     }
 
-    @Test("a code that is shown")
+    @Test("the code can be displayed instead of redirected")
     func displayedCode() async throws {
         try await Harness.run { harness in
             let redirect = "https://auth.globus.org/v2/web/auth-code"
@@ -85,7 +85,7 @@ struct GlobusLoginTests {
         }
     }
 
-    @Test("a web application shows its secret")
+    @Test("a web application authenticates with its secret")
     func confidential() async throws {
         try await Harness.run { harness in
             let login = try await harness.send("GET", Self.authorize(Harness.gateway))
@@ -99,7 +99,7 @@ struct GlobusLoginTests {
     }
 
     @Test(
-        "exchanges that are refused",
+        "rejects invalid code exchanges",
         arguments: [
             [("code_verifier", String(Harness.verifier.reversed()))], [("code_verifier", "short")], [],
             [("code_verifier", Harness.challenge)],
@@ -119,7 +119,7 @@ struct GlobusLoginTests {
     }
 
     @Test(
-        "logins that are refused, by redirect",
+        "rejects invalid logins with a redirect",
         arguments: [
             ([], "invalid_request"), ([("code_challenge", Harness.challenge)], "invalid_request"),
             ([("code_challenge", Harness.challenge), ("code_challenge_method", "plain")], "invalid_request"),
@@ -133,7 +133,7 @@ struct GlobusLoginTests {
         }
     }
 
-    @Test("a redirect that is not the client's is never followed")
+    @Test("never redirects to a URL that the client has not registered")
     func badRedirect() async throws {
         try await Harness.run { harness in
             for (client, redirect) in [

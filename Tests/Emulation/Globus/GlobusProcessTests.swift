@@ -9,7 +9,7 @@ import Transport
 struct GlobusProcessTests {
     typealias Harness = GlobusHarness
 
-    /// A function that writes down its own process and one that it started, and never ends.
+    /// A function that records its own process id and that of a child, and never returns.
     static let endless = """
         import os, subprocess, time
         def f(path):
@@ -34,13 +34,13 @@ struct GlobusProcessTests {
         return String(decoding: bytes[..<count], as: UTF8.self)
     }
 
-    /// Whether a process runs; one that nobody has reaped yet does not.
+    /// Whether a process is running. A zombie does not count.
     static func runs(_ pid: Int) -> Bool {
         guard let status = text("/proc/\(pid)/stat"), let end = status.lastIndex(of: ")") else { return false }
         return !["Z", "X"].contains(status[status.index(end, offsetBy: 2)])
     }
 
-    @Test("an endless function, and what it started, end with the emulation")
+    @Test("stopping the emulation kills a running function and its children")
     func endsWithEmulation() async throws {
         let harness = try GlobusHarness()
         let token = try await harness.computeToken()
@@ -53,12 +53,12 @@ struct GlobusProcessTests {
         let reply = try await harness.state()
         #expect(reply["processes"]?.items?.first?["pid"]?.exactInteger == pids[0])
         await harness.stop()
-        // The function's process was reaped; the other is its group's, killed with it, and reaped by whoever inherits it.
+        // The function's process was reaped. Its child was killed with the process group, and is reaped by its new parent.
         #expect(kill(pid_t(pids[0]), 0) == -1)
         while Self.runs(pids[1]) { await Task.yield() }
     }
 
-    @Test("so many at once as there are workers; the others wait their turn")
+    @Test("runs one task per worker and queues the rest")
     func workers() async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -87,7 +87,7 @@ struct GlobusProcessTests {
         }
     }
 
-    @Test("an endpoint that is offline keeps its tasks")
+    @Test("an offline endpoint keeps its tasks queued")
     func offline() async throws {
         try await Harness.run({ $0.endpoints[0].isOnline = false }) { harness in
             let token = try await harness.computeToken()
@@ -99,7 +99,7 @@ struct GlobusProcessTests {
         }
     }
 
-    @Test("a process for a configuration takes its time to start")
+    @Test("the process for an endpoint configuration has a startup delay")
     func startTime() async throws {
         try await Harness.run({ $0.endpoints[0].startSeconds = 0.3 }) { harness in
             let token = try await harness.computeToken()
@@ -112,7 +112,7 @@ struct GlobusProcessTests {
         }
     }
 
-    @Test("what a function prints goes to the log, and its environment is the endpoint's")
+    @Test("a function's output goes to the log, and it gets the endpoint's environment")
     func output() async throws {
         setenv("PARENT_SECRET", "of the emulation", 1)
         let path = Self.scratch() + "/log"
@@ -133,7 +133,7 @@ struct GlobusProcessTests {
         #expect(Self.text(path) == "printed\n")
     }
 
-    @Test("a Python that is not there fails the task, not the emulation")
+    @Test("a missing Python fails the task, not the emulation")
     func noPython() async throws {
         try await Harness.run({ $0.endpoints[0].python = "/nonexistent/python" }) { harness in
             let reply = try await harness.call("def f():\n    pass\n")

@@ -3,9 +3,9 @@ import Transport
 
 @testable import Emulation
 
-@Suite("Configuration of the emulation of Globus")
+@Suite("Configuration of the Globus emulation")
 struct GlobusSettingsTests {
-    @Test("everything that can be said")
+    @Test("reads every field")
     func allSettings() throws {
         let text = """
             {"endpoints": [{"id": "e", "name": "n", "multiUser": true, "workers": 7, "state": "offline", "managers": null,
@@ -26,7 +26,7 @@ struct GlobusSettingsTests {
     }
 
     @Test(
-        "what cannot be used is named, with its line",
+        "reports invalid fields with their line",
         arguments: [
             ("{\n\"client\": []}", "c:2: client: unknown; allowed: clients, endpoints"),
             ("{\"endpoints\": [\n{\"id\": \"e\",\n\"worker\": 1}]}", "c:3: endpoints[0].worker: unknown"),
@@ -48,7 +48,7 @@ struct GlobusSettingsTests {
         }
     }
 
-    @Test("a seed decides ids and tokens")
+    @Test("the seed determines ids and tokens")
     func seeds() {
         let (a, b, c) = (IdentifierGenerator(seed: 1), IdentifierGenerator(seed: 1), IdentifierGenerator(seed: 2))
         let (first, second, third) = (a.uuid(), b.uuid(), c.uuid())

@@ -17,7 +17,7 @@ struct GlobusSubmitTests {
         return .dictionary([tasks] + more.map { WirePair($0.0, $0.1) })
     }
 
-    @Test("a result is told once, to its owner alone; a group lists its tasks")
+    @Test("a result is returned once and only to its owner; a group lists its tasks")
     func once() async throws {
         try await Harness.run { harness in
             let token = try await harness.computeToken()
@@ -50,7 +50,7 @@ struct GlobusSubmitTests {
             let token = try await harness.computeToken()
             let function = try await harness.register(source: Self.source, token)
             let task = try await harness.submit(function, "[1]", token)
-            // It is pending until it is gone.
+            // The task stays pending until it is dropped.
             var status = 200
             while status == 200 {
                 let response = try await harness.get("/v2/tasks/\(task)", token)
@@ -61,7 +61,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("results come when the agent's publisher wakes")
+    @Test("results appear at the agent's publishing interval")
     func publisher() async throws {
         try await Harness.run({ $0.pollLatencySeconds = 0.5 }) { harness in
             let token = try await harness.computeToken()
@@ -69,7 +69,7 @@ struct GlobusSubmitTests {
             _ = try await harness.outcome(try await harness.submit(function, "[1]", token), token)
             let reply = try await harness.send("GET", "/emulation/log").json
             let log = try #require(reply.items)
-            // The last poll returned the result; it came after a multiple of 0.5 s, which the one before had not reached.
+            // The last poll returned the result. It is past a multiple of 0.5 s that the previous poll had not reached.
             let polls = log.filter { $0["route"] == "batch_status" }.compactMap { $0["time"]?.number }
             let last = try #require(polls.last)
             let wake = (last / 0.5).rounded(.down) * 0.5
@@ -78,7 +78,7 @@ struct GlobusSubmitTests {
     }
 
     @Test(
-        "submissions that are refused",
+        "rejects invalid submissions",
         arguments: [
             ("{", 400, "REQUEST_MALFORMED"), ("{}", 422, "SEMANTICALLY_INVALID"),
             ("{\"tasks\": {\"x\": [\"\"]}}", 404, "FUNCTION_NOT_FOUND"),
@@ -94,7 +94,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("functions that the site does not allow, and others' own")
+    @Test("rejects functions that the site does not allow, and other users' private functions")
     func notPermitted() async throws {
         try await Harness.run({ $0.endpoints[0].allowedFunctions = ["f0000000-0000-4000-8000-000000000000"] }) { harness in
             let token = try await harness.computeToken()
@@ -110,7 +110,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("a submission over its limit, at its limit")
+    @Test("submissions over and at the size limit")
     func tooLarge() async throws {
         try await Harness.run({ $0.submitBytes = 1000 }) { harness in
             let token = try await harness.computeToken()
@@ -126,7 +126,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("configurations: checked by the site's schema, each a process of its own")
+    @Test("endpoint configurations are validated against the site's schema, and each gets its own process")
     func configurations() async throws {
         try await Harness.run({
             $0.endpoints[0].isMultiUser = true
@@ -150,7 +150,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("the rate limit: so many requests, then 429 with the time to wait")
+    @Test("requests over the rate limit get 429 with a retry delay")
     func rateLimit() async throws {
         try await Harness.run({ $0.rateRequests = 5 }) { harness in
             let token = try await harness.computeToken()
@@ -167,7 +167,7 @@ struct GlobusSubmitTests {
         }
     }
 
-    @Test("a window of requests slides")
+    @Test("the rate limit uses a sliding window")
     func window() {
         var window = RateWindow()
         let waits = [0.0, 1, 2, 10, 10.5, 11].map { window.record(at: $0, allowed: 2, in: 10) }

@@ -9,7 +9,7 @@ import Transport
 final class AuthStub: HTTPHandler {
     struct Request: Sendable, Equatable {
         var method: String
-        /// With the query.
+        /// The request target, including the query.
         var target: String
         var accept: String?
         var authorization: String?

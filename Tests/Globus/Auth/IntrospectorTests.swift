@@ -80,7 +80,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Response { AuthSt
         fixture.time.advance(101)
         #expect(await fixture.identify("a") == "inactive")
         #expect(fixture.stub.count == 2)
-        // A refusal is kept for 60 s.
+        // A rejection is cached for 60 s.
         fixture.stub.setHandler { active($0) }
         fixture.time.advance(59)
         #expect(await fixture.identify("a") == "inactive")
@@ -94,7 +94,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Response { AuthSt
         #expect(await fixture.identify("a") == "alice@anl.gov")
         fixture.stub.setHandler { inactive($0) }
         fixture.time.advance(250)
-        // Past four fifths of its life: served from the cache and refreshed in the background.
+        // After four fifths of its lifetime, an entry is served from the cache and refreshed in the background.
         #expect(await fixture.identify("a") == "alice@anl.gov")
         while await fixture.identify("a") != "inactive" { await Task.yield() }
         #expect(fixture.stub.count == 2)

@@ -44,7 +44,7 @@ import Testing
             }
             #expect(error == WireError(.reservedField, "the field `\(name)` is set by the gateway only"))
         }
-        // Deeper inside they are the client's own.
+        // The same names in nested objects are the client's data.
         let inside = Array("{\"metadata\": {\"\(name)\": 1}}".utf8)
         #expect(throws: Never.self) { try FIRSTPayload.arguments(body: inside, endpoint: "embeddings", port: 1) }
     }

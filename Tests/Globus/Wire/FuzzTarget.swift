@@ -5,7 +5,7 @@ import Base
     @testable import Globus
 #endif
 
-/// What is fuzzed, and what must hold for any input whatever.
+/// The fuzz targets, and the invariants that must hold for any input.
 enum FuzzTarget: String, CaseIterable {
     case pickle, result, json, failure
 
@@ -14,7 +14,7 @@ enum FuzzTarget: String, CaseIterable {
         case .pickle:
             guard let value = try? PickleReader.read(bytes) else { return }
             Self.check(value)
-            // What was read is data: JSON can carry it and brings it back.
+            // Every decoded value survives a round trip through JSON.
             let text = WireJSON.write(value, style: .python)
             precondition((try? WireJSON.parse(text, limits: Self.wide)) != nil, "what was written cannot be read")
         case .result:
@@ -40,7 +40,7 @@ enum FuzzTarget: String, CaseIterable {
             precondition(!failure.summary.utf8.contains(UInt8(ascii: "\n")), "a summary of several lines")
             precondition(Array(failure.summary.utf8).firstRange(of: "://".utf8) == nil, "an address in the summary")
             if let status = failure.upstreamStatus { precondition((100...599).contains(status), "no HTTP status") }
-            // Line by line: the margin of an exception group is taken off.
+            // Compare line by line, because an exception group's indentation is removed.
             for line in Array((failure.upstreamBody ?? "").utf8).split(separator: UInt8(ascii: "\n")) {
                 let line = String(decoding: line, as: UTF8.self)
                 precondition(Array(text.utf8).firstRange(of: line.utf8) != nil, "an answer of our making")
@@ -48,7 +48,7 @@ enum FuzzTarget: String, CaseIterable {
         }
     }
 
-    /// For what was written from a value within the limits: escapes take more bytes.
+    /// Wider limits for re-encoded values, because escapes take more bytes.
     private static var wide: ParseLimits {
         var limits = ParseLimits.default
         limits.bytes = 1 << 30

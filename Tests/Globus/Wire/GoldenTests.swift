@@ -15,7 +15,7 @@ import Trust
         #expect(count == expected)
     }
 
-    /// Values of vectors too long to be recorded: their digest is.
+    /// The values of vectors that are too long to record. Only their digests are recorded.
     static let unrecorded: [String: WireValue] = [
         "dict_1001": .dictionary((0..<1001).map { WirePair(String($0), .integer(Int64($0))) }),
         "str_70000_outside_frame": .string(String(repeating: "b", count: 70000)),
@@ -27,7 +27,7 @@ import Trust
     func result(vector: Golden.Result) throws {
         let isJSON = vector.resultSerializers != nil && vector.name != "bytes"
         guard let data = vector.data else {
-            // Only the digest is known, which what is written here must have.
+            // Only the digest is recorded, so compare digests.
             guard isJSON, let value = Self.unrecorded[vector.name] else { return }
             let text = "11\n" + WireJSON.write(value, style: .python)
             #expect(Digest.hex(Digest.sha256(Array(text.utf8))) == vector.dataSha256)
@@ -39,7 +39,7 @@ import Trust
             let expected = try PythonLiteral.read(vector.pythonRepr)
             #expect(try value == (isJSON ? WireJSON.parse(WireJSON.write(expected, style: .python)) : expected))
         }
-        // What is written again is byte for byte what Python wrote, where Python's JSON is JSON.
+        // Re-encoding gives exactly Python's bytes, if Python wrote valid JSON.
         if isJSON, !["float_inf", "float_nan", "lone_surrogate"].contains(vector.name) {
             #expect("11\n" + WireJSON.write(value, style: .python) == data)
         }
@@ -92,7 +92,7 @@ import Trust
             #expect(registration.code == vector.functionCode)
             #expect(registration.json == vector.registrationBody)
         } else {
-            // Pickles of the same pair by two writers.
+            // Our pickle and the SDK's contain the same pair.
             for code in [registration.code, try #require(vector.functionCode)] {
                 let buffer = try #require(try PackedBuffers.unpack(code).first)
                 #expect(buffer.hasPrefix("04\n"))

@@ -28,7 +28,7 @@ import Testing
         (bytes(0x8D, 1, 0, 0, 0, 0, 0, 0, 0, "a."), .string("a")),
         (bytes(0x8E, 1, 0, 0, 0, 0, 0, 0, 0, 0xFF, "."), .bytes([255])),
         (bytes("B", 1, 0, 0, 0, 0xFF, "."), .bytes([255])), (bytes(0x8C, 3, 0xED, 0xA0, 0xBD, "."), .string("\u{FFFD}")),
-        // A container that is filled after it was named: both are one.
+        // A container that is filled after it was memoized: both references see the contents.
         (bytes("(]", 0x94, "h", 0, "K", 1, "at."), .tuple([.list([.integer(1)]), .list([.integer(1)])])),
         (bytes("]q", 5, "j", 5, 0, 0, 0, "0", "K", 1, "a."), .list([.integer(1)])),
         (bytes("(0K", 1, "."), .integer(1)),
@@ -86,7 +86,7 @@ import Testing
         #expect(error?.message.contains(message) == true, "\(error?.message ?? "")")
     }
 
-    /// Lists of ten times the list before: 10^n values out of 25 n bytes.
+    /// Each list holds the previous one ten times: 10^n values from 25 n bytes.
     static func billionLaughs(_ levels: Int, leaf: [UInt8]) -> [UInt8] {
         var pickle = bytes("]", 0x94, leaf, "a")
         for level in 0..<levels {
@@ -117,7 +117,7 @@ import Testing
         #expect(throws: WireError.self) { try PickleReader.read(Self.billionLaughs(2, leaf: leaf), limits: limits) }
     }
 
-    /// Tuples of the tuple before twice: as a key they would be hashed whole.
+    /// Each tuple holds the previous one twice. Hashing it as a key would visit every copy.
     @Test func repeatedReferencesInAKeyAreLimited() {
         var pickle = Self.bytes("}(K", 1, 0x94)
         for level in 0..<100 { pickle += Self.bytes("0h", level, "h", level, 0x86, 0x94) }
@@ -133,7 +133,7 @@ import Testing
         #expect(throws: Never.self) { try PickleReader.read(nested(depth)) }
         #expect(throws: WireError.self) { try PickleReader.read(nested(depth + 1)) }
         #expect(throws: WireError.self) { try PickleReader.read(nested(200_000)) }
-        // Already built tuples go no deeper either.
+        // The depth limit also applies to tuples built from finished ones.
         let tuples = Self.bytes("N", [UInt8](repeating: 0x85, count: 200_000), ".")
         #expect(throws: WireError.self) { try PickleReader.read(tuples) }
 

@@ -1,7 +1,7 @@
 import Base
 import Globus
 
-/// Reads what Python's `repr` writes for plain data. For tests: a second way to the value that a vector stands for.
+/// Parses Python's `repr` of plain data, as an independent source of a vector's expected value.
 struct PythonLiteral {
     struct NotALiteral: Error {}
 

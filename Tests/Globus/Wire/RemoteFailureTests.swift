@@ -54,12 +54,12 @@ import Testing
         ("", .other, "the task failed without a message"), (" \n", .other, "the task failed without a message"),
         ("RuntimeError: no\nyes", .raised, "RuntimeError: no"),
         (traceback + "Exception: said\nTraceback (most recent call last):\nto him", .raised, "Exception: said"),
-        // The last of a chain counts.
+        // The last exception of a chain is used.
         (
             traceback + "a.First: 1\n\nDuring handling of the above exception, another exception occurred:\n\n" + traceback
                 + "b.Second: 2\n", .raised, "Second: 2"
         ),
-        // What a function raises is not taken for what the agent says.
+        // A function's exception is not mistaken for the agent's.
         (traceback + "Exception: WorkerLost: pretended\n", .raised, "Exception: WorkerLost: pretended"),
         (
             traceback
@@ -125,7 +125,7 @@ import Testing
         let long = RemoteFailure(exceptionText: Self.traceback + "Exception: " + String(repeating: "é", count: 1000))
         #expect(long.summary.unicodeScalars.count == 301)
         #expect(long.summary.hasSuffix("…"))
-        // Behind the first MiB nothing is read.
+        // Only the first MiB is read.
         let body = "API request failed with status code: 400\nResponse text: ok"
         let inside = String(repeating: " ", count: PythonException.maxBytes - body.utf8.count)
         #expect(RemoteFailure(exceptionText: inside + body).upstreamBody == "ok")

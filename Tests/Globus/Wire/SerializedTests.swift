@@ -33,14 +33,14 @@ import Testing
         #expect(throws: WireError.self) { try PackedBuffers.unpack("5\naaaaa", limits: limits) }
     }
 
-    /// An empty list, packed so many times.
+    /// An empty list, packed `times` times.
     static func packed(_ times: Int) -> String {
         (0..<times).reduce("11\n[]") { text, _ in "13\n" + PackedBuffers.pack([text]) }
     }
 
     @Test(arguments: [
         ("13\n6\n11\n[1]12\n00\ngAROLg==\n", WireValue.list([.integer(1)])),
-        // The first cannot be read, the second can.
+        // The first part is invalid, the second valid.
         ("13\n6\n11\n[1,12\n00\ngAROLg==\n", .null), ("13\n5\nst\nf:12\n00\ngAROLg==\n", .null),
         (packed(2), WireValue.list([])), (packed(4), .list([])), ("00\ngAROLg==", .null), ("00\ngAR\r\nOLg==\n", .null),
         ("11\n 1 ", .integer(1)),
@@ -59,7 +59,7 @@ import Testing
         #expect(error?.code == code)
     }
 
-    /// Sixteen MiB are read, a byte more is not.
+    /// The limit is exactly 16 MiB.
     @Test func sizeOfAResult() throws {
         let limit = ParseLimits.default.bytes
         let largest = "11\n\"" + String(repeating: "a", count: limit - 5) + "\""

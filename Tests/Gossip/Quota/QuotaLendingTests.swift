@@ -6,7 +6,7 @@ import Testing
 struct QuotaLendingTests {
     private static let day: UInt64 = 1440
 
-    /// A node of site `home` and what it lends to others, all of whom it counts.
+    /// A node of site `home` that lends quota. All borrowers are in its member list.
     private struct Lender {
         var machine: QuotaMachine
         private var lastNumber: UInt64 = 0
@@ -25,11 +25,11 @@ struct QuotaLendingTests {
             return QuotaLoanRequest(number: lastNumber, isNew: false, wants: wants)
         }
 
-        /// - Parameter minute: by this node's clock; `ahead` is how many windows the requester's clock is ahead.
+        /// - Parameter minute: the time on this node's clock. `ahead` is how many windows the requester's clock is ahead.
         mutating func lend(
             _ amount: Int, of quota: Quota, to site: String, node: String = "n", minute: UInt64, ahead: UInt64 = 0
         ) -> Int {
-            // Two seconds before the next minute a clock may be there already.
+            // Two seconds before the next minute, a fast clock may already be in it.
             let wall = minute * 60_000 + (ahead == 0 ? 0 : 58_000)
             let window = wall / quota.key.window.milliseconds + ahead
             let want = QuotaLoanRequest.Want(key: quota.key, limit: quota.limit, window: window, amount: amount)
@@ -46,10 +46,10 @@ struct QuotaLendingTests {
     }
 
     @Test(
-        "Who asks first in each window leaves to another site what that asked for before, up to an even part",
+        "The first borrower of a window leaves other sites their earlier demand, up to an equal part",
         arguments: ["all", "project:climate", "user:alice"], [(amount: 100, minimum: 100), (amount: 900, minimum: 145)])
     func needs(subject: String, wanted: (amount: Int, minimum: Int)) {
-        // 300 of it are the lender's own.
+        // The lender's share is 300.
         let quota = QuotaTests.quota(900, .minute, subject)
         var lender = Lender()
         for minute in 10...13 as ClosedRange<UInt64> {
@@ -64,7 +64,7 @@ struct QuotaLendingTests {
         #expect(lender.lend(25, of: quota, to: "modest", minute: 16) == 25)
     }
 
-    @Test("The next window cannot be leased away before it begins")
+    @Test("The next window cannot be leased out entirely before it begins")
     func ahead() {
         let quota = QuotaTests.quota(900, .minute, "all")
         var lender = Lender()
@@ -73,9 +73,9 @@ struct QuotaLendingTests {
         #expect(lender.lend(100, of: quota, to: "modest", minute: 11) == 100)
     }
 
-    @Test("Of a user who was seen here another site has an even part, and more only as the window passes")
+    @Test("For a locally active user, another site gets an equal part, and more only as the window passes")
     func users() {
-        // 300 of it are the lender's own: there are five nodes, of three sites.
+        // The lender's share is 300: there are five nodes at three sites.
         let quota = QuotaTests.quota(1500)
         var lender = Lender(others: [NodeID(site: "greedy", node: "another"), NodeID(site: "home", node: "other")])
         let isTaken = lender.take(1, of: quota, minute: 10)
@@ -92,7 +92,7 @@ struct QuotaLendingTests {
         #expect(lender.lend(900, of: quota, to: "greedy", minute: later + 2 * Self.day) > 200)
     }
 
-    @Test("A restart does not make it forgotten who holds what")
+    @Test("Loans are remembered across a restart")
     func restart() {
         let greedy = QuotaAccount.Requester(site: "greedy", isOwnSite: false, sites: 3)
         let quota = QuotaTests.quota(900, .day)
@@ -107,7 +107,7 @@ struct QuotaLendingTests {
         #expect(restored.lend(900, to: greedy, of: 0, next: 300, now: 0) == 0)
     }
 
-    @Test("Names that one site makes up leave room for what others ask for")
+    @Test("Keys that one site invents do not crowd out other sites' keys")
     func keys() {
         var settings = QuotaSettings()
         settings.maxKeys = 64
@@ -116,11 +116,11 @@ struct QuotaLendingTests {
             _ = lender.lend(1, of: QuotaTests.quota(900, .minute, "user:\(number)"), to: "greedy", minute: 10)
         }
         #expect(lender.lend(10, of: QuotaTests.quota(900), to: "modest", minute: 10) == 10)
-        // Keys whose window is over take no room.
+        // Keys whose window has ended do not count.
         #expect(lender.lend(10, of: QuotaTests.quota(900, .minute, "user:new"), to: "greedy", minute: 12) == 10)
     }
 
-    @Test("A node that takes all it can get at the beginning of each minute leaves another's users theirs", arguments: 1...2)
+    @Test("A node that takes all it can at the start of each minute does not starve another node's users", arguments: 1...2)
     func greedyNode(seed: Int) {
         let network = QuotaTests.network(seed: UInt64(seed))
         // Each of the eight nodes has a share of 100.

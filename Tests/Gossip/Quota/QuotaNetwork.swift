@@ -7,9 +7,9 @@ final class QuotaNetwork {
         /// The fractions of messages that are lost and duplicated.
         var loss = 0.0
         var duplicates = 0.0
-        /// Seconds that a message takes.
+        /// The range of message delays, in seconds.
         var delay = 0.001...0.05
-        /// Seconds by which clocks differ from the true one, at most.
+        /// The maximum clock offset, in seconds.
         var clockOffset = 0.0
         var quota = QuotaSettings()
         /// The start time since 1970, at the beginning of a day.
@@ -18,7 +18,7 @@ final class QuotaNetwork {
 
     private struct Node {
         var machine: QuotaMachine
-        /// Milliseconds by which its clock is ahead.
+        /// How far the node's clock is ahead, in milliseconds.
         var offset: Int
         var epoch = 0
         var isUp = true
@@ -55,9 +55,9 @@ final class QuotaNetwork {
     private var lastTicket: UInt64 = 0
     /// Nodes that send false replies.
     var liars: Set<Int> = []
-    /// Granted by key, and by window as the granting node's clock had it; honest nodes alone.
+    /// The amount granted by honest nodes, by key and by window on the granting node's clock.
     private(set) var granted: [QuotaKey: [UInt64: Int]] = [:]
-    /// The same by node, in all windows.
+    /// The amount granted by each node, in all windows.
     private(set) var grantedAt: [Int: Int] = [:]
     private(set) var refused = 0
     private(set) var loanRequests = 0
@@ -101,7 +101,7 @@ final class QuotaNetwork {
         schedule(.tick(index, epoch: nodes[index].epoch), after: random.unit() * 0.5)
     }
 
-    /// kill -9.
+    /// Kills a node, as `kill -9` does.
     func crash(_ index: Int) {
         guard nodes[index].isUp else { return }
         nodes[index].isUp = false
@@ -120,7 +120,7 @@ final class QuotaNetwork {
         nodes[index].hasLeft = true
     }
 
-    /// Its state directory is lost.
+    /// Deletes a node's saved state.
     func loseState(_ index: Int) { nodes[index].memory = nil }
 
     func restart(_ index: Int) { if !nodes[index].isUp { begin(index) } }
@@ -160,7 +160,7 @@ final class QuotaNetwork {
         now = end
     }
 
-    /// The most that was granted of a limit in any of its windows.
+    /// The largest amount granted from a limit in any one window.
     func maxGranted(of quota: Quota) -> Int { granted[quota.key]?.values.max() ?? 0 }
 
     // MARK: - Events
@@ -253,7 +253,7 @@ final class QuotaNetwork {
         return conversation.isInFlight && (liars.contains(other) || conversation.request?.number == number)
     }
 
-    /// Lends all that is asked for, more, or of another window.
+    /// A false reply: it lends the full amount, more than that, or from another window.
     private func lie(_ loanRequest: QuotaLoanRequest) -> QuotaReply {
         var reply = QuotaReply.unsupportedReply(of: loanRequest)
         for index in reply.leases.indices {

@@ -61,7 +61,7 @@ struct QuotaPropertyTests {
     }
 
     @Test(
-        "Loss, duplicates, short partitions, crashes, restarts and clocks a bit apart: never above the limit",
+        "The limit holds despite loss, duplicates, short partitions, crashes, restarts and small clock offsets",
         arguments: UInt64(1)...30)
     func faults(seed: UInt64) {
         let peak = run(Faults(), seed: seed)
@@ -69,7 +69,7 @@ struct QuotaPropertyTests {
         #expect(peak.day <= 1, "seed \(seed)")
     }
 
-    @Test("A lender that lies gives others at most one budget more", arguments: UInt64(1)...10)
+    @Test("A dishonest lender adds at most one extra budget", arguments: UInt64(1)...10)
     func liar(seed: UInt64) {
         let peak = run(Faults(liars: 1), seed: seed)
         #expect(peak.minute <= 2, "seed \(seed)")
@@ -77,7 +77,7 @@ struct QuotaPropertyTests {
     }
 
     @Test(
-        "A clock that is set a day forward or back, and right again, costs at most one budget more",
+        "A clock that jumps by a day and is corrected adds at most one extra budget",
         arguments: UInt64(1)...10)
     func wrongClock(seed: UInt64) {
         let peak = run(Faults(hasWrongClock: true), seed: seed)

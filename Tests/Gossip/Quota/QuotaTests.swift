@@ -9,7 +9,7 @@ struct QuotaTests {
             key: QuotaKey(rule: "fair", subject: subject, unit: .requests, window: window), limit: limit, isShared: true)
     }
 
-    /// A network whose nodes have met.
+    /// A network whose nodes have discovered each other.
     static func network(_ settings: QuotaNetwork.Settings = .init(), seed: UInt64 = 1) -> QuotaNetwork {
         let network = QuotaNetwork(settings, seed: seed)
         network.run(5)
@@ -21,7 +21,7 @@ struct QuotaTests {
     }
 
     @Test(
-        "8 nodes, 1000 requests a minute, 5000 offered at once: no more than 1000 are granted, and hardly fewer",
+        "8 nodes with a limit of 1000 a minute grant close to 1000 of 5000 simultaneous requests, and never more",
         arguments: UInt64(1)...20)
     func burst(seed: UInt64) {
         let network = Self.network(seed: seed)
@@ -33,7 +33,7 @@ struct QuotaTests {
         #expect(network.refused + network.maxGranted(of: quota) == 5000, "seed \(seed)")
     }
 
-    @Test("The same in two parts of a split network, twice, and when it has healed", arguments: UInt64(1)...20)
+    @Test("The limit holds during repeated partitions and after they heal", arguments: UInt64(1)...20)
     func burstUnderPartition(seed: UInt64) {
         let network = Self.network(seed: seed)
         let quota = Self.quota(1000)
@@ -66,7 +66,7 @@ struct QuotaTests {
         #expect(network.maxGranted(of: quota) * 100 >= limit * 90, "\(network.maxGranted(of: quota))")
     }
 
-    @Test("What a site gives to others is its own nodes' affair: who else there is, and whether they live, changes nothing")
+    @Test("A site's own limit does not depend on other sites' nodes")
     func siteLimitIgnoresOtherSites() {
         let network = Self.network()
         var quota = Self.quota(90)
@@ -78,7 +78,7 @@ struct QuotaTests {
         #expect(network.maxGranted(of: quota) == 90)
     }
 
-    @Test("What a site's nodes have together is lent to no other site, whatever that asks for")
+    @Test("A site's own limit is never lent to another site")
     func siteLimitIsNotLentToOtherSites() {
         let wall: UInt64 = 2_000_000_000_000
         let key = QuotaKey(rule: "guests", subject: "peer:b", unit: .requests, window: .minute, site: "a")
@@ -94,7 +94,7 @@ struct QuotaTests {
         #expect(lent(to: NodeID(site: "b", node: "1")) == 0)
     }
 
-    @Test("A burst is taken with a few questions, not one for each request")
+    @Test("A burst needs only a few loan requests")
     func loansAreBatched() {
         let network = Self.network()
         let before = network.loanRequests
@@ -103,7 +103,7 @@ struct QuotaTests {
         #expect(network.loanRequests - before < 400)
     }
 
-    @Test("Of a budget of 0 nothing is had, and nobody is asked")
+    @Test("A budget of 0 grants nothing and sends no loan request")
     func zeroLimit() {
         let network = Self.network()
         let before = network.loanRequests
@@ -114,7 +114,7 @@ struct QuotaTests {
         #expect(network.loanRequests == before)
     }
 
-    @Test("What a node borrowed dies with it: the others do not have it twice; the next minute lacks its share alone")
+    @Test("A crashed node's loans are not granted again, and the next minute lacks only its share")
     func borrowerDies() {
         let network = Self.network()
         let quota = Self.quota(800)
@@ -131,7 +131,7 @@ struct QuotaTests {
         #expect((600...700).contains(later))
     }
 
-    @Test("A partition of an hour gives nobody more than before")
+    @Test("An hour-long partition does not increase any share")
     func hourLongPartition() {
         var settings = QuotaNetwork.Settings()
         settings.nodes = 4
@@ -147,7 +147,7 @@ struct QuotaTests {
         #expect((network.granted[quota.key]?.values.min() ?? 0) >= 900)
     }
 
-    @Test("When the others do not count any more each part has the whole budget; once healed there is one again")
+    @Test("Once the other nodes have expired, each partition has the whole budget; after healing they share one again")
     func longPartition() {
         var settings = QuotaNetwork.Settings()
         settings.quota.memberSeconds = 600
@@ -166,7 +166,7 @@ struct QuotaTests {
         #expect((900...1000).contains(healed))
     }
 
-    @Test("The day's counts outlive a restart of every node, in good order or not", arguments: [true, false])
+    @Test("Daily counts survive a restart of every node, graceful or not", arguments: [true, false])
     func restart(isGraceful: Bool) {
         let network = Self.network()
         let quota = Self.quota(1000, .day)
@@ -181,7 +181,7 @@ struct QuotaTests {
         #expect((900...1000).contains(network.maxGranted(of: quota)))
     }
 
-    @Test("Nodes that restart one after the other keep a minute's budget usable")
+    @Test("A minute's budget stays usable during a rolling restart")
     func rollingRestart() {
         let network = Self.network()
         let quota = Self.quota(1000)
@@ -200,7 +200,7 @@ struct QuotaTests {
         #expect(network.maxGranted(of: quota) >= 900)
     }
 
-    @Test("Who joins later has no share of what the others have begun to use, and borrows")
+    @Test("A new node has no share of a window that is already in use, and borrows")
     func newcomer() {
         let network = Self.network()
         network.crash(7)
@@ -216,7 +216,7 @@ struct QuotaTests {
         #expect((600...700).contains(network.maxGranted(of: quota)))
     }
 
-    @Test("Shares never sum above the limit, whomever each node counts beside those who have one")
+    @Test("Shares never sum above the limit, even if nodes disagree about the members")
     func shares() {
         var random = SeededGenerator(seed: 7)
         for _ in 0..<300 {
@@ -235,7 +235,7 @@ struct QuotaTests {
         }
     }
 
-    @Test("A question that was answered already is not lent for again, and one that is none is refused")
+    @Test("A repeated loan request is not granted twice, and an invalid one is rejected")
     func repeatedAndInvalidRequests() {
         let (me, peer) = (NodeID(site: "a", node: "n"), NodeID(site: "b", node: "n"))
         var machine = QuotaMachine(me: me, isAlone: true, numbersFrom: 0, now: Instant(nanoseconds: 0), wall: 60_000)
@@ -257,7 +257,7 @@ struct QuotaTests {
         }
     }
 
-    @Test("A borrower that names another limit than ours does not leave us with less than nothing")
+    @Test("A borrower that claims a different limit cannot make our balance negative")
     func absurdLimit() {
         let (me, peer) = (NodeID(site: "a", node: "n"), NodeID(site: "b", node: "n"))
         var machine = QuotaMachine(me: me, isAlone: true, numbersFrom: 0, now: Instant(nanoseconds: 0), wall: 60_000)

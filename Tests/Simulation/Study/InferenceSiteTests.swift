@@ -3,7 +3,7 @@ import Testing
 @testable import Simulation
 
 @Suite struct InferenceSiteTests {
-    @Test("one request alone takes its prompt and its tokens")
+    @Test("a single request takes its prefill and generation time")
     func alone() throws {
         var site = site(slots: 4, slowdown: 0.5)
         let work = site.work(input: 500, output: 100)
@@ -14,30 +14,30 @@ import Testing
         #expect(site.nextEnd == nil && site.runningCount == 0)
     }
 
-    @Test("what runs together shares the speed")
+    @Test("concurrent requests share the speed")
     func sharing() throws {
-        // Where all three slots are taken a token takes twice as long, where two are, half as long again.
+        // With all three slots in use a token takes twice as long; with two, 1.5 times as long.
         var site = site(slots: 3, slowdown: 1)
         for request in 0..<3 { site.start(request, work: Double(request + 1), now: 0) }
-        // 1 s of work at half speed; then 1 s more of two at two thirds; then 1 s alone.
+        // 1 s of work at half speed, then 1 s of work for two requests at two thirds, then 1 s alone.
         for (request, end) in [(0, 2.0), (1, 3.5), (2, 4.5)] {
             #expect(abs(try #require(site.nextEnd) - end) < 1e-9)
             #expect(site.finish(now: end) == request)
         }
     }
 
-    @Test("one that joins later slows the others from then on")
+    @Test("a request slows the others from the moment it starts")
     func joining() throws {
         var site = site(slots: 2, slowdown: 1)
         site.start(0, work: 2, now: 0)
         site.start(1, work: 4, now: 1)
-        // A second's work is left of the first, at half speed.
+        // The first request has 1 s of work left, at half speed.
         #expect(abs(try #require(site.nextEnd) - 3) < 1e-9)
         #expect(site.finish(now: 3) == 0)
         #expect(abs(try #require(site.nextEnd) - 6) < 1e-9)
     }
 
-    @Test("a full site has no room, and a line is first come, first served")
+    @Test("a full site queues requests in arrival order")
     func queueIsFIFO() {
         var site = site(slots: 1)
         #expect(site.hasRoom)
@@ -52,18 +52,18 @@ import Testing
         #expect(site.waitingCount == 1)
     }
 
-    @Test("what is expected of a line")
+    @Test("estimates the queue wait")
     func expectedWait() {
         var site = site(slots: 2)
         #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 0)
-        // Two are served in 4 s; with two that run, the next waits for half of that.
+        // Two requests are served every 4 s, so with both slots in use the next waits 2 s.
         for request in 0..<2 { site.start(request, work: 4, now: 0) }
         #expect(site.expectedWait(meanWork: 4, inTransit: 0) == 2)
         site.enqueue(2)
         #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 6)
     }
 
-    @Test("where it ends, all that was there is lost, and it begins anew with nothing")
+    @Test("a site that ends loses its requests and restarts empty")
     func stopping() throws {
         var site = site(slots: 2, cacheTokens: 100)
         site.cache.insert(1, tokens: 50)
@@ -79,7 +79,7 @@ import Testing
 }
 
 @Suite struct PrefixCacheTests {
-    @Test("no more is read from it than was put in, and no more than is asked for")
+    @Test("a cache hit is limited to the stored and the requested tokens")
     func use() {
         var cache = PrefixCache(capacity: 1000)
         #expect(cache.use(1, prefix: 100) == 0)
@@ -87,23 +87,23 @@ import Testing
         #expect(cache.use(1, prefix: 100) == 80)
         #expect(cache.use(1, prefix: 30) == 30)
         #expect(cache.use(2, prefix: 30) == 0)
-        // A shorter prompt of the same conversation takes nothing away.
+        // A shorter prompt of the same conversation does not shrink the entry.
         cache.insert(1, tokens: 50)
         #expect(cache.use(1, prefix: 100) == 80 && cache.tokens == 80)
     }
 
-    @Test("the least lately used makes room")
+    @Test("the least recently used entry is evicted")
     func evictsLeastRecentlyUsed() {
         var cache = PrefixCache(capacity: 100)
         for conversation in 1...3 { cache.insert(conversation, tokens: 30) }
         #expect(cache.use(1, prefix: 30) == 30)
         cache.insert(4, tokens: 40)
-        // 2 is gone, and 1 stays although it came before: it was used.
+        // Entry 2 is evicted. Entry 1 is older, but was used more recently.
         #expect([1, 2, 3, 4].map { cache.use($0, prefix: 40) } == [30, 0, 30, 40])
         #expect(cache.tokens == 100)
     }
 
-    @Test("what is larger than all of it is not held, and what it held of it is gone")
+    @Test("an entry larger than the cache is dropped, along with its earlier version")
     func oversizedEntry() {
         var cache = PrefixCache(capacity: 100)
         cache.insert(1, tokens: 60)

@@ -12,14 +12,14 @@ import Testing
         return study
     }()
 
-    @Test("the same seed gives the same, another another", arguments: RoutingStudy.Placement.allCases)
+    @Test("results are determined by the seed", arguments: RoutingStudy.Placement.allCases)
     func determinism(placement: RoutingStudy.Placement) {
         let first = Self.faultyStudy.run(placement, seed: 3)
         #expect(first == Self.faultyStudy.run(placement, seed: 3))
         #expect(first != Self.faultyStudy.run(placement, seed: 4))
     }
 
-    @Test("every request ends once, whatever happens", arguments: RoutingStudy.Placement.allCases, UInt64(1)...3)
+    @Test("every request ends exactly once, despite faults", arguments: RoutingStudy.Placement.allCases, UInt64(1)...3)
     func conservation(placement: RoutingStudy.Placement, seed: UInt64) {
         let outcome = Self.faultyStudy.run(placement, seed: seed)
         #expect(outcome.requests == Self.faultyStudy.requests)
@@ -28,8 +28,8 @@ import Testing
         #expect(outcome.cachedTokens <= outcome.inputTokens)
     }
 
-    /// The oracle takes what is best for each request, which is not quite the best for all: `best` spares last slots, and may come out ahead.
-    @Test("no rule waits less than the oracle, which sees all, and nodes hardly", arguments: UInt64(1)...3)
+    /// The oracle optimizes each request, not the total. `best` spares a site's last slots, and may do slightly better.
+    @Test("no policy waits less than the oracle, except best, slightly", arguments: UInt64(1)...3)
     func oracle(seed: UInt64) {
         let study = RoutingStudy.small()
         let oracle = study.run(.oracle, seed: seed)[.waitMean]
@@ -39,7 +39,7 @@ import Testing
         }
     }
 
-    @Test("old views fell those who go by them alone, and hardly touch who hears with each answer")
+    @Test("stale views slow down least-loaded, but barely affect best, which learns from each response")
     func staleViews() {
         var study = RoutingStudy.small()
         study.requests = 6000
@@ -52,7 +52,8 @@ import Testing
         #expect(oldLeastLoaded[.waitMean] > 20 * old[.waitMean])
     }
 
-    @Test("before the first byte nobody is told of a death, and each later one is counted", arguments: UInt64(1)...4)
+    @Test(
+        "a site failure before the first byte is hidden from clients, and later ones are counted", arguments: UInt64(1)...4)
     func deaths(seed: UInt64) {
         var study = RoutingStudy.small(load: 0.5)
         study.requests = 4000
@@ -70,7 +71,7 @@ import Testing
         #expect(home.failures == 0 && home.interrupted == 0)
     }
 
-    @Test("what a job's end would cut off is sent elsewhere")
+    @Test("a request that would outlast a job is sent elsewhere")
     func walltimes() {
         var study = RoutingStudy.small(load: 0.5)
         study.requests = 6000
@@ -82,7 +83,7 @@ import Testing
         #expect(best.failures == 0)
     }
 
-    @Test("a conversation stays where its prompt was read, and nobody waits the longer for it than by chance")
+    @Test("conversations stay at the site that cached their prompt, and wait no longer than with random placement")
     func prefixes() {
         var study = RoutingStudy.small(.mooncake, load: 0.7)
         study.sites[0].cacheTokens = 1_000_000
@@ -93,7 +94,7 @@ import Testing
         #expect(study.run(.best)[.cacheHits] == 0)
     }
 
-    @Test("FIRST's rule fills the first site, and where each stays at home nobody goes away")
+    @Test("FIRST's policy overloads the first site, and the home policy never forwards")
     func rules() {
         let study = RoutingStudy.small()
         #expect(study.run(.home)[.away] == 0)
@@ -120,7 +121,7 @@ import Testing
             })
     }
 
-    @Test("figures are means over the seeds, and rows that do not depend on views are there once")
+    @Test("values are means over the seeds, and rows that do not depend on views appear once")
     func rows() throws {
         let table = Self.table([.oracle: [1, 3], .best: [2, 4]], [])
         #expect(table.rows.map(\.placement) == [.oracle, .best, .best])
@@ -129,7 +130,7 @@ import Testing
         #expect(try #require(table.row(.init(.oracle, view: 1)))[.waitMean] == 4)
     }
 
-    @Test("bounds on a measure, on a ratio to another's and to its own with other views")
+    @Test("checks bounds on a measure, and on its ratio to another policy or view")
     func verdicts() {
         let best = StudyExpectation.Subject(.best, view: 30)
         let oracle = StudyExpectation.Subject(.oracle, view: 30)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct WorkloadTests {
     /// The arguments are each trace's mean input and output tokens.
     @Test(
-        "lengths are those of the traces",
+        "token lengths match the traces",
         arguments: [
             (Workload.Shape.azureConversation, 1155.0, 211.0), (.azureCode, 2048, 28), (.mooncake, 12_035, 343),
         ])
@@ -35,7 +35,7 @@ import Testing
         return (mean, (square / (mean * mean) - 1).squareRoot())
     }
 
-    @Test("users come at the rate that they are said to, in bursts or not")
+    @Test("requests arrive at the configured rate, with or without bursts")
     func rates() {
         let even = gaps(nil)
         #expect(abs(even.mean - 0.5) < 0.02 && abs(even.variation - 1) < 0.05)
@@ -43,20 +43,20 @@ import Testing
         #expect(abs(bursts.mean - 0.5) < 0.05 && bursts.variation > 4, "\(bursts)")
     }
 
-    @Test("prompts of the Mooncake shape begin as others did, as often as the trace's")
+    @Test("Mooncake prompts share prefixes as often as in the trace")
     func prefixes() {
         var study = RoutingStudy.small(.mooncake)
         study.requests = 20_000
         let requests = StudyInputs(study, seed: 1).requests
         let share = requests.reduce(0) { $0 + $1.prefix } / requests.reduce(0) { $0 + $1.input }
-        // 36.6 % of the trace's blocks are in a cache that forgets nothing.
+        // With an unlimited cache, 36.6 % of the trace's blocks are hits.
         #expect((0.33...0.41).contains(share), "\(share)")
         #expect(requests.allSatisfy { $0.conversation >= 0 && $0.prefix <= $0.input })
         let byConversation = Dictionary(grouping: requests, by: \.conversation)
         #expect(byConversation.values.allSatisfy { $0[0].prefix == 0 && Set($0.map(\.entry)).count == 1 })
     }
 
-    @Test("one seed, one setting: for all ways to choose")
+    @Test("a study's inputs depend only on the seed")
     func inputsDependOnlyOnTheSeed() {
         let study = RoutingStudy.small()
         let first = StudyInputs(study, seed: 4)

@@ -23,7 +23,7 @@ import Testing
         #expect(fixture.ledger.admission(of: "nersc") == nil)
     }
 
-    /// Two statements of one serial: every node keeps the same, whichever came first.
+    /// Of two statements with the same serial, every node keeps the same one, whichever arrived first.
     @Test func contentsDoNotDependOnArrivalOrder() throws {
         let fixture = try Fixture()
         let tokens = try [["a.org"], ["b.org"], ["c.org"]].map {
@@ -63,7 +63,7 @@ import Testing
             token = Array(good.utf8)
             expected = .badSignature
         case .unsignedChain:
-            // Names the issuer's certificate, but signs with a key of its own.
+            // The statement names the issuer's certificate, but is signed with another key.
             let key = try PrivateKey.generate()
             token = try Fixture.token(body, by: TestPKI.Signer(certificate: fixture.issuer.certificate, key: key))
             expected = .badSignature
@@ -100,7 +100,7 @@ import Testing
         #expect(fixture.ledger.held.count == 1)
     }
 
-    /// A revoked site cannot make itself certificates with an authority of its own; a new admission brings it back.
+    /// A revoked site cannot use certificates from its own authority until it is admitted again.
     @Test func siteStaysRevokedUntilReadmitted() throws {
         let fixture = try Fixture()
         _ = try fixture.ledger.take(Fixture.token(Fixture.admission("argonne"), serial: 1, by: fixture.issuer), now: now)
@@ -132,12 +132,12 @@ import Testing
         }
         #expect(!fixture.ledger.expire(now: later))
         #expect(revoked(fixture.ledger))
-        // A node that starts later learns of it too, and holds the same.
+        // A node that starts later reaches the same state.
         let other = TrustLedger(federation: Fixture.federation, roots: [fixture.root.certificate])
         _ = try other.take(admission, now: later)
         _ = try other.take(revocation, now: later)
         #expect(revoked(other) && other.digest == fixture.ledger.digest)
-        // Admitted anew it is back, and the revocation is forgotten.
+        // A new admission restores the site and removes the revocation.
         let again = try Fixture.token(Fixture.admission("argonne"), serial: 3, by: fixture.issuer)
         _ = try fixture.ledger.take(again, now: later)
         #expect(!revoked(fixture.ledger) && fixture.ledger.expire(now: later) && fixture.ledger.held.count == 1)
@@ -167,7 +167,7 @@ import Testing
         #expect(try fixture.ledger.take(good, now: now) != nil)
     }
 
-    /// One root takes over from another: both are in force, then the new one alone, and what was signed anew stays.
+    /// During a rollover both roots are trusted, then only the new one. Re-signed statements stay valid.
     @Test func rootsRollOver() throws {
         let fixture = try Fixture()
         let next = try Fixture.root("demo root 2")

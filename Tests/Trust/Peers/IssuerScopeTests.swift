@@ -56,18 +56,18 @@ import Testing
         }
     }
 
-    /// The site's root is not even looked at for another site, whatever is written in it.
+    /// A site's root is never used for another site, whatever it claims.
     @Test func aSitesRootCannotMintAnotherSitesNames() throws {
         let federation = try Federation()
         #expect(try federation.refusal("beta", by: federation.siteRoot) == nil)
         #expect(try federation.refusal("alpha", by: federation.siteRoot) == .untrustedChain(reason: ""))
-        // An issuer below it that claims the whole federation still stands on that site's root alone.
+        // An issuer below it that claims the whole federation is still limited to that site.
         let subordinate = try federation.issuer("spiffe://demo", below: federation.siteRoot)
         #expect(try federation.refusal("alpha", by: subordinate) == .untrustedChain(reason: ""))
         #expect(try federation.refusal("beta", by: try federation.issuer("spiffe://demo", below: federation.root)) == nil)
     }
 
-    /// Scopes add up along the path: a federation-wide issuer below a site's gains nothing.
+    /// Scopes intersect along the chain: a federation-wide issuer below a site's issuer gains nothing.
     @Test func anIssuerBelowASitesIssuerStaysAtThatSite() throws {
         let federation = try Federation()
         let site = try federation.issuer("spiffe://demo/site/alpha")

@@ -47,7 +47,7 @@ extension PeerCase {
         },
     ]
 
-    /// A row about a leaf by an issuer with URIs of its own.
+    /// A case with a leaf whose issuer has these URIs.
     private static func scoped(_ name: String, _ uris: [String], _ presented: String?) -> PeerCase {
         PeerCase("an issuer \(name)", presented.map { .outOfScope(issuer: $0, node: TestPKI.uri) }) {
             let intermediate = try TestPKI.authority("between", below: $0.root) { $0.uris = uris }

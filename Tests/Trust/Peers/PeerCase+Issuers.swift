@@ -35,7 +35,7 @@ extension PeerCase {
         below("for both ends of TLS", nil) { $0.set(NID_ext_key_usage, "serverAuth,clientAuth") },
     ]
 
-    /// A row about a leaf that is right, by an issuer below the root that is right in all but one thing.
+    /// A case with a valid leaf, whose intermediate issuer has exactly one defect.
     private static func below(
         _ name: String, _ refusal: PeerRefusal?, change: @escaping @Sendable (inout CertificateBuilder) -> Void
     ) -> PeerCase {
@@ -65,7 +65,7 @@ extension PeerCase {
         },
     ]
 
-    /// A row about a leaf by an issuer with name constraints (RFC 5280 §4.2.1.10).
+    /// A case with a leaf whose issuer has name constraints (RFC 5280 §4.2.1.10).
     private static func constrained(_ constraint: String, _ refusal: PeerRefusal?) -> PeerCase {
         PeerCase("name constraints \(constraint)", refusal) {
             let intermediate = try TestPKI.authority("between", below: $0.root) {
@@ -76,7 +76,7 @@ extension PeerCase {
     }
 }
 
-/// Keys and signatures: too weak, or of another kind than is used here.
+/// Weak or unsupported keys and signatures.
 extension PeerCase {
     static let strengths: [PeerCase] = [
         PeerCase("RSA of 1024 bits", .weakKey) { [try $0.leaf(key: try weakKey())] },

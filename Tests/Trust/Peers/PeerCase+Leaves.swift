@@ -69,7 +69,7 @@ extension PeerCase {
         ]
 }
 
-/// What a certificate says that it may be used for.
+/// Key usage extensions.
 extension PeerCase {
     static let usages: [PeerCase] = [
         PeerCase("the authority itself", .notALeaf) { [$0.root.certificate] },

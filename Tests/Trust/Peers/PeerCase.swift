@@ -5,11 +5,11 @@ import Testing
 /// One row of the certificate table.
 struct PeerCase: Sendable, CustomTestStringConvertible {
     let name: String
-    /// nil where the peer is accepted as alpha/a1. Reasons are left out.
+    /// The expected refusal, without its reason text, or nil if the peer is accepted as alpha/a1.
     let refusal: PeerRefusal?
     /// Whether the presented bytes fail to parse as certificates.
     var isUnreadable = false
-    /// Seconds after `TestPKI.now` that the check is made.
+    /// The time of the check, in seconds after `TestPKI.now`.
     var later: Int64 = 0
     /// The identity that is expected if the peer is accepted.
     var identity = TestPKI.uri
@@ -31,7 +31,7 @@ struct PeerCase: Sendable, CustomTestStringConvertible {
         self.make = { try make($0).map(\.der) }
     }
 
-    /// A row about bytes that are no certificate.
+    /// A case with bytes that are not a certificate.
     init(unreadable name: String, make: @escaping @Sendable (TestPKI) throws -> [[UInt8]]) {
         self.name = name
         refusal = nil
@@ -39,7 +39,7 @@ struct PeerCase: Sendable, CustomTestStringConvertible {
         self.make = make
     }
 
-    /// A row about one certificate that is right in all but one thing.
+    /// A case with a certificate that has exactly one defect.
     static func leaf(
         _ name: String, _ refusal: PeerRefusal?, change: @escaping @Sendable (inout CertificateBuilder) -> Void
     ) -> PeerCase { PeerCase(name, refusal) { [try $0.leaf(change: change)] } }
@@ -89,7 +89,7 @@ extension PeerCase {
     ]
 }
 
-/// Validity, and clocks that differ.
+/// Validity periods and clock skew.
 extension PeerCase {
     static let times: [PeerCase] = [
         PeerCase("a second before its end", nil, later: TestPKI.day - 1) { [try $0.leaf()] },
@@ -128,7 +128,7 @@ extension PeerCase {
     ]
 }
 
-/// Bytes that are no certificates.
+/// Bytes that are not certificates.
 extension PeerCase {
     static let encodings: [PeerCase] = [
         PeerCase(unreadable: "no bytes") { _ in [[]] },
@@ -145,7 +145,7 @@ extension PeerCase {
         PeerCase(unreadable: "nested 5000 deep") { _ in [(0..<5000).flatMap { _ in [UInt8(0x30), 0x80] }] },
         PeerCase(unreadable: "an issuer that is none") { [try $0.leaf().der, [0x30, 0x00]] },
         PeerCase(unreadable: "a date that is none") {
-            // UTCTime of the leaf's beginning, its month made 99.
+            // Set the month of the leaf's notBefore (UTCTime) to 99.
             var der = try $0.leaf().der
             let date = der.indices.dropLast(2).first { der[$0] == 0x17 && der[$0 + 1] == 0x0d }
             if let date { der.replaceSubrange(date + 4..<date + 6, with: Array("99".utf8)) }

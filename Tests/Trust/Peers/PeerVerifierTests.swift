@@ -8,7 +8,7 @@ import Testing
     @Test(arguments: PeerCase.all)
     func verifies(_ row: PeerCase) throws {
         let pki = try TestPKI.shared.get()
-        // As in a handshake: bytes first.
+        // Start from DER bytes, as a handshake does.
         let bytes = try row.make(pki)
         if row.isUnreadable {
             #expect(throws: TrustError.self) { try bytes.map { try Certificate(der: $0) } }
@@ -34,7 +34,7 @@ import Testing
         #expect(PeerCase.all.count >= 45)
     }
 
-    /// Two authorities are trusted while one takes over from the other; none at all trusts nobody.
+    /// Two roots are trusted during a rollover. Without roots, nobody is trusted.
     @Test func severalRootsAndNone() throws {
         let pki = try TestPKI.shared.get()
         let leaf = try pki.leaf()

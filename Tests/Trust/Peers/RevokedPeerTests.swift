@@ -29,7 +29,7 @@ import Testing
             LedgerFixture.token(LedgerFixture.revocation("alpha", "a1"), by: fixture.issuer), now: now)
         #expect(try refusal(fixture, startedAt: now - 100) == .revoked(at: now, reason: "lost"))
         #expect(try refusal(fixture, startedAt: now) == nil, "a certificate that was issued after it")
-        // The reason counts before the name that was called.
+        // A revocation takes precedence over a mismatch with the expected name.
         #expect(try refusal(fixture, startedAt: now - 100, expected: "a2") == .revoked(at: now, reason: "lost"))
     }
 

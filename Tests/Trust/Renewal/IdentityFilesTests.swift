@@ -37,7 +37,7 @@ import Testing
         #expect(ScratchDirectory.mode(of: files.keyFile) == 0o600)
     }
 
-    /// After the key was staged, and never certified: the old pair stands, and the next try makes another key.
+    /// The key was staged but never certified. The old pair stays in use, and the next attempt generates another key.
     @Test func interruptedBeforeTheCertificateIsWritten() throws {
         let staged = try files.stageKey()
         #expect(try files.load().certificate.belongs(to: first))
@@ -45,7 +45,7 @@ import Testing
         #expect(try pki.leaf(key: staged).belongs(to: again) == false)
     }
 
-    /// Between the certificate and the key's rename: the start completes it.
+    /// The certificate was written but the key not yet renamed. The next start completes the renewal.
     @Test func interruptedBeforeTheKeyIsRenamed() throws {
         let key = try files.stageKey()
         let leaf = try pki.leaf(key: key)

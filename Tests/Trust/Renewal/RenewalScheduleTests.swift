@@ -14,7 +14,7 @@ import Testing
         #expect(week.urgency(now: now) == urgency)
     }
 
-    /// Nodes that were certified at one moment do not all ask at one moment, and none before half its life.
+    /// Nodes certified at the same time renew at different times, and never before half of the lifetime.
     @Test func theFirstTryIsSpread() {
         let tries = [-1, 0, 0.25, 0.5, 1, 2].map { week.firstTry(spread: $0) - Double(week.issuedAt) }
         #expect(tries == tries.sorted())
@@ -22,7 +22,7 @@ import Testing
         #expect(Set(tries).count == 4)
     }
 
-    /// Enough tries fit between half life and the end, and a long life does not mean a long wait.
+    /// Enough attempts fit into the second half of the lifetime, and a long lifetime does not mean long delays.
     @Test(arguments: [60, 3600, 86_400, 604_800, 31_536_000] as [Int64])
     func triesAreManyAndBounded(life: Int64) {
         let schedule = RenewalSchedule(issuedAt: 0, endsAt: life)
@@ -33,7 +33,7 @@ import Testing
         }
     }
 
-    /// A certificate begins five minutes before it was issued; one that lasts no longer than that begins where it says.
+    /// A certificate is backdated by five minutes, which do not count unless its lifetime is no longer than that.
     @Test func backdatingDoesNotCountAsAge() throws {
         let pki = try TestPKI.shared.get()
         let defaultSchedule = RenewalSchedule(

@@ -64,7 +64,7 @@ import Testing
         #expect(ledger.bundle.roots.map(\.thumbprint) == [new.thumbprint])
         #expect(ledger.admission(of: "alpha") != nil, "it was signed anew in time")
         #expect(try isTrusted())
-        // The folder is that of a federation as before, and another rollover can begin.
+        // The folder is a normal federation folder again, and another rollover can begin.
         let after = try FederationAuthority.load(directory: scratch.path)
         #expect(after.root.thumbprint == new.thumbprint && after.bundle == bundle)
         #expect(try RootRollover(directory: scratch.path).new == nil)
@@ -82,7 +82,7 @@ import Testing
         #expect(try isTrusted() == false)
     }
 
-    /// A site that was revoked and admitted again keeps its place, and one that is revoked stays out.
+    /// A site that was revoked and readmitted stays admitted, and a revoked one stays revoked.
     @Test func resigningPreservesTheOrderOfStatements() throws {
         func publish(_ body: Statement.Body, _ serial: UInt64) throws {
             try take([try authority.issuer.sign(body, now: 0, previous: serial)])
@@ -114,7 +114,7 @@ import Testing
         #expect(try again.switchIssuer(key: try newKey, now: now).certificate.thumbprint == issuer.certificate.thumbprint)
     }
 
-    /// Between the renames of the new issuer's two files nothing is lost.
+    /// An interruption between the renames of the new issuer's two files loses nothing.
     @Test func interruptedSwitchIsCompleted() throws {
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
