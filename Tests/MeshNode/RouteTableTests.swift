@@ -56,7 +56,7 @@ private let registered = Result {
         ("/v1/files/f/content", "GET, HEAD"), ("/v1/responses/r/input_items", "GET, HEAD"),
         ("/v1/batches/cancel", "GET, HEAD"),
     ])
-    func ofThingsThatAreKept(_ path: String, _ allowed: String) { #expect(find(path)?.allowedMethods == allowed) }
+    func methodsOfStoredResources(_ path: String, _ allowed: String) { #expect(find(path)?.allowedMethods == allowed) }
 
     @Test(arguments: ["/", "", "/v1", "/v1/models/", "/v1/chat/completions/", "/v1/chat/completionsx", "/V1/models", "*"])
     func unknown(_ path: String) { #expect(find(path) == nil) }
@@ -67,32 +67,32 @@ private let registered = Result {
         ("/v1/files/f//content/", "/v1/files/f/content"), ("/models/org/model", "/v1/models/org/model"),
         ("/openai/v1/responses", "/v1/responses"), ("/openai/models", "/v1/models"), ("/v1/classify/", "/classify"),
     ])
-    func slipsInAPath(_ path: String, _ meant: String) {
+    func correctsCommonPathMistakes(_ path: String, _ expected: String) {
         let found = table.correct(path)
-        #expect(found?.path == meant)
-        #expect(found?.route === find(meant))
+        #expect(found?.path == expected)
+        #expect(found?.route === find(expected))
     }
 
-    /// A proxy may keep users from these by the path alone.
+    /// A proxy may block these routes by path, so no other path may lead to them.
     @Test(arguments: [
         "//mesh/topology", "/mesh/topology/", "/v1/mesh/drain", "/openai/metrics", "/v1/metrics", "//login", "/", "//",
         "/v1",
         "/v1/chat", "/v1/resource_server/status", "/openai/resource_server/api/streaming/data/",
     ])
-    func noSlipLeadsToOtherRoutes(_ path: String) { #expect(table.correct(path) == nil) }
+    func neverCorrectsToOtherRoutes(_ path: String) { #expect(table.correct(path) == nil) }
 
-    @Test func everyRouteNeedsARoleButThoseOpenToAll() {
+    @Test func onlyPublicRoutesNeedNoRole() {
         let open = table.routes.filter { $0.role == nil }.map { $0.path }
         #expect(
             Set(open) == [
                 "/healthz", "/readyz", "/openapi.json", "/mesh/console", "/mesh/console/", "/.well-known/meshnode",
                 "/.well-known/oauth-protected-resource",
                 "/login", "/login/callback", "/login/key",
-                // Functions prove themselves by their task's token.
+                // Functions authenticate with their task's token.
                 "/resource_server/api/meshnode/answer/", "/resource_server/api/meshnode/batch/",
                 "/resource_server/api/streaming/data/",
                 "/resource_server/api/streaming/error/", "/resource_server/api/streaming/done/",
-                // Asks for a token itself, but for `/health` and `/status`.
+                // This handler checks the token itself, except for `/health` and `/status`.
                 "/resource_server/",
             ])
         for entry in table.routes where entry.path.hasPrefix("/mesh/") && entry.operations.first?.method == .post {
@@ -100,7 +100,7 @@ private let registered = Result {
         }
     }
 
-    @Test func getAnswersHeadAndPostDoesNot() {
+    @Test func onlyGetRoutesSupportHead() {
         for entry in table.routes {
             let methods = entry.operations.map(\.method)
             #expect(Set(methods).count == methods.count, "a method that is registered twice")
@@ -119,7 +119,7 @@ private func members(_ value: WireValue?) throws -> [String: WireValue] {
 }
 
 /// `/openapi.json` against the table of routes.
-@Suite struct DescriptionTests {
+@Suite struct OpenAPIDocumentTests {
     private let paths: [String: WireValue]
 
     private let table: RouteTable
@@ -129,8 +129,8 @@ private func members(_ value: WireValue?) throws -> [String: WireValue] {
         paths = try members(WireJSON.parse(OpenAPIDocument.text(of: try registered.get()))["paths"])
     }
 
-    @Test func everyRouteIsDescribedAndNoOther() throws {
-        #expect(paths.count == table.routes.count, "a path that stands twice in the table")
+    @Test func describesExactlyTheRegisteredRoutes() throws {
+        #expect(paths.count == table.routes.count, "a path is registered twice")
         #expect(Set(paths.keys) == Set(table.routes.map(\.template)))
         #expect(
             Set(table.routes.compactMap(\.kind.inference)) == Set(InferenceRoute.allCases), "a route that no path leads to")
@@ -144,7 +144,7 @@ private func members(_ value: WireValue?) throws -> [String: WireValue] {
         }
     }
 
-    @Test func operationsHaveNamesOfTheirOwn() throws {
+    @Test func operationIDsAreUnique() throws {
         let names = try paths.values.flatMap { try members($0).values.map { $0["operationId"]?.text ?? "" } }
         #expect(Set(names).count == names.count)
         // Generated clients are named after them.

@@ -64,11 +64,11 @@ enum AuditVerifyCommand {
         let configuration = try ServeCommand.load(invocation.text(.config) ?? "")
         var heads: [ChainHead] = []
         for witness in invocation.list(.witness) ?? [] {
-            let found = try fetchWitnessedHeads(witness, configuration, invocation)
-            if found.isEmpty {
+            let witnessed = try fetchWitnessedHeads(witness, configuration, invocation)
+            if witnessed.isEmpty {
                 Output.note("\(witness) has not witnessed the audit log of \(configuration.site)/\(configuration.node)")
             }
-            heads += found
+            heads += witnessed
         }
         let report = try orFail { try AuditVerification.check(directory: configuration.stateDirectory, witnessed: heads) }
         guard report.federation == configuration.federation, report.site == configuration.site,

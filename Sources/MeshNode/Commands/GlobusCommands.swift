@@ -31,8 +31,8 @@ enum GlobusRegisterCommand {
         for kind in [FunctionStore.Function.inference, .status] + (needsBatch ? [.batch] : []) {
             // Register the same variant as the node would, so that the node finds this registration.
             let function = isPublic || isOffered && kind.name == FunctionStore.Function.inference.name ? kind.opened : kind
-            if !invocation.flag(.force), let known = store.identifier(of: function) {
-                rows.append(Registered(name: function.name, id: known, new: false))
+            if !invocation.flag(.force), let existingID = store.identifier(of: function) {
+                rows.append(Registered(name: function.name, id: existingID, new: false))
                 continue
             }
             let registration = function.registration(
@@ -60,7 +60,7 @@ enum GlobusRegisterCommand {
 
 /// `meshnode globus check`: tests and times each step of a request through Globus Compute.
 enum GlobusCheckCommand {
-    private struct Answer: Encodable {
+    private struct Report: Encodable {
         var ok: Bool
         var steps: [CheckStep]
     }
@@ -75,13 +75,13 @@ enum GlobusCheckCommand {
         let check = GlobusCheck(
             site: site, compute: compute, models: models, taskSeconds: invocation.number(.taskTimeout) ?? 300)
         var steps: [CheckStep] = []
-        let isGood = check.run { step in
+        let succeeded = check.run { step in
             steps.append(step)
             if !invocation.flag(.json) { Output.write(step.text) }
         }
-        if invocation.flag(.json) { Output.write(try encode(Answer(ok: isGood, steps: steps))) }
+        if invocation.flag(.json) { Output.write(try encode(Report(ok: succeeded, steps: steps))) }
         let failed = steps.filter { !$0.ok }.count
-        guard isGood else {
+        guard succeeded else {
             throw CommandFailure(exitCode: 1, message: "\(failed) of \(steps.count) steps failed")
         }
         if models.isEmpty { Output.note("no model of this configuration is behind Globus Compute") }

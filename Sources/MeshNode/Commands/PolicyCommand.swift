@@ -28,9 +28,9 @@ enum PolicyCommand {
             for name in invocation.list(.dataClass) ?? [] { query += "&class=\(percentEncoded(name))" }
             body = try NodeClient(invocation).get("/mesh/policy?\(query)")
         }
-        let answer = try decode(PolicyAnswer.self, body)
-        Output.write(invocation.flag(.json) ? String(decoding: body, as: UTF8.self) + "\n" : answer.text)
-        if !answer.allowed {
+        let response = try decode(PolicyResponse.self, body)
+        Output.write(invocation.flag(.json) ? String(decoding: body, as: UTF8.self) + "\n" : response.text)
+        if !response.allowed {
             throw CommandFailure(exitCode: 1, message: "by policy, requests of \(user) for \(model) are allowed nowhere")
         }
     }
@@ -52,26 +52,26 @@ enum PolicyCommand {
                 exitCode: 2, message: "\(path) has no model \(Quoting.excerpt(model)); it has \(Quoting.list(names))")
         }
         let nowSeconds = wallSeconds()
-        let described = UserIdentity(
+        let identity = UserIdentity(
             described: user, domain: invocation.text(.domain),
             groups: (invocation.list(.groups) ?? []).map(Names.normalized),
             nowSeconds: nowSeconds)
         var needs = RequestNeeds(model: model)
-        needs.user = RequestUser(described)
+        needs.user = RequestUser(identity)
         needs.nowSeconds = nowSeconds
         needs.data = try orFail(exitCode: 2) {
             try configuration.data.demands(
-                of: described, requested: invocation.list(.dataClass) ?? [], nowSeconds: nowSeconds)
+                of: identity, requested: invocation.list(.dataClass) ?? [], nowSeconds: nowSeconds)
         }
         return PolicyReport(
             model: candidates[0].variant.id, candidates: candidates, needs: needs,
-            entryRefusal: configuration.entryRules.refusal(of: described, nowSeconds: nowSeconds), known: configuration.data
+            entryRefusal: configuration.entryRules.refusal(of: identity, nowSeconds: nowSeconds), known: configuration.data
         ).json
     }
 }
 
 /// The fields of the policy response that `PolicyCommand` uses.
-struct PolicyAnswer: Decodable {
+struct PolicyResponse: Decodable {
     struct Site: Decodable {
         var site: String
         var node: String

@@ -9,7 +9,8 @@ import Host
 /// `meshnode up topology/NAME.json5`: runs a federation on this machine until a signal ends it.
 enum UpCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let topology = try load(invocation.positional(CommandSpecification.topology) ?? "")
+        let path = invocation.positional(CommandSpecification.topology) ?? ""
+        let topology = try orFail(exitCode: 2) { try Topology.load(path: path) }
         let supervisor = try Supervisor(
             topology,
             Supervisor.Options(
@@ -25,10 +26,6 @@ enum UpCommand {
         }
         Output.write(text + "Ctrl-C stops everything\n")
         try supervisor.runUntilSignal()
-    }
-
-    static func load(_ path: String) throws(CommandFailure) -> Topology {
-        try orFail(exitCode: 2) { try Topology.load(path: path) }
     }
 }
 
@@ -69,14 +66,14 @@ enum DemoCommand {
         func shared(_ index: Int) -> Topology.Model {
             guard let real else { return Topology.Model(id: sharedName(nil), backend: simulated(index == 0 ? 60 : 30, 4)) }
             return Topology.Model(
-                id: RealModel.name, backend: .given(.openAI(.at("http://127.0.0.1:\(real.ports[index])/v1"))))
+                id: RealModel.name, backend: .external(.openAI(.at("http://127.0.0.1:\(real.ports[index])/v1"))))
         }
         /// The same model, reached through Globus Compute tasks instead of a direct connection.
         func behindGlobus(_ model: Topology.Model) -> Topology.Model {
             guard hasPython else { return model }
             let server: EmulatedEndpoint.Server
             switch model.backend {
-            case .given(.openAI(let known)): server = .url(known.url)
+            case .external(.openAI(let backend)): server = .url(backend.url)
             case .simulated(let simulated): server = .simulated(simulated)
             default: return model
             }
@@ -101,10 +98,7 @@ enum DemoCommand {
             ])
     }
 
-    private static var hasPython: Bool {
-        let folders = (getenv("PATH").map { String(cString: $0) } ?? "").split(separator: ":")
-        return folders.contains { access("\($0)/python3", X_OK) == 0 }
-    }
+    private static var hasPython: Bool { isOnPath("python3") }
 
     private static func sharedName(_ real: RealModel?) -> String { real == nil ? "chat-large" : RealModel.name }
 
@@ -113,7 +107,7 @@ enum DemoCommand {
     private static func instructions(_ files: FederationFiles, _ pids: [NodeID: pid_t], _ real: RealModel?) -> String {
         let a = files.nodes[0]
         let model = sharedName(real)
-        let ask =
+        let curlCommand =
             #"curl -si \#(a.api)/v1/chat/completions -H "Authorization: Bearer \#(files.tokens.user)" -d '{"model":"\#(model)","temperature":0,"#
             + #""max_tokens":24,"messages":[{"role":"user","content":"Name the capital of France."}]}' | grep -iE 'x-mesh|content'"#
         var text = "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only"
@@ -124,11 +118,11 @@ enum DemoCommand {
         }
         text +=
             "Console: \(a.api)/mesh/console with the token \(files.tokens.viewer)\n\nPaste these, one after the other, into another terminal:\n\n"
-        text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n\(ask)\n\n"
+        text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n\(curlCommand)\n\n"
         text += "# 2. See how A decides:\n"
         text += "MESHNODE_TOKEN=\(files.tokens.viewer) \(ChildProcess.ownPath) route \(model) --node \(a.api)\n\n"
         text += "# 3. Kill B, without a warning:\nkill -9 \(pids[files.nodes[1].id] ?? 0)\n\n"
-        text += "# 4. Ask again; C answers:\n\(ask)\n\nCtrl-C here stops everything.\n"
+        text += "# 4. Ask again; C answers:\n\(curlCommand)\n\nCtrl-C here stops everything.\n"
         return text
     }
 
@@ -148,17 +142,16 @@ struct RealModel {
         for _ in 0..<6 {
             guard let slash = folder.lastIndex(of: "/") else { return nil }
             folder = folder[..<slash]
-            let script = folder + "/scripts/real-llm"
-            if access(String(script), X_OK) == 0 {
-                guard isPrepared(String(script)) else { return nil }
-                guard let first = freePort(), let second = freePort() else { return nil }
-                return RealModel(script: String(script), ports: [first, second])
+            let script = String(folder) + "/scripts/real-llm"
+            if access(script, X_OK) == 0 {
+                guard isInstalled(script), let first = freePort(), let second = freePort() else { return nil }
+                return RealModel(script: script, ports: [first, second])
             }
         }
         return nil
     }
 
-    private static func isPrepared(_ script: String) -> Bool {
+    private static func isInstalled(_ script: String) -> Bool {
         guard let child = try? ChildProcess.start("real-llm", script, ["available"], output: "/dev/null") else {
             return false
         }

@@ -14,7 +14,7 @@ extension Doctor {
     private static let (authorityWarningDays, apiWarningDays): (Int64, Int64) = (90, 14)
 
     /// Checks the mesh certificates. Returns the node's trust state, or nil if it cannot authenticate itself.
-    mutating func certificates() -> MeshTrust? {
+    mutating func checkCertificates() -> MeshTrust? {
         let files = configuration.trust
         let trust: MeshTrust
         do throws(CommandFailure) {
@@ -24,11 +24,11 @@ extension Doctor {
             return nil
         }
         if let refusal = trust.ownRefusal, case .expired = refusal {
-            let otherwise = Recovery.advice(site: configuration.site, certificateFile: files.certificateFile)
+            let recoveryAdvice = Recovery.advice(site: configuration.site, certificateFile: files.certificateFile)
             add([
                 .fail(
                     "certificate", "\(files.certificateFile): \(refusal)",
-                    "run meshnode serve: the node renews it automatically. If its log says that this is refused: \(otherwise)"
+                    "run meshnode serve: the node renews it automatically. If its log says that this is refused: \(recoveryAdvice)"
                 )
             ])
             return nil
@@ -37,34 +37,34 @@ extension Doctor {
         } else {
             add([Self.checkAge(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
         }
-        for root in trust.ledger.bundle.roots { add([Self.authority(root, now: PeerGate.now, files.caFile)]) }
+        for root in trust.ledger.bundle.roots { add([Self.checkExpiry(ofRoot: root, now: PeerGate.now, files.caFile)]) }
         return trust
     }
 
     /// Checks a mesh certificate's age. It is renewed automatically halfway through its lifetime, so an older one indicates a problem.
     static func checkAge(of certificate: Certificate, now: Int64, _ path: String) -> Finding {
         let lifetime = max(1, certificate.notAfter - certificate.notBefore)
-        let used = Int(max(0, now - certificate.notBefore) * 100 / lifetime)
-        let what =
-            "\(path): \(Lifetime.text(seconds: certificate.notAfter - now)) left, \(used) % of its lifetime has passed"
-        switch used {
-        case ..<55: return .ok("certificate", what)
+        let usedPercent = Int(max(0, now - certificate.notBefore) * 100 / lifetime)
+        let summary =
+            "\(path): \(Lifetime.text(seconds: certificate.notAfter - now)) left, \(usedPercent) % of its lifetime has passed"
+        switch usedPercent {
+        case ..<55: return .ok("certificate", summary)
         case ..<80:
             return .warn(
-                "certificate", what, "it should have renewed itself halfway through its lifetime: see the node's log")
+                "certificate", summary, "it should have renewed itself halfway through its lifetime: see the node's log")
         default:
             return .fail(
-                "certificate", what, "renew it now: meshnode federation renew (see the node's log for why it did not)")
+                "certificate", summary, "renew it now: meshnode federation renew (see the node's log for why it did not)")
         }
     }
 
-    static func authority(_ root: Certificate, now: Int64, _ path: String) -> Finding {
-        let what = "\(path): \(root.subject), until \(Timestamp.text(seconds: root.notAfter))"
-        if root.notAfter <= now { return .fail("authority", what, "remove it, and ask the federation for its new roots") }
+    static func checkExpiry(ofRoot root: Certificate, now: Int64, _ path: String) -> Finding {
+        let summary = "\(path): \(root.subject), until \(Timestamp.text(seconds: root.notAfter))"
+        if root.notAfter <= now { return .fail("authority", summary, "remove it, and ask the federation for its new roots") }
         if root.notAfter - now < authorityWarningDays * 86_400 {
-            return .warn("authority", what, "ask the federation's operator for the rollover of the root")
+            return .warn("authority", summary, "ask the federation's operator for the rollover of the root")
         }
-        return .ok("authority", what)
+        return .ok("authority", summary)
     }
 
     private static func advice(for message: String, _ files: TrustConfiguration) -> String? {
@@ -74,11 +74,11 @@ extension Doctor {
     }
 
     /// Checks the API port's certificate.
-    func apiCertificate() -> [Finding] {
+    func checkAPICertificate() -> [Finding] {
         guard let tls = configuration.tls else {
-            let behind =
+            let exposure =
                 configuration.trustedProxies.isEmpty ? "on loopback" : "behind \(configuration.trustedProxies.count) proxies"
-            return [.ok("tls", "the API uses plain HTTP, \(behind)")]
+            return [.ok("tls", "the API uses plain HTTP, \(exposure)")]
         }
         let certificate: Certificate
         do {
@@ -88,9 +88,9 @@ extension Doctor {
             settings.keyFile = tls.keyFile
             _ = try TLSContext(settings)
         } catch { return [.fail("tls", "\(error)", "check tls.certificateFile and tls.keyFile")] }
-        let left = certificate.notAfter - Int64(wallSeconds())
-        let what = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
-        if left <= 0 { return [.fail("tls", what, "install a new certificate: clients refuse this one")] }
+        let remainingSeconds = certificate.notAfter - Int64(wallSeconds())
+        let summary = "\(tls.certificateFile): until \(Timestamp.text(seconds: certificate.notAfter))"
+        if remainingSeconds <= 0 { return [.fail("tls", summary, "install a new certificate: clients refuse this one")] }
         if FIPS.isOn, !certificate.hasApprovedKey {
             return [
                 .fail(
@@ -105,7 +105,9 @@ extension Doctor {
                     "get one for that name")
             ]
         }
-        if left < Self.apiWarningDays * 86_400 { return [.warn("tls", what, "install a new certificate soon")] }
-        return [.ok("tls", what)]
+        if remainingSeconds < Self.apiWarningDays * 86_400 {
+            return [.warn("tls", summary, "install a new certificate soon")]
+        }
+        return [.ok("tls", summary)]
     }
 }

@@ -16,9 +16,9 @@ extension Doctor {
     private static let maximumNames = 32
     private static let slowSeconds = 1.0
 
-    mutating func names(_ worker: Worker) {
-        let places = configuration.seeds + (configuration.outbound?.carriers ?? []) + advertised
-        let hosts = places.map(\.host).filter { !HostAndPort.isAddress($0) }.uniqued
+    mutating func checkNames(_ worker: Worker) {
+        let addresses = configuration.seeds + (configuration.outbound?.carriers ?? []) + advertised
+        let hosts = addresses.map(\.host).filter { !HostAndPort.isAddress($0) }.uniqued
         guard !hosts.isEmpty else { return add([.ok("dns", "not needed: other nodes are named by their addresses")]) }
         for host in hosts.prefix(Self.maximumNames) {
             let startedAt = mesh_monotonic_ns()
@@ -30,7 +30,7 @@ extension Doctor {
                         ?? []).map(\.host)
                 }
             }
-            add([Self.name(host, found, seconds: Double(mesh_monotonic_ns() - startedAt) / 1e9)])
+            add([Self.evaluateLookup(host, found, seconds: Double(mesh_monotonic_ns() - startedAt) / 1e9)])
         }
     }
 
@@ -41,14 +41,15 @@ extension Doctor {
         }
     }
 
-    static func name(_ host: String, _ addresses: [String], seconds: Double) -> Finding {
+    static func evaluateLookup(_ host: String, _ addresses: [String], seconds: Double) -> Finding {
         guard !addresses.isEmpty else {
             return .fail(
                 "dns", "no address is known for \(host)", "is it spelled correctly? what does getent hosts \(host) say?")
         }
-        let what = "\(host) is \(addresses.joined(separator: ", ")), after \(short(seconds * 1000)) ms"
+        let summary = "\(host) is \(addresses.joined(separator: ", ")), after \(short(seconds * 1000)) ms"
         return seconds > slowSeconds
-            ? .warn("dns", what, "a name server of /etc/resolv.conf does not answer: resolvectl status") : .ok("dns", what)
+            ? .warn("dns", summary, "a name server of /etc/resolv.conf does not answer: resolvectl status")
+            : .ok("dns", summary)
     }
 
     // MARK: Port checks: whether the node's ports are free or held by the node itself
@@ -60,47 +61,48 @@ extension Doctor {
 
     private var me: NodeID { NodeID(site: configuration.site, node: configuration.node) }
 
-    mutating func ports(_ worker: Worker, _ trust: MeshTrust?) -> Ports {
-        var found = Ports()
+    /// - Returns: whether the node is running, that is, whether one of its ports responds with its identity.
+    mutating func checkPorts(_ worker: Worker, _ trust: MeshTrust?) -> Bool {
+        var isRunning = false
         let listeners: [(String, ListenAddress?)] = [
             ("listen.api", configuration.listen.api), ("listen.mesh", configuration.listen.mesh),
             ("listen.admin", configuration.listen.admin),
         ]
         for case (let field, let address?) in listeners {
             let isMesh = field == "listen.mesh"
-            guard let refusal = Self.refusal(address) else {
+            guard let bindError = Self.tryToBind(address) else {
                 add([.ok("port", "\(field) \(address) is free\(address.port == 0 ? ": the kernel chooses" : "")")])
                 continue
             }
-            let holder =
-                isMesh ? trust.flatMap { meshHolder(of: address, worker, $0) } : apiHolder(of: address, worker)
-            if holder == me {
-                found.isRunning = true
+            let owner =
+                isMesh ? trust.flatMap { meshOwner(of: address, worker, $0) } : apiOwner(of: address, worker)
+            if owner == me {
+                isRunning = true
                 add([.ok("port", "\(field) \(address) is in use by this node, which is running")])
-            } else if let holder {
+            } else if let owner {
                 add([
                     .fail(
-                        "port", "\(field) \(address) is in use by the node \(holder)",
+                        "port", "\(field) \(address) is in use by the node \(owner)",
                         "choose another port, or stop that node"
                     )
                 ])
             } else {
-                add([.fail("port", "\(field): \(refusal)", Self.advice(refusal, address))])
+                add([.fail("port", "\(field): \(bindError)", Self.advice(bindError, address))])
             }
         }
-        return found
+        return isRunning
     }
 
     /// Returns the error from binding the address, or nil if it can be bound.
-    private static func refusal(_ address: ListenAddress) -> String? {
+    private static func tryToBind(_ address: ListenAddress) -> String? {
         do throws(TransportError) {
             try ListeningSocket.bind(try address.socketAddress, count: 1).close()
             return nil
         } catch { return error.message }
     }
 
-    private static func advice(_ refusal: String, _ address: ListenAddress) -> String {
-        func isError(_ code: Int32) -> Bool { refusal.hasSuffix(String(cString: strerror(code))) }
+    private static func advice(_ bindError: String, _ address: ListenAddress) -> String {
+        func isError(_ code: Int32) -> Bool { bindError.hasSuffix(String(cString: strerror(code))) }
         if isError(EADDRNOTAVAIL) { return "this machine has no address \(address.address): see ip address" }
         if isError(EACCES) {
             return "ports below 1024 need AmbientCapabilities=CAP_NET_BIND_SERVICE, or choose a higher port"
@@ -115,7 +117,7 @@ extension Doctor {
     }
 
     /// Identifies the node whose API listens on the address. Its certificate is not verified, because the response is used only for its name.
-    private func apiHolder(of address: ListenAddress, _ worker: Worker) -> NodeID? {
+    private func apiOwner(of address: ListenAddress, _ worker: Worker) -> NodeID? {
         var tls: TLSContext?
         if configuration.tls != nil {
             guard let tlsContext = try? TLSContext(TLSContext.Settings(role: .client, verification: .none)) else {
@@ -126,19 +128,19 @@ extension Doctor {
         let upstream = Upstream(target: Self.target(address), tls: tls)
         return Blocking.run {
             await worker.run { context in
-                let answer = try? await context.pool.request(
+                let response = try? await context.pool.request(
                     upstream, target: "/.well-known/meshnode", limit: 1 << 20,
                     deadline: mesh_monotonic_ns() &+ 3_000_000_000)
-                guard let answer, answer.status == 200,
-                    let known = JSONCoding.decode(WellKnown.self, answer.body)
+                guard let response, response.status == 200,
+                    let identity = JSONCoding.decode(WellKnown.self, response.body)
                 else { return nil }
-                return NodeID(site: known.site, node: known.node)
+                return NodeID(site: identity.site, node: identity.node)
             }
         }
     }
 
     /// Identifies the node whose mesh port listens on the address.
-    private func meshHolder(of address: ListenAddress, _ worker: Worker, _ trust: MeshTrust) -> NodeID? {
+    private func meshOwner(of address: ListenAddress, _ worker: Worker, _ trust: MeshTrust) -> NodeID? {
         let upstream = Upstream(target: Self.target(address), securedBy: trust.clientTLS)
         return Blocking.run {
             await worker.run { context in
@@ -154,16 +156,15 @@ extension Doctor {
 
     // MARK: Proxy checks. A node takes its proxies only from its configuration
 
-    /// - Parameter value: looks up an environment variable.
-    static func proxies(_ configuration: NodeConfiguration, of value: (String) -> String?) -> [Finding] {
+    /// - Parameter environment: looks up an environment variable.
+    static func proxies(_ configuration: NodeConfiguration, environment: (String) -> String?) -> [Finding] {
         let configured = configuration.proxiesInUse
-        let variables = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]
-        let named = variables.first { value($0) != nil }
+        let variable = NodeSetup.proxyVariables.first { environment($0) != nil }
         if !configured.isEmpty { return [.ok("proxy", configured.joined(separator: "; "))] }
-        guard let named else { return [.ok("proxy", "none")] }
+        guard let variable else { return [.ok("proxy", "none")] }
         return [
             .warn(
-                "proxy", "\(named) is set here, but the configuration names no proxy: the node will not use one",
+                "proxy", "\(variable) is set here, but the configuration names no proxy: the node will not use one",
                 "if outbound connections need it, set proxy in the configuration")
         ]
     }

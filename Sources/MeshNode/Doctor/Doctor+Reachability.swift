@@ -16,11 +16,11 @@ extension Doctor {
     /// Maximum number of other known peers to probe.
     private static let maximumPeers = 64
 
-    mutating func reachability(_ worker: Worker, _ trust: MeshTrust, _ links: MeshLinks, _ ports: Ports) {
-        let carriers = configuration.outbound?.carriers ?? []
-        let seeds = Array((carriers + configuration.seeds.filter { !carriers.contains($0) }).prefix(Self.maximumSeeds))
+    mutating func checkReachability(_ worker: Worker, _ trust: MeshTrust, _ links: MeshLinks, isRunning: Bool) {
+        let relays = configuration.outbound?.carriers ?? []
+        let seeds = Array((relays + configuration.seeds.filter { !relays.contains($0) }).prefix(Self.maximumSeeds))
         let known = knownPeers
-        let places = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.maximumPeers)
+        let addresses = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.maximumPeers)
         if seeds.isEmpty {
             add([
                 .warn(
@@ -28,36 +28,36 @@ extension Doctor {
                     "add other nodes' mesh addresses to seeds")
             ])
         }
-        guard !places.isEmpty else { return }
-        let standIn = configuration.outbound == nil && !ports.isRunning ? listenInstead(worker, trust) : nil
-        let mayBeDialed = configuration.outbound == nil && (ports.isRunning || standIn != nil)
+        guard !addresses.isEmpty else { return }
+        let temporaryListener = configuration.outbound == nil && !isRunning ? listenTemporarily(worker, trust) : nil
+        let mayBeDialed = configuration.outbound == nil && (isRunning || temporaryListener != nil)
         var hasRequestedDialBack = false
-        var found: [Finding] = []
-        var met: Set<NodeID> = []
-        for (index, (place, result)) in zip(places, probe(places, worker, links)).enumerated() {
+        var results: [Finding] = []
+        var probedPeers: Set<NodeID> = []
+        for (index, (address, result)) in zip(addresses, probe(addresses, worker, links)).enumerated() {
             let name = index < seeds.count ? "seed" : "peer"
-            let site = (try? result.get().peer.siteName) ?? known.first { $0.address == place }?.site
-            func add(_ new: [Finding]) { found += new.map { $0.about(site: site) } }
+            let site = (try? result.get().peer.siteName) ?? known.first { $0.address == address }?.site
+            func add(_ new: [Finding]) { results += new.map { $0.about(site: site) } }
             switch result {
-            case .failure(let error): add([Self.unreached(place, error, name)])
-            case .success(let answer) where answer.peer == trust.me: add([.ok(name, "\(place) is this node itself")])
+            case .failure(let error): add([Self.unreachable(address, error, name)])
+            case .success(let report) where report.peer == trust.me: add([.ok(name, "\(address) is this node itself")])
             // A peer may also have been probed as a seed, under another address.
-            case .success(let answer) where !met.insert(answer.peer).inserted && name == "peer": break
-            case .success(let answer):
-                let role = carriers.contains(place) ? ", a carrier" : ""
+            case .success(let report) where !probedPeers.insert(report.peer).inserted && name == "peer": break
+            case .success(let report):
+                let role = relays.contains(address) ? ", a carrier" : ""
                 add([
-                    .ok(name, "\(place) is \(answer.peer)\(role), \(short(answer.roundTripSeconds * 1000)) ms to connect")
+                    .ok(name, "\(address) is \(report.peer)\(role), \(short(report.roundTripSeconds * 1000)) ms to connect")
                 ])
-                if answer.dialedBack != nil { add(Self.skew(answer)) }
-                if let software = answer.software { add([Self.version(software, of: answer.peer)]) }
-                if mayBeDialed, let finding = Self.dialBack(answer) {
+                if report.dialedBack != nil { add(Self.clockSkew(report)) }
+                if let software = report.software { add([Self.version(software, of: report.peer)]) }
+                if mayBeDialed, let finding = Self.dialBack(report) {
                     add([finding])
                     hasRequestedDialBack = true
                 }
             }
         }
-        add(found)
-        if standIn != nil { _ = Blocking.run { await worker.drain() } }
+        add(results)
+        if temporaryListener != nil { _ = Blocking.run { await worker.drain() } }
         if configuration.outbound != nil {
             add([.ok("dial-back", "this node accepts no inbound connections: its carriers relay them")])
         } else if !hasRequestedDialBack {
@@ -81,18 +81,18 @@ extension Doctor {
 
     /// Probes all addresses concurrently, because an unresponsive one takes the full timeout.
     private func probe(
-        _ places: [HostAndPort], _ worker: Worker, _ links: MeshLinks
-    ) -> [Result<MeshProbe.Answer, TransportError>] {
-        let probes = places.map { place in
+        _ addresses: [HostAndPort], _ worker: Worker, _ links: MeshLinks
+    ) -> [Result<MeshProbe.Report, TransportError>] {
+        let probes = addresses.map { address in
             MeshProbe(
-                upstream: links.upstream(at: HostPort(host: place.host, port: UInt16(clamping: place.port))),
+                upstream: links.upstream(at: HostPort(host: address.host, port: UInt16(clamping: address.port))),
                 port: configuration.listen.mesh.port)
         }
         return Blocking.run {
-            await withTaskGroup(of: (Int, Result<MeshProbe.Answer, TransportError>).self) { group in
+            await withTaskGroup(of: (Int, Result<MeshProbe.Report, TransportError>).self) { group in
                 for (index, probe) in probes.enumerated() {
                     group.addTask {
-                        let result = await worker.run { context -> Result<MeshProbe.Answer, TransportError> in
+                        let result = await worker.run { context -> Result<MeshProbe.Report, TransportError> in
                             do throws(TransportError) {
                                 return .success(try await probe.run(context.pool))
                             } catch { return .failure(error) }
@@ -100,7 +100,7 @@ extension Doctor {
                         return (index, result)
                     }
                 }
-                var found: [(Int, Result<MeshProbe.Answer, TransportError>)] = []
+                var found: [(Int, Result<MeshProbe.Report, TransportError>)] = []
                 for await result in group { found.append(result) }
                 return found.sorted { $0.0 < $1.0 }.map(\.1)
             }
@@ -116,7 +116,7 @@ extension Doctor {
     }
 
     /// Listens on the mesh port in place of the node. Returns nil if that is not possible.
-    private func listenInstead(_ worker: Worker, _ trust: MeshTrust) -> ListeningSocket? {
+    private func listenTemporarily(_ worker: Worker, _ trust: MeshTrust) -> ListeningSocket? {
         guard configuration.listen.mesh.port > 0, let address = try? configuration.listen.mesh.socketAddress,
             let socket = try? ListeningSocket.bind(address, count: 1)
         else { return nil }
@@ -125,42 +125,43 @@ extension Doctor {
         return socket
     }
 
-    static func skew(_ answer: MeshProbe.Answer) -> [Finding] {
-        let ahead = answer.aheadSeconds
-        let what = "\(answer.peer)'s is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this one"
+    static func clockSkew(_ report: MeshProbe.Report) -> [Finding] {
+        let ahead = report.aheadSeconds
+        let summary = "\(report.peer)'s is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this one"
         if ahead.magnitude > Finding.skewFailureSeconds {
             return [
                 .fail(
-                    "clock", what, "correct the wrong clock: signatures of either node are refused as too early or too late")
+                    "clock", summary,
+                    "correct the wrong clock: signatures of either node are refused as too early or too late")
             ]
         }
-        if ahead.magnitude > Finding.skewWarningSeconds { return [.warn("clock", what, "synchronize both with NTP")] }
-        return [.ok("clock", what)]
+        if ahead.magnitude > Finding.skewWarningSeconds { return [.warn("clock", summary, "synchronize both with NTP")] }
+        return [.ok("clock", summary)]
     }
 
-    static func dialBack(_ answer: MeshProbe.Answer) -> Finding? {
-        guard let (result, address) = answer.dialedBack else {
-            switch answer.status {
+    static func dialBack(_ report: MeshProbe.Report) -> Finding? {
+        guard let (result, address) = report.dialedBack else {
+            switch report.status {
             case 404: return nil
-            case 429: return .warn("dial-back", "\(answer.peer) was asked too often", "try again in a minute")
-            default: return .warn("dial-back", "\(answer.peer) answered \(answer.status) when asked to dial this node")
+            case 429: return .warn("dial-back", "\(report.peer) was asked too often", "try again in a minute")
+            default: return .warn("dial-back", "\(report.peer) answered \(report.status) when asked to dial this node")
             }
         }
         switch result {
-        case .reached: return .ok("dial-back", "\(answer.peer) reaches this node at \(address)")
+        case .reached: return .ok("dial-back", "\(report.peer) reaches this node at \(address)")
         case .refused:
             return .fail(
-                "dial-back", "\(answer.peer) does not reach this node at \(address)",
+                "dial-back", "\(report.peer) does not reach this node at \(address)",
                 "does advertise.mesh name an address that leads to listen.mesh? check port forwarding and NAT, and give the network team "
                     + "meshnode doctor --firewall; if no port can be opened, name carriers (docs/network.md)")
         case .timedOut:
             return .fail(
-                "dial-back", "\(answer.peer) gets no answer from \(address)",
+                "dial-back", "\(report.peer) gets no answer from \(address)",
                 "inbound TCP to it is dropped: \(DialBack.advice)")
         }
     }
 
-    static func unreached(_ seed: HostAndPort, _ error: TransportError, _ name: String = "seed") -> Finding {
+    static func unreachable(_ seed: HostAndPort, _ error: TransportError, _ name: String) -> Finding {
         let advice: String
         switch error.code {
         case .timedOut:
@@ -187,7 +188,7 @@ private struct DialBackResponder: HTTPHandler {
 
 /// One probe of a peer's mesh port: its identity, its clock, and whether it can reach this node.
 struct MeshProbe: Sendable {
-    struct Answer: Sendable {
+    struct Report: Sendable {
         var peer: NodeID
         var roundTripSeconds: Double
         /// How far the peer's clock is ahead of this machine's.
@@ -207,30 +208,30 @@ struct MeshProbe: Sendable {
     /// The probe's timeout. The peer itself may wait for `DialBack.Limits.timeout`.
     private static let timeoutNanoseconds: UInt64 = 15_000_000_000
 
-    func run(_ pool: ConnectionPool) async throws(TransportError) -> Answer {
+    func run(_ pool: ConnectionPool) async throws(TransportError) -> Report {
         var peer: NodeID?
         let startedAt = mesh_monotonic_ns()
-        var sent = startedAt
-        let answer = try await pool.request(
+        var sentAt = startedAt
+        let response = try await pool.request(
             upstream, method: "POST", target: MeshPort.dialBackPath.description,
             fields: [("Content-Type", "application/json")], body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
             deadline: startedAt &+ Self.timeoutNanoseconds
         ) { (stream) throws(TransportError) in
             peer = stream.peerIdentity as? NodeID
-            sent = mesh_monotonic_ns()
+            sentAt = mesh_monotonic_ns()
         }
         let now = mesh_monotonic_ns()
         guard let peer else { throw TransportError(.tls, "the server did not prove a node identity") }
-        var found = Answer(
-            peer: peer, roundTripSeconds: Double(sent - startedAt) / 1e9, aheadSeconds: 0, dialedBack: nil,
-            status: answer.status)
-        if let dialBackResult = JSONCoding.decode(MeshPort.DialBackResponse.self, answer.body) {
-            found.dialedBack = (dialBackResult.result, dialBackResult.dialled)
-            found.software = dialBackResult.software
+        var report = Report(
+            peer: peer, roundTripSeconds: Double(sentAt - startedAt) / 1e9, aheadSeconds: 0, dialedBack: nil,
+            status: response.status)
+        if let dialBack = JSONCoding.decode(MeshPort.DialBackResponse.self, response.body) {
+            report.dialedBack = (dialBack.result, dialBack.dialled)
+            report.software = dialBack.software
             // The peer reads its clock as it responds, so only the return trip adds error.
-            let ours = Double(mesh_realtime_ns() - (mesh_monotonic_ns() - now)) / 1e9
-            found.aheadSeconds = Double(dialBackResult.at) / 1000 - ours
+            let localSeconds = Double(mesh_realtime_ns() - (mesh_monotonic_ns() - now)) / 1e9
+            report.aheadSeconds = Double(dialBack.at) / 1000 - localSeconds
         }
-        return found
+        return report
     }
 }

@@ -13,18 +13,56 @@ import Storage
 import Transport
 import Trust
 
+/// `meshnode doctor`: diagnoses a node's problems and suggests fixes.
+enum DoctorCommand {
+    private struct Report: Encodable {
+        var ok: Bool
+        var findings: [Finding]
+    }
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let configuration = try ServeCommand.read(invocation.text(.doctorConfig) ?? "")
+        let asJSON = invocation.flag(.json)
+        if invocation.flag(.firewall) {
+            let request = FirewallRequest(configuration)
+            let columns: Int? = invocation.flag(.wide) ? nil : min(Width.columns ?? .max, Width.ofProse)
+            return Output.write(asJSON ? try encode(request) : request.text(columns: columns))
+        }
+        let palette = Palette.output
+        var doctor = Doctor(configuration) { finding in
+            if !asJSON, finding.site == nil { Output.write(finding.text(palette)) }
+        }
+        doctor.run(fipsIsRequired: configuration.fips == .required || FIPSRequirement.isRequiredByEnvironment)
+        if !asJSON { Output.write(bySite(doctor.findings, isBrief: Width.columns != nil).map { $0.text(palette) }.joined()) }
+        let failed = doctor.findings.filter { $0.level == .fail }.count
+        if asJSON { Output.write(try encode(Report(ok: failed == 0, findings: doctor.findings))) }
+        guard failed == 0 else {
+            throw CommandFailure(exitCode: 1, message: "\(failed) of \(doctor.findings.count) checks failed")
+        }
+    }
+
+    /// Groups the findings about other sites by site, sites with problems first.
+    ///
+    /// - Parameter isBrief: whether healthy sites share one line.
+    static func bySite(_ findings: [Finding], isBrief: Bool) -> [Finding] {
+        let sites = Dictionary(grouping: findings.filter { $0.site != nil }) { $0.site ?? "" }.sorted { $0.key < $1.key }
+        let healthy = sites.filter { $0.value.allSatisfy { $0.level == .ok } }
+        let problems = sites.filter { $0.value.contains { $0.level != .ok } }.flatMap { site, found in
+            isBrief
+                ? [Finding(level: found.contains { $0.level == .fail } ? .fail : .warn, name: "site", what: "\(site):")]
+                    + found : found
+        }
+        guard isBrief, !healthy.isEmpty else { return problems + healthy.flatMap(\.value) }
+        return problems + [.ok("site", "nothing is wrong with \(healthy.map(\.key).listed)")]
+    }
+}
+
 /// Checks everything that a node needs and reports the problems. Changes nothing, although it may briefly listen on the mesh port, if the node is
 /// not running, so that a peer can dial back.
 struct Doctor {
     let configuration: NodeConfiguration
     private let report: (Finding) -> Void
     private(set) var findings: [Finding] = []
-
-    /// The result of the port checks.
-    struct Ports {
-        /// Whether the node is running: one of its ports responds with its identity.
-        var isRunning = false
-    }
 
     init(_ configuration: NodeConfiguration, report: @escaping (Finding) -> Void) {
         self.configuration = configuration
@@ -37,20 +75,20 @@ struct Doctor {
         add(Self.clock())
         add(Self.state(configuration.stateDirectory))
         add(Self.limits(configuration.limits))
-        let trust = certificates()
-        add(apiCertificate())
+        let trust = checkCertificates()
+        add(checkAPICertificate())
         let worker: Worker
         do throws(TransportError) {
             worker = try Worker(index: 0)
         } catch { return add([.fail("limits", error.message)]) }
         worker.start()
-        names(worker)
-        let ports = ports(worker, trust)
-        add(Self.proxies(configuration, of: Environment.value))
-        backends(worker)
+        checkNames(worker)
+        let isRunning = checkPorts(worker, trust)
+        add(Self.proxies(configuration, environment: Environment.value))
+        checkBackends(worker)
         if let trust {
             do throws(CommandFailure) {
-                reachability(worker, trust, try MeshLinks(configuration, tls: trust.clientTLS), ports)
+                checkReachability(worker, trust, try MeshLinks(configuration, tls: trust.clientTLS), isRunning: isRunning)
             } catch { add([.fail("proxy", error.message)]) }
         }
         worker.stop()
@@ -146,33 +184,33 @@ extension Doctor {
             ]
         }
         let free = mesh_free_bytes(path)
-        let room = "\(path) has \(free >> 20) MiB left"
-        if free < Finding.tooFewBytes { return [.fail("state", room, "free disk space there")] }
-        if free < Finding.fewBytes { return [.warn("state", room, "free disk space there")] }
+        let summary = "\(path) has \(free >> 20) MiB left"
+        if free < Finding.tooFewBytes { return [.fail("state", summary, "free disk space there")] }
+        if free < Finding.fewBytes { return [.warn("state", summary, "free disk space there")] }
         return [.ok("state", "\(path) is writable, \(free >> 20) MiB free")]
     }
 
     /// Checks the open file limit. Each client may need an upstream connection besides its own; logs, databases and links need a few more.
     static func limits(_ configured: LimitConfiguration) -> [Finding] {
-        let wanted = UInt64(configured.connections) * 2 + 256
+        let needed = UInt64(configured.connections) * 2 + 256
         // Raise the limit as the node would.
         Descriptors.raiseLimit()
-        let allowed = mesh_descriptor_limit()
-        guard allowed >= wanted else {
+        let limit = mesh_descriptor_limit()
+        guard limit >= needed else {
             return [
                 .warn(
-                    "limits", "\(allowed) open files are allowed, \(configured.connections) clients may need \(wanted)",
-                    "set LimitNOFILE=\(wanted) in the service's unit, or lower limits.connections")
+                    "limits", "\(limit) open files are allowed, \(configured.connections) clients may need \(needed)",
+                    "set LimitNOFILE=\(needed) in the service's unit, or lower limits.connections")
             ]
         }
-        return [.ok("limits", "\(allowed) open files are allowed")]
+        return [.ok("limits", "\(limit) open files are allowed")]
     }
 
-    // Backend checks: whether each backend responds, accepts the key, and lists its models.
+    // MARK: Backend checks: whether each backend responds, accepts the key, and lists its models
 
-    private static let probeSeconds: UInt64 = 10
+    private static let probeTimeoutSeconds: UInt64 = 10
 
-    mutating func backends(_ worker: Worker) {
+    mutating func checkBackends(_ worker: Worker) {
         let log = Logger(level: .error, json: false, source: "doctor")
         let backends: ModelBackends
         do throws(CommandFailure) {
@@ -184,34 +222,37 @@ extension Doctor {
             if models.isEmpty { continue }
             let probe = Blocking.run {
                 await worker.run { context in
-                    await server.probe(context.pool, deadline: mesh_monotonic_ns() &+ Self.probeSeconds * 1_000_000_000)
+                    await server.probe(
+                        context.pool, deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
-            add(Self.evaluate(probe, server, wanted: models.map(\.upstreamModel)))
+            add(Self.evaluate(probe, server, expected: models.map(\.upstreamModel)))
         }
-        globus(log)
+        checkGlobus(log)
         if configuration.models.isEmpty {
             add([.ok("backend", "no models: this node only accepts requests and routes them to other sites")])
         }
     }
 
-    static func evaluate(_ probe: ServerProbe, _ server: InferenceServer, wanted: [String]) -> [Finding] {
+    static func evaluate(_ probe: ServerProbe, _ server: InferenceServer, expected: [String]) -> [Finding] {
         let name = "\(server.upstream.target)\(server.basePath)"
         switch probe {
         case .lists(let models?):
-            let missing = wanted.filter { !models.contains($0) }
+            let missing = expected.filter { !models.contains($0) }
             guard missing.isEmpty else {
-                let has = models.prefix(5).joined(separator: ", ")
+                let listed = models.prefix(5).joined(separator: ", ")
                 return [
                     .warn(
-                        "backend", "\(name) answers, but does not list \(missing.joined(separator: ", ")); it lists \(has)",
+                        "backend",
+                        "\(name) answers, but does not list \(missing.joined(separator: ", ")); it lists \(listed)",
                         "set upstreamModel of the model's backend to its name there")
                 ]
             }
             return [
                 .ok(
                     "backend",
-                    "\(name) answers\(server.hasKey ? ", accepts the key" : "") and lists \(wanted.joined(separator: ", "))")
+                    "\(name) answers\(server.hasKey ? ", accepts the key" : "") and lists \(expected.joined(separator: ", "))"
+                )
             ]
         case .lists(nil): return [.ok("backend", "\(name) answers\(server.hasKey ? " and accepts the key" : "")")]
         case .refusesKey(let status):
@@ -224,23 +265,23 @@ extension Doctor {
             return [
                 .fail("backend", "\(name) answers \(status) to /v1/models", "is its url the server's base URL with /v1?")
             ]
-        case .unreachable(let why):
+        case .unreachable(let reason):
             return [
-                .fail("backend", "\(name) is unreachable: \(why)", "is the inference server running and listening there?")
+                .fail("backend", "\(name) is unreachable: \(reason)", "is the inference server running and listening there?")
             ]
         }
     }
 
     /// Checks only the Globus client. Testing endpoints uses cluster nodes, so it is left to `meshnode globus check`.
-    private mutating func globus(_ log: Logger) {
+    private mutating func checkGlobus(_ log: Logger) {
         guard let compute = configuration.globusCompute else { return }
         do throws(CommandFailure) {
             let site = try GlobusSite(configuration, compute, apiURL: configuration.apiURL, log: log)
             defer { site.stop() }
             let check = GlobusCheck(site: site, compute: compute, models: [], taskSeconds: 1)
             do throws(CheckFailure) {
-                let says = try Blocking.run { () async throws(CheckFailure) in try await check.token() }
-                add([.ok("globus", "\(says); endpoints and functions: meshnode globus check")])
+                let summary = try Blocking.run { () async throws(CheckFailure) in try await check.token() }
+                add([.ok("globus", "\(summary); endpoints and functions: meshnode globus check")])
             } catch { add([.fail("globus", error.message, error.advice)]) }
         } catch { add([.fail("globus", error.message)]) }
     }

@@ -59,15 +59,17 @@ struct FirewallRequest: Encodable {
     }
 
     private mutating func addMesh(_ configuration: NodeConfiguration) {
-        let carriers = configuration.outbound?.carriers ?? []
-        for carrier in carriers { addPeer(carrier, "the federation's mesh, and connections relayed by this carrier") }
-        for seed in configuration.seeds where !carriers.contains(seed) {
+        let relays = configuration.outbound?.carriers ?? []
+        for relay in relays { addPeer(relay, "the federation's mesh, and connections relayed by this carrier") }
+        for seed in configuration.seeds where !relays.contains(seed) {
             addPeer(seed, "the federation's mesh: other nodes too, as they join")
         }
         // A node with relays needs no inbound mesh connections.
         guard configuration.outbound == nil else { return }
-        let own = configuration.advertise.mesh.flatMap { WebAddress($0) }
-        let (host, port) = (own?.host ?? configuration.listen.mesh.address, own?.port ?? configuration.listen.mesh.port)
+        let advertised = configuration.advertise.mesh.flatMap { WebAddress($0) }
+        let (host, port) = (
+            advertised?.host ?? configuration.listen.mesh.address, advertised?.port ?? configuration.listen.mesh.port
+        )
         inbound.append(
             Row(
                 source: "the federation's nodes", host: host, port: port, network: Self.meshNetwork,
@@ -87,12 +89,14 @@ struct FirewallRequest: Encodable {
 
     private mutating func addAPI(_ configuration: NodeConfiguration) {
         guard configuration.tls != nil || !configuration.trustedProxies.isEmpty else { return }
-        let own = configuration.advertise.api.flatMap { WebAddress($0) }
+        let advertised = configuration.advertise.api.flatMap { WebAddress($0) }
         let proxies = configuration.trustedProxies.map(\.description).joined(separator: ", ")
         inbound.append(
             Row(
-                source: configuration.tls == nil ? proxies : "users", host: own?.host ?? configuration.listen.api.address,
-                port: configuration.tls == nil ? configuration.listen.api.port : own?.port ?? configuration.listen.api.port,
+                source: configuration.tls == nil ? proxies : "users",
+                host: advertised?.host ?? configuration.listen.api.address,
+                port: configuration.tls == nil
+                    ? configuration.listen.api.port : advertised?.port ?? configuration.listen.api.port,
                 network: configuration.tls == nil ? "TCP, HTTP" : "TCP, TLS 1.2 or later, HTTP", purpose: "users' requests"))
         if configuration.globusCompute != nil {
             let callback = (configuration.globusCompute?.callbackURL ?? configuration.advertise.api).flatMap {
@@ -110,9 +114,10 @@ struct FirewallRequest: Encodable {
     private mutating func addGlobus(_ configuration: NodeConfiguration) {
         func add(_ url: String, _ purpose: String, _ proxy: String?) {
             guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { return }
-            let way = proxy.map { ", through the proxy \($0)" } ?? proxyNote(to: address.host)
+            let proxySuffix = proxy.map { ", through the proxy \($0)" } ?? proxyNote(to: address.host)
             let row = Row(
-                source: "this node", host: address.host, port: address.port, network: "TCP, TLS 1.2 or later, HTTP\(way)",
+                source: "this node", host: address.host, port: address.port,
+                network: "TCP, TLS 1.2 or later, HTTP\(proxySuffix)",
                 purpose: purpose)
             if !outbound.contains(row) { outbound.append(row) }
         }

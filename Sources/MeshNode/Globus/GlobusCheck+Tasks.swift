@@ -12,17 +12,18 @@ extension GlobusCheck {
     func probe(_ model: Model) async throws(CheckFailure) -> String {
         let callback = model.backend.settings.callbackURL
         let target = callbackJSON(model.backend.settings, name: "probe", token: "none")
-        let (value, waited) = try await result(
+        let (value, queueTime) = try await result(
             of: #"{"version":1,"probe":true,"callback":\#(target)}"#, function: try function(of: model), model)
         guard value["status"]?.text == "ready" else { throw unexpectedResult(value) }
         let python = value["python"]?.text ?? "?"
-        let reached: String
+        let reachability: String
         switch value["callback"]?.text {
-        case "reachable": reached = "\(callback) accepts connections from there"
-        case nil: reached = "the connection back to the node was not tested"
-        case let why?: reached = "the node is NOT reached from there, so responses are not streamed: \(why) (\(callback))"
+        case "reachable": reachability = "\(callback) accepts connections from there"
+        case nil: reachability = "the connection back to the node was not tested"
+        case let reason?:
+            reachability = "the node is NOT reached from there, so responses are not streamed: \(reason) (\(callback))"
         }
-        return "Python \(python) on \(value["host"]?.text ?? "?"), submitted after \(waited); \(reached)"
+        return "Python \(python) on \(value["host"]?.text ?? "?"), submitted after \(queueTime); \(reachability)"
     }
 
     private func callbackJSON(_ settings: GlobusBackendSettings, name: String, token: String) -> String {
@@ -34,22 +35,23 @@ extension GlobusCheck {
 
     /// Generates one token with a model. Our function delivers it to the running node like any response.
     func infer(_ model: Model) async throws(CheckFailure) -> String {
-        let (path, body) = request(model)
-        let (value, waited): (WireValue, String)
+        let (path, body) = inferenceRequest(model)
+        let (value, queueTime): (WireValue, String)
         switch model.globus.style {
         case .meshnode:
             let check = CallbackCheck(directory: site.configuration.stateDirectory)
             defer { check.remove() }
-            let isAwaited = try await check.announce()
+            let isNodeListening = try await check.announce()
             let callback = callbackJSON(model.backend.settings, name: check.name, token: check.secret)
-            let order =
+            let payload =
                 #"{"version":1,"task":"check","request":{"path":"/v1/\#(path)","body":\#(Quoting.json(body)),"stream":false,"#
                 + #""headers":{}},"server":\#(model.backend.settings.serverJSON),"callback":\#(callback),"timeouts":{"connectSeconds":10,"#
                 + #""firstByteSeconds":\#(taskSeconds),"stallSeconds":\#(taskSeconds),"totalSeconds":\#(taskSeconds)},"#
                 + #""resultBytes":1048576}"#
-            (value, waited) = try await result(of: order, function: try function(of: model), model)
+            (value, queueTime) = try await result(of: payload, function: try function(of: model), model)
             if ["streamed", "aborted"].contains(value["status"]?.text) {
-                return try await evaluate(check, value, model, isAwaited: isAwaited) + ", submitted after \(waited)"
+                return try await evaluate(check, value, model, isNodeListening: isNodeListening)
+                    + ", submitted after \(queueTime)"
             }
         case .first:
             let arguments: String
@@ -57,9 +59,9 @@ extension GlobusCheck {
                 arguments = try FIRSTPayload.arguments(
                     body: Array(body.utf8), endpoint: path, port: model.backend.settings.apiPort)
             } catch { throw CheckFailure(error.message) }
-            (value, waited) = try await result(
+            (value, queueTime) = try await result(
                 arguments: arguments, function: try function(of: model), model.backend.settings)
-            return "FIRST's function returned \(try firstAnswer(value)) bytes, submitted after \(waited)"
+            return "FIRST's function returned \(try firstResponseBytes(value)) bytes, submitted after \(queueTime)"
         }
         guard value["status"]?.text == "returned" else { throw unexpectedResult(value) }
         let (status, text) = (value["http"]?.integer ?? 0, value["body"]?.text ?? "")
@@ -69,19 +71,20 @@ extension GlobusCheck {
                 advice:
                     "is \(Quoting.excerpt(model.name)) the model's name there? see upstreamModel and server of the backend")
         }
-        return "the inference server answers \(status), \(text.utf8.count) bytes, submitted after \(waited); NOT streamed: "
+        return
+            "the inference server answers \(status), \(text.utf8.count) bytes, submitted after \(queueTime); NOT streamed: "
             + (value["why"]?.text ?? "the node has no fixed port")
     }
 
     /// Evaluates a response that the function sent to the callback URL.
-    private func evaluate(_ check: CallbackCheck, _ value: WireValue, _ model: Model, isAwaited: Bool)
+    private func evaluate(_ check: CallbackCheck, _ value: WireValue, _ model: Model, isNodeListening: Bool)
         async throws(CheckFailure) -> String
     {
         let url = model.backend.settings.callbackURL
-        guard isAwaited, let arrival = await check.arrival() else {
+        guard isNodeListening, let arrival = await check.arrival() else {
             throw CheckFailure(
                 "the response went to \(url) and did not reach this node" + (value["why"]?.text.map { ": \($0)" } ?? ""),
-                advice: isAwaited
+                advice: isNodeListening
                     ? "set globusCompute.callbackURL to this node's own API port, as compute nodes reach it"
                     : "no node runs with this state directory: start it, and run this as its user on its machine")
         }
@@ -101,12 +104,12 @@ extension GlobusCheck {
     }
 
     /// Runs the status function as the node does.
-    func status(_ order: StatusRequest, _ model: Model) async throws(CheckFailure) -> String {
+    func status(_ request: StatusRequest, _ model: Model) async throws(CheckFailure) -> String {
         var settings = model.backend.settings
-        if order.endpoint != settings.endpoint { (settings.endpoint, settings.endpointConfig) = (order.endpoint, nil) }
+        if request.endpoint != settings.endpoint { (settings.endpoint, settings.endpointConfig) = (request.endpoint, nil) }
         settings.resourceSpecification = nil
         let (value, _) = try await result(
-            arguments: "[\(order.requestJSON)]", function: try registered(order.function()), settings)
+            arguments: "[\(request.requestJSON)]", function: try requireRegistered(request.function()), settings)
         let errors = (value["errors"]?.items ?? []).compactMap(\.text).joined(separator: "; ")
         // The previous step has started the model.
         guard let found = value["models"]?.items?.first(where: { [model.name, model.model.id].contains($0["id"]?.text) })
@@ -118,8 +121,8 @@ extension GlobusCheck {
             )
         }
         let job = found["job"]?.text.map { ", job \($0)" } ?? ""
-        let left = found["walltimeRemainingSeconds"]?.integer.map { ", \($0 / 60) minutes of walltime left" } ?? ""
-        return "\(found["state"]?.text ?? "unknown")\(job)\(left)"
+        let walltime = found["walltimeRemainingSeconds"]?.integer.map { ", \($0 / 60) minutes of walltime left" } ?? ""
+        return "\(found["state"]?.text ?? "unknown")\(job)\(walltime)"
     }
 
     /// Runs our batch function with an empty request. Its error shows that it runs.
@@ -131,11 +134,11 @@ extension GlobusCheck {
         if batch.endpoint != nil {
             (settings.endpoint, settings.endpointConfig, settings.userRuntime) = (endpoint, batch.endpointConfig, nil)
         }
-        _ = try await result(arguments: "[{}]", function: try registered(function), settings, mayRaise: true)
+        _ = try await result(arguments: "[{}]", function: try requireRegistered(function), settings, mayRaise: true)
         return "the batch function runs"
     }
 
-    private func request(_ model: Model) -> (path: String, body: String) {
+    private func inferenceRequest(_ model: Model) -> (path: String, body: String) {
         let name = Quoting.json(model.name)
         let capabilities = model.model.description.capabilities ?? [.chat]
         if capabilities.contains(.chat) {
@@ -147,22 +150,22 @@ extension GlobusCheck {
         return ("embeddings", #"{"model":\#(name),"input":"Hello"}"#)
     }
 
-    private func firstAnswer(_ value: WireValue) throws(CheckFailure) -> Int {
-        let answer: FIRSTResult
+    private func firstResponseBytes(_ value: WireValue) throws(CheckFailure) -> Int {
+        let response: FIRSTResult
         do throws(WireError) {
-            answer = try FIRSTResult(value)
+            response = try FIRSTResult(value)
         } catch { throw CheckFailure(error.message) }
-        guard case .whole(let text) = answer else {
+        guard case .whole(let text) = response else {
             throw CheckFailure("it streamed a response that should not be streamed")
         }
         return text.utf8.count
     }
 
     private func function(of model: Model) throws(CheckFailure) -> String {
-        try registered(model.backend.function)
+        try requireRegistered(model.backend.function)
     }
 
-    private func registered(_ function: String?) throws(CheckFailure) -> String {
+    private func requireRegistered(_ function: String?) throws(CheckFailure) -> String {
         if let function { return function }
         throw CheckFailure(
             "our function is not registered yet", advice: "run: meshnode globus register --config FILE (or start the node)")
@@ -170,9 +173,10 @@ extension GlobusCheck {
 
     // MARK: One task
 
-    private func result(of order: String, function: String, _ model: Model) async throws(CheckFailure) -> (WireValue, String)
-    {
-        try await result(arguments: "[\(order)]", function: function, model.backend.settings)
+    private func result(of payload: String, function: String, _ model: Model) async throws(CheckFailure) -> (
+        WireValue, String
+    ) {
+        try await result(arguments: "[\(payload)]", function: function, model.backend.settings)
     }
 
     /// - Parameter arguments: JSON array of the positional arguments.
@@ -192,8 +196,8 @@ extension GlobusCheck {
         switch await task.outcome() {
         case .result(let serialized, _):
             do throws(WireError) {
-                let waited = task.waitedForSubmission.map { "\(short(Double($0 / .milliseconds(100)) / 10)) s" } ?? "?"
-                return (try TaskResult.decode(serialized), waited)
+                let queueTime = task.waitedForSubmission.map { "\(short(Double($0 / .milliseconds(100)) / 10)) s" } ?? "?"
+                return (try TaskResult.decode(serialized), queueTime)
             } catch { throw CheckFailure("the result cannot be read: \(error.message)") }
         case .failed(let text, _):
             let remote = RemoteFailure(exceptionText: text)
@@ -212,7 +216,7 @@ extension GlobusCheck {
             throw CheckFailure(
                 "no result within \(short(taskSeconds)) s",
                 advice: "does the endpoint's scheduler give it a node? --timeout-seconds waits longer")
-        case .lost(let why): throw CheckFailure(why)
+        case .lost(let reason): throw CheckFailure(reason)
         case .refused(let refusal): throw failure(refusal, settings.endpoint)
         case .released: throw CheckFailure("the task was abandoned")
         }

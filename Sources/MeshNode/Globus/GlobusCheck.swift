@@ -32,7 +32,7 @@ struct GlobusCheck: Sendable {
     func run(_ report: (CheckStep) -> Void) -> Bool {
         guard step("token", "client \(compute.clientID)", report, { () async throws(CheckFailure) in try await token() })
         else { return false }
-        var seen: Set<String> = []
+        var checked: Set<String> = []
         var failed: Set<String> = []
         if let login = site.configuration.authentication.globus,
             !step("scope", "client \(login.clientID)", report, { () async throws(CheckFailure) in try await scope(login) })
@@ -41,52 +41,58 @@ struct GlobusCheck: Sendable {
         }
         for model in models {
             let endpoint = model.globus.endpoint
-            func attempt(_ name: String, _ of: String, _ body: @escaping @Sendable () async throws(CheckFailure) -> String) {
+            func attempt(
+                _ name: String, _ subject: String, _ body: @escaping @Sendable () async throws(CheckFailure) -> String
+            ) {
                 guard !failed.contains(endpoint) else { return }
-                if !step(name, of, report, body) { failed.insert(endpoint) }
+                if !step(name, subject, report, body) { failed.insert(endpoint) }
             }
-            if seen.insert(endpoint).inserted {
-                let wanted = functions(at: endpoint)
+            if checked.insert(endpoint).inserted {
+                let required = functions(at: endpoint)
                 attempt("endpoint", endpoint) { () async throws(CheckFailure) in try await state(of: endpoint) }
-                attempt("functions", endpoint) { () async throws(CheckFailure) in try await allowance(of: endpoint, wanted) }
+                attempt("functions", endpoint) { () async throws(CheckFailure) in
+                    try await checkAllowedFunctions(of: endpoint, required)
+                }
             }
             // Each configuration of a templated endpoint is a process of its own.
-            if model.globus.style == .meshnode, seen.insert("\(endpoint) \(model.globus.endpointConfig ?? "")").inserted {
+            if model.globus.style == .meshnode, checked.insert("\(endpoint) \(model.globus.endpointConfig ?? "")").inserted {
                 attempt("task", endpoint) { () async throws(CheckFailure) in try await probe(model) }
             }
             attempt("inference", model.model.id) { () async throws(CheckFailure) in try await infer(model) }
-            if let order = site.status([(model.model.id, model.name, model.globus)]) {
-                attempt("status", model.model.id) { () async throws(CheckFailure) in try await status(order, model) }
+            if let request = site.status([(model.model.id, model.name, model.globus)]) {
+                attempt("status", model.model.id) { () async throws(CheckFailure) in try await status(request, model) }
             }
             guard let batch = model.globus.batch else { continue }
-            let place = batch.endpoint ?? endpoint
-            guard seen.insert("batches \(place)").inserted else { continue }
+            let batchEndpoint = batch.endpoint ?? endpoint
+            guard checked.insert("batches \(batchEndpoint)").inserted else { continue }
             let function = batch.function ?? site.store.identifier(of: .batch)
-            let isAllowed = step("batches", place, report) { () async throws(CheckFailure) in
-                let allowed = try await allowance(of: place, function.map { [$0] } ?? [])
+            let succeeded = step("batches", batchEndpoint, report) { () async throws(CheckFailure) in
+                let allowed = try await checkAllowedFunctions(of: batchEndpoint, function.map { [$0] } ?? [])
                 guard batch.style == .meshnode else {
                     return "\(allowed); FIRST's function was not run: it would load the model"
                 }
-                return "\(allowed); \(try await runBatchFunction(function, at: place, batch, model))"
+                return "\(allowed); \(try await runBatchFunction(function, at: batchEndpoint, batch, model))"
             }
-            if !isAllowed { failed.insert("batches \(place)") }
+            if !succeeded { failed.insert("batches \(batchEndpoint)") }
         }
         return failed.isEmpty
     }
 
     private func step(
-        _ name: String, _ of: String, _ report: (CheckStep) -> Void,
+        _ name: String, _ subject: String, _ report: (CheckStep) -> Void,
         _ body: @escaping @Sendable () async throws(CheckFailure) -> String
     ) -> Bool {
         let startedAt = mesh_monotonic_ns()
-        func done(_ ok: Bool, _ says: String, _ advice: String?) -> Bool {
+        func finish(_ ok: Bool, _ summary: String, _ advice: String?) -> Bool {
             let milliseconds = ((mesh_monotonic_ns() - startedAt) + 500_000) / 1_000_000
-            report(CheckStep(step: name, of: of, ok: ok, seconds: Double(milliseconds) / 1000, says: says, advice: advice))
+            report(
+                CheckStep(
+                    step: name, of: subject, ok: ok, seconds: Double(milliseconds) / 1000, says: summary, advice: advice))
             return ok
         }
         do throws(CheckFailure) {
-            return done(true, try Blocking.run(body), nil)
-        } catch { return done(false, error.message, error.advice) }
+            return finish(true, try Blocking.run(body), nil)
+        } catch { return finish(false, error.message, error.advice) }
     }
 
     /// The functions that the models of an endpoint need.
@@ -113,11 +119,11 @@ extension GlobusCheck {
         let advice = "run: meshnode globus setup --client-id \(login.clientID) --secret-file \(login.secretFile ?? "FILE")"
         guard let found else { throw CheckFailure("the scope \(login.requiredScope) does not exist", advice: advice) }
         let names = found.dependencies.map { $0.id == ClientRegistration.groupsScopeID ? "Globus Groups" : $0.id }
-        let says = "\(login.requiredScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
+        let summary = "\(login.requiredScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
         guard found.readsGroups || !login.groups else {
-            throw CheckFailure("\(says), so users' groups cannot be read", advice: advice)
+            throw CheckFailure("\(summary), so users' groups cannot be read", advice: advice)
         }
-        return says
+        return summary
     }
 
     func token() async throws(CheckFailure) -> String {
@@ -129,7 +135,7 @@ extension GlobusCheck {
             let advice: String? =
                 switch error.code {
                 case .unauthorized, .badRequest, .configuration:
-                    "check clientId and the secret of globusCompute: \(compute.secretPlace)"
+                    "check clientId and the secret of globusCompute: \(compute.secretLocation)"
                 case .unreachable: "can this machine reach \(auth)? globusCompute.services.proxy sets a proxy"
                 default: nil
                 }
@@ -154,20 +160,20 @@ extension GlobusCheck {
         return details.joined(separator: ", ")
     }
 
-    func allowance(of endpoint: String, _ wanted: [String]) async throws(CheckFailure) -> String {
+    func checkAllowedFunctions(of endpoint: String, _ required: [String]) async throws(CheckFailure) -> String {
         let allowed: (restricted: Bool, functions: [String])
         do throws(ComputeFailure) {
             allowed = try await site.service.allowedFunctions(of: endpoint)
         } catch { throw failure(error, endpoint) }
-        let known = wanted.isEmpty ? "" : "; ours: \(wanted.joined(separator: ", "))"
-        guard allowed.restricted else { return "any function may run\(known)" }
-        let missing = wanted.filter { !allowed.functions.contains($0.lowercased()) }
+        let suffix = required.isEmpty ? "" : "; ours: \(required.joined(separator: ", "))"
+        guard allowed.restricted else { return "any function may run\(suffix)" }
+        let missing = required.filter { !allowed.functions.contains($0.lowercased()) }
         guard missing.isEmpty else {
             throw CheckFailure(
                 "its site does not allow \(missing.joined(separator: ", "))",
                 advice: "ask the endpoint's owner to add these ids to allowed_functions of its configuration")
         }
-        return "\(allowed.functions.count) functions may run\(known)"
+        return "\(allowed.functions.count) functions may run\(suffix)"
     }
 
     /// Adds advice to a Globus Compute failure.
@@ -180,7 +186,7 @@ extension GlobusCheck {
             case .forbidden, .endpointStartFailed:
                 "the endpoint sees the identity \(identity): start it with this client's GLOBUS_COMPUTE_CLIENT_ID and GLOBUS_COMPUTE_CLIENT_SECRET, "
                     + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template"
-            case .unauthorized: "check clientId and the secret of globusCompute: \(compute.secretPlace)"
+            case .unauthorized: "check clientId and the secret of globusCompute: \(compute.secretLocation)"
             case .unavailable: "can this machine reach \(compute.services.services.compute)?"
             case .rateLimited, .quotaExceeded:
                 "the nodes of a site share their client's limit: divide requestsPerTenSeconds among them"
@@ -192,7 +198,7 @@ extension GlobusCheck {
 
 extension GlobusComputeConfiguration {
     /// Describes where the client's secret is stored, for messages.
-    var secretPlace: String { secretFile ?? secretEnvironment.map { "the variable \($0)" } ?? "nowhere" }
+    var secretLocation: String { secretFile ?? secretEnvironment.map { "the variable \($0)" } ?? "nowhere" }
 }
 
 /// The result of one step of `meshnode globus check`.
@@ -213,14 +219,14 @@ struct CheckStep: Encodable, Equatable, Sendable {
         let milliseconds = Int((seconds * 1000).rounded())
         let digits = String(milliseconds % 1000)
         let time = "\(milliseconds / 1000).\(String(repeating: "0", count: 3 - digits.count))\(digits) s"
-        func fitted(_ text: String, behind head: String) -> String {
+        func wrapped(_ text: String, after head: String) -> String {
             head
                 + text.wrapped(at: Width.columns.map { $0 - head.count }).joined(separator: "\n" + "".padded(to: head.count))
                 + "\n"
         }
-        let line = fitted(
+        let line = wrapped(
             "\(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))",
-            behind: "\(ok ? "ok    " : "FAILED") \(step.padded(to: 10)) \(time.padded(to: 8)) ")
-        return line + (advice.map { fitted(Quoting.cut($0, scalars: 500), behind: "       → ") } ?? "")
+            after: "\(ok ? "ok    " : "FAILED") \(step.padded(to: 10)) \(time.padded(to: 8)) ")
+        return line + (advice.map { wrapped(Quoting.cut($0, scalars: 500), after: "       → ") } ?? "")
     }
 }

@@ -58,8 +58,9 @@ enum GlobusSetupCommand {
         do throws(GlobusError) {
             let isNew = try Blocking.run { () async throws(GlobusError) in try await registration.ensureScope() }
             Output.write("\(isNew ? "set up" : "found") the scope \(registration.defaultScope), with Globus Groups\n")
-            if let known = native ?? (try? PublicFile.read(path)).map({ String(decoding: $0.prefix(36), as: UTF8.self) }) {
-                return known
+            if let existing = native ?? (try? PublicFile.read(path)).map({ String(decoding: $0.prefix(36), as: UTF8.self) })
+            {
+                return existing
             }
             created = try Blocking.run { () async throws(GlobusError) in try await registration.createNativeClient() }
         } catch {
@@ -75,13 +76,13 @@ enum GlobusSetupCommand {
     private static func endpointFiles(_ invocation: Invocation) throws(CommandFailure) -> EndpointFiles? {
         guard let kind = invocation.text(Options.scheduler) else {
             guard
-                let given = [Options.model, Options.weights, Options.account, Options.queue, Options.environment].first(
+                let option = [Options.model, Options.weights, Options.account, Options.queue, Options.environment].first(
                     where: { invocation.text($0) != nil })
             else { return nil }
             throw CommandFailure(
-                exitCode: 2, message: "globus setup: \(given.name) needs --scheduler slurm or --scheduler pbs")
+                exitCode: 2, message: "globus setup: \(option.name) needs --scheduler slurm or --scheduler pbs")
         }
-        func answer(_ option: OptionSpecification, default fallback: String? = nil) throws(CommandFailure) -> String {
+        func requiredValue(_ option: OptionSpecification, default fallback: String? = nil) throws(CommandFailure) -> String {
             var value = invocation.text(option) ?? fallback
             if value == nil, isatty(0) == 1 {
                 Output.write("\(option.summary)? ")
@@ -90,7 +91,7 @@ enum GlobusSetupCommand {
             guard let value else {
                 throw CommandFailure(exitCode: 2, message: "globus setup: \(option.name) is missing: \(option.summary)")
             }
-            guard EndpointFiles.isPlain(value) else {
+            guard EndpointFiles.needsNoQuoting(value) else {
                 throw CommandFailure(
                     exitCode: 2,
                     message:
@@ -98,11 +99,11 @@ enum GlobusSetupCommand {
             }
             return value
         }
-        let id = try answer(Options.model)
+        let id = try requiredValue(Options.model)
         return EndpointFiles(
-            isSlurm: kind == "slurm", model: id, weights: try answer(Options.weights, default: id),
-            account: try answer(Options.account),
-            queue: try answer(Options.queue), environment: try answer(Options.environment),
+            isSlurm: kind == "slurm", model: id, weights: try requiredValue(Options.weights, default: id),
+            account: try requiredValue(Options.account),
+            queue: try requiredValue(Options.queue), environment: try requiredValue(Options.environment),
             gpus: invocation.integer(Options.gpus) ?? 4,
             walltimeHours: invocation.integer(Options.walltime) ?? 12)
     }
@@ -124,7 +125,7 @@ enum GlobusSetupCommand {
     }
 
     private static func shellWord(_ text: String) -> String {
-        EndpointFiles.isPlain(text) ? text : shellQuoted(text)
+        EndpointFiles.needsNoQuoting(text) ? text : shellQuoted(text)
     }
 }
 
@@ -142,7 +143,7 @@ struct EndpointFiles {
     var walltimeHours: Int
 
     /// Whether a value needs no quoting in YAML, Jinja or the shell.
-    static func isPlain(_ value: String) -> Bool {
+    static func needsNoQuoting(_ value: String) -> Bool {
         !value.isEmpty && value.first != "-"
             && value.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "._-/:@+,~".contains($0)) }
     }

@@ -19,32 +19,32 @@ struct FirstNode {
                 exitCode: 1, message: "\(folder.configurationFile) already exists; give another --node-directory")
         }
         let node = try NodeName.of(invocation)
-        let local = NodeAddresses.outward
+        let local = NodeAddresses.outboundAddress
         let addresses = try NodeAddresses(invocation, local: local)
-        let answer: JoinResponse
+        let response: JoinResponse
         do throws(TrustError) {
-            answer = try place(node, folder, names: NodeAddresses.names(invocation) + [local], invocation)
+            response = try certify(node, folder, names: NodeAddresses.names(invocation) + [local], invocation)
             let ledger = TrustLedger(federation: authority.federation, roots: [authority.root])
-            for statement in answer.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
-            try folder.write(answer, ledger)
+            for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
+            try folder.write(response, ledger)
             try copyIssuer(to: folder)
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         try NodeSetup(
-            folder: folder, answer: answer, addresses: addresses,
-            findings: try Findings.probeMachine(servers: invocation.list(.server)), carriers: [],
+            folder: folder, response: response, addresses: addresses,
+            detected: try DetectedServices.probeMachine(servers: invocation.list(.server)), relays: [],
             proxy: NodeSetup.environmentProxy(), isAuthority: true
         ).finish(invocation)
     }
 
-    private func place(
+    private func certify(
         _ node: String, _ folder: JoinFolder, names: [String], _ invocation: Invocation
     ) throws(TrustError) -> JoinResponse {
-        let others = names.filter { !SharedNames.isLoopback($0) }
+        let externalNames = names.filter { !SharedNames.isLoopback($0) }
         let certificate = try authority.issuer.issue(
             id: try SPIFFEID(federation: authority.federation, site: site, node: node),
             publicKey: try folder.key().publicKey(),
-            dnsNames: others.filter { !HostAndPort.isAddress($0) } + ["localhost"],
-            addresses: Array(Set(others.filter { HostAndPort.isAddress($0) })).sorted() + ["127.0.0.1", "::1"])
+            dnsNames: externalNames.filter { !HostAndPort.isAddress($0) } + ["localhost"],
+            addresses: Array(Set(externalNames.filter { HostAndPort.isAddress($0) })).sorted() + ["127.0.0.1", "::1"])
         let domains = (invocation.list(.vouchedDomain) ?? []).map { $0.lowercased() }
         return try authority.admit(
             Admission(site: site, domains: domains, nodes: 1), node: node, with: certificate, seeds: [])

@@ -24,7 +24,7 @@ struct JoinClient: Sendable {
 
     /// The verified result of a join.
     struct Outcome: Sendable {
-        let answer: JoinResponse
+        let response: JoinResponse
         /// The ledger built from the invitation's root and the response's statements.
         let ledger: TrustLedger
         /// This machine's local address on the connection to the federation.
@@ -32,8 +32,8 @@ struct JoinClient: Sendable {
     }
 
     /// Timeout of the whole join.
-    private static let seconds: UInt64 = 20
-    private static let bundleBytes = 1 << 18
+    private static let timeoutSeconds: UInt64 = 20
+    private static let maxBundleBytes = 1 << 18
 
     /// Performs the join and blocks until it ends. Call this on the main thread only.
     func run() throws(JoinFailure) -> Outcome {
@@ -58,45 +58,47 @@ struct JoinClient: Sendable {
             throw JoinFailure("invalid address \(Quoting.excerpt(token.address)) in the invitation: expected HOST:PORT")
         }
         let upstream = Upstream(
-            target: target, tls: try Self.context(), dialPath: proxy?.dialPath(to: target.host) ?? .direct)
-        let deadline = mesh_monotonic_ns() &+ Self.seconds * 1_000_000_000
+            target: target, tls: try Self.tlsContext(), dialPath: proxy?.dialPath(to: target.host) ?? .direct)
+        let deadline = mesh_monotonic_ns() &+ Self.timeoutSeconds * 1_000_000_000
         var local = ""
         // 1) Fetch the federation's trust bundle and verify it against the invitation's pin.
-        let first = try await ask(worker, upstream, EnrolmentRoutes.bundlePath, [], Self.bundleBytes, deadline) { stream in
+        let bundleReply = try await send(worker, upstream, EnrolmentRoutes.bundlePath, [], Self.maxBundleBytes, deadline) {
+            stream in
             local = stream.localAddress?.host ?? ""
         }
-        let ledger = try JoinCheck(token: token).ledger(first)
+        let check = JoinCheck(token: token)
+        let ledger = try check.ledger(bundleReply)
         // 2) Send the secret, but only after verifying the peer of whichever connection carries it.
-        var wanted = names
-        if !local.isEmpty, !wanted.contains(local) { wanted.append(local) }
+        var allNames = names
+        if !local.isEmpty, !allNames.contains(local) { allNames.append(local) }
         let body = JoinJSON.encode(
             JoinRequest(
-                secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: wanted))
-        let second = try await ask(
+                secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: allNames))
+        let joinReply = try await send(
             worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.answerBytes, deadline
-        ) { (stream) throws(TransportError) in try JoinCheck(token: token).server(stream, ledger) }
-        let answer = try JoinCheck(token: token).answer(
-            second, ledger, request: request, node: acceptsEarlierName ? nil : node)
-        return Outcome(answer: answer, ledger: ledger, localAddress: local)
+        ) { (stream) throws(TransportError) in try check.verifyServer(stream, ledger) }
+        let response = try check.verifiedResponse(
+            joinReply, ledger, request: request, node: acceptsEarlierName ? nil : node)
+        return Outcome(response: response, ledger: ledger, localAddress: local)
     }
 
-    private func ask(
+    private func send(
         _ worker: WorkerContext, _ upstream: Upstream, _ path: StaticString, _ body: [UInt8], _ limit: Int,
         _ deadline: UInt64,
         check: (Stream) throws(TransportError) -> Void
     ) async throws(JoinFailure) -> BufferedHTTPResponse {
         while true {
-            let answer = try await askOnce(worker, upstream, path, body, limit, deadline, check: check)
+            let reply = try await sendOnce(worker, upstream, path, body, limit, deadline, check: check)
             // Many nodes of a site may join at once from one address, so wait and retry when rate-limited.
-            guard answer.status == 429, worker.loop.now &+ Self.pauseNanoseconds < deadline else { return answer }
-            await Alarm(loop: worker.loop).sleep(nanoseconds: Self.pauseNanoseconds)
+            guard reply.status == 429, worker.loop.now &+ Self.retryDelayNanoseconds < deadline else { return reply }
+            await Alarm(loop: worker.loop).sleep(nanoseconds: Self.retryDelayNanoseconds)
         }
     }
 
     /// Delay before retrying a rate-limited request.
-    private static let pauseNanoseconds: UInt64 = 1_000_000_000
+    private static let retryDelayNanoseconds: UInt64 = 1_000_000_000
 
-    private func askOnce(
+    private func sendOnce(
         _ worker: WorkerContext, _ upstream: Upstream, _ path: StaticString, _ body: [UInt8], _ limit: Int,
         _ deadline: UInt64, check: (Stream) throws(TransportError) -> Void
     ) async throws(JoinFailure) -> BufferedHTTPResponse {
@@ -117,10 +119,8 @@ struct JoinClient: Sendable {
             }
         }
     }
-}
 
-extension JoinClient {
-    static func context() throws(JoinFailure) -> TLSContext {
+    private static func tlsContext() throws(JoinFailure) -> TLSContext {
         do throws(TransportError) { return try .enrolment() } catch { throw JoinFailure(error.message) }
     }
 }
@@ -130,9 +130,9 @@ struct JoinCheck {
     let token: InviteToken
 
     /// A ledger of the roots that can be verified from the invitation's pinned root.
-    func ledger(_ answer: BufferedHTTPResponse) throws(JoinFailure) -> TrustLedger {
-        guard answer.status == 200 else { throw refusal(answer) }
-        guard let bundle = JSONCoding.decode(JoinBundle.self, answer.body) else {
+    func ledger(_ reply: BufferedHTTPResponse) throws(JoinFailure) -> TrustLedger {
+        guard reply.status == 200 else { throw failure(reply) }
+        guard let bundle = JSONCoding.decode(JoinBundle.self, reply.body) else {
             throw JoinFailure("\(token.address) responds, but is not a MeshNode of this version")
         }
         let roots: [Certificate]
@@ -159,13 +159,13 @@ struct JoinCheck {
     /// Checks that a connection leads to the registration authority that made the invitation.
     ///
     /// - Throws: `.revoked` if it does not.
-    func server(_ stream: Stream, _ ledger: TrustLedger) throws(TransportError) {
-        guard let shown = stream.peerIdentity as? PeerCertificates else {
+    func verifyServer(_ stream: Stream, _ ledger: TrustLedger) throws(TransportError) {
+        guard let presented = stream.peerIdentity as? PeerCertificates else {
             throw TransportError(.revoked, "\(token.address) presented no certificate")
         }
         do throws(TrustError) {
-            var chain = [try Certificate(der: shown.leaf)]
-            for der in shown.intermediates { chain.append(try Certificate(der: der)) }
+            var chain = [try Certificate(der: presented.leaf)]
+            for der in presented.intermediates { chain.append(try Certificate(der: der)) }
             try verify(chain, ledger, expected: (token.authoritySite, token.authorityNode))
         } catch {
             throw TransportError(
@@ -176,17 +176,17 @@ struct JoinCheck {
     /// Checks that the join response is valid and matches the request.
     ///
     /// - Parameter node: the name that the certificate must have, or nil for any name.
-    func answer(
-        _ answer: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String?
+    func verifiedResponse(
+        _ reply: BufferedHTTPResponse, _ ledger: TrustLedger, request: CertificateRequest, node: String?
     ) throws(JoinFailure) -> JoinResponse {
-        guard answer.status == 200 else { throw refusal(answer) }
-        guard let response = JSONCoding.decode(JoinResponse.self, answer.body) else {
+        guard reply.status == 200 else { throw failure(reply) }
+        guard let response = JSONCoding.decode(JoinResponse.self, reply.body) else {
             throw JoinFailure("\(token.address) responds, but is not a MeshNode of this version")
         }
         guard response.federation == token.federation, response.site == token.site else {
             throw JoinFailure("\(token.address) returned a federation or site that differs from the invitation's")
         }
-        try take(response, ledger, key: request.publicKey)
+        try validate(response, ledger, key: request.publicKey)
         if let node, response.node != node {
             throw JoinFailure(
                 "\(token.address) returned a certificate for \(response.site)/\(response.node) instead of \(response.site)/\(node): if an "
@@ -197,7 +197,7 @@ struct JoinCheck {
     }
 
     /// Validates a join response against the trusted roots and our own key.
-    func take(_ response: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
+    func validate(_ response: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
         guard response.statements.count <= JoinResponse.statementsAllowed, response.seeds.count <= JoinResponse.seedsAllowed,
             response.seeds.allSatisfy({ HostAndPort($0) != nil }), Names.isLabel(response.site), Names.isLabel(response.node)
         else { throw JoinFailure("the response is not valid for this version of meshnode") }
@@ -213,7 +213,7 @@ struct JoinCheck {
     }
 
     private func verify(
-        _ chain: [Certificate], _ ledger: TrustLedger, expected: (site: String, node: String)?
+        _ chain: [Certificate], _ ledger: TrustLedger, expected: (site: String, node: String)
     ) throws(TrustError) {
         do throws(PeerRefusal) {
             _ = try PeerVerifier(federation: token.federation, roots: ledger.bundle.roots).verify(
@@ -221,11 +221,11 @@ struct JoinCheck {
         } catch { throw TrustError(.unusableCertificate, "\(error)") }
     }
 
-    private func refusal(_ answer: BufferedHTTPResponse) -> JoinFailure {
-        let errorMessage = ErrorBody.message(answer.body).map { Quoting.cut($0, scalars: 400) }
+    private func failure(_ reply: BufferedHTTPResponse) -> JoinFailure {
+        let errorMessage = ErrorBody.message(reply.body).map { Quoting.cut($0, scalars: 400) }
         return JoinFailure(
-            "\(token.address): \(errorMessage ?? "it answered \(answer.status)")",
-            isRetryable: [429, 503].contains(answer.status))
+            "\(token.address): \(errorMessage ?? "it answered \(reply.status)")",
+            isRetryable: [429, 503].contains(reply.status))
     }
 }
 

@@ -13,9 +13,9 @@ struct NodeFile {
     var node: String
     var addresses: NodeAddresses
     var seeds: [String]
-    var carriers: [String] = []
+    var relays: [String] = []
     var proxy: ProxyConfiguration?
-    var findings: Findings
+    var detected: DetectedServices
     /// SHA-256 of the operator's first token.
     var operatorDigest: String
     /// Whether this is the first node, which admits the others.
@@ -66,9 +66,9 @@ struct NodeFile {
         out.line()
         out.comment("Nodes to contact to join the mesh.")
         out.field("seeds", .texts(seeds))
-        if !carriers.isEmpty {
+        if !relays.isEmpty {
             out.comment("This site accepts no inbound connections: these nodes relay them, and cannot read them.")
-            out.field("carriers", .texts(carriers))
+            out.field("carriers", .texts(relays))
         }
         out.settings(of: proxy) { $1.section("proxy", &$0) }
     }
@@ -104,14 +104,14 @@ struct NodeFile {
     }
 
     private func renderGlobus(_ out: inout ConfigurationWriter) {
-        guard findings.globusClient != nil || findings.scheduler != nil else { return }
+        guard detected.globusClient != nil || detected.scheduler != nil else { return }
         out.line()
-        if let scheduler = findings.scheduler {
+        if let scheduler = detected.scheduler {
             out.comment(
                 "\(scheduler) was detected: models that run as its jobs are reached through Globus Compute (docs/globus.md)."
             )
         }
-        if let client = findings.globusClient {
+        if let client = detected.globusClient {
             out.comment("Credentials for Globus were found in the environment:")
             out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
         }
@@ -122,13 +122,13 @@ struct NodeFile {
         out.comment(
             "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
         out.comment("access: { … } says who may use it (docs/access.md); slots bounds how many requests run at once.")
-        let offered = Self.models(findings)
+        let offered = Self.models(detected)
         if offered.isEmpty {
             out.comment("No inference server was found on this machine. One is offered like this:")
             out.comment("{ id: \"llama-8b\", backend: { kind: \"openai\", url: \"http://127.0.0.1:8000/v1\" } },")
         }
-        for server in findings.servers where server.models == nil {
-            out.comment("\(server.url): \(server.obstacle ?? "its models are not known"). It is offered like this:")
+        for server in detected.servers where server.models == nil {
+            out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")
             out.comment("{ id: \"MODEL\", backend: { kind: \"openai\", url: \(Quoting.json(server.url)) } },")
         }
         out.list("models", offered) { out, model in
@@ -141,9 +141,9 @@ struct NodeFile {
     }
 
     /// Each model once, from the first server that has it.
-    static func models(_ findings: Findings) -> [(id: String, url: String)] {
+    static func models(_ detected: DetectedServices) -> [(id: String, url: String)] {
         var seen: Set<String> = []
-        return findings.servers.flatMap { server in
+        return detected.servers.flatMap { server in
             (server.models ?? []).filter { seen.insert($0).inserted }.map { (id: $0, url: server.url) }
         }
     }
@@ -160,7 +160,7 @@ struct NodeAddresses: Sendable, Equatable {
     static let defaultAPIPort = 8101
     static let defaultMeshPort = 8201
     /// How many ports are tried, from the default upwards, to find a free one.
-    private static let portsTried = 100
+    private static let maxPortAttempts = 100
 
     /// - Parameter local: this machine's local address on the route to the federation.
     init(_ invocation: Invocation, local: String) throws(CommandFailure) {
@@ -173,19 +173,19 @@ struct NodeAddresses: Sendable, Equatable {
             }
             advertisedAPI = api
         }
-        if let given = invocation.text(.listenMesh).flatMap({ ListenAddress($0) }) {
-            mesh = given
+        if let explicit = invocation.text(.listenMesh).flatMap({ ListenAddress($0) }) {
+            mesh = explicit
         } else {
             // If the advertised address is not this machine's own, listen on all interfaces.
-            let isOwn = advertisedMesh.map { $0.host == local } ?? true
-            let address = isOwn ? local : (local.contains(":") ? "::" : "0.0.0.0")
-            let wanted = advertisedMesh?.port ?? Self.defaultMeshPort
+            let isLocal = advertisedMesh.map { $0.host == local } ?? true
+            let address = isLocal ? local : (local.contains(":") ? "::" : "0.0.0.0")
+            let port = advertisedMesh?.port ?? Self.defaultMeshPort
             mesh = ListenAddress(
-                address: address, port: advertisedMesh == nil ? Self.freePort(address, from: wanted) : wanted)
+                address: address, port: advertisedMesh == nil ? Self.freePort(address, from: port) : port)
         }
         if mesh.isWildcard, advertisedMesh == nil { advertisedMesh = HostAndPort(host: local, port: mesh.port) }
-        if let given = invocation.text(.listenAPI).flatMap({ ListenAddress($0) }) {
-            api = given
+        if let explicit = invocation.text(.listenAPI).flatMap({ ListenAddress($0) }) {
+            api = explicit
         } else {
             api = ListenAddress(address: "127.0.0.1", port: Self.freePort("127.0.0.1", from: Self.defaultAPIPort))
         }
@@ -205,7 +205,7 @@ struct NodeAddresses: Sendable, Equatable {
     }
 
     /// The source address of this machine's outbound connections. No packet is sent to find it.
-    static var outward: String {
+    static var outboundAddress: String {
         let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { return "127.0.0.1" }
         defer { close(descriptor) }
@@ -215,9 +215,9 @@ struct NodeAddresses: Sendable, Equatable {
         return isKnown ? address.bytes.map(String.init).joined(separator: ".") : "127.0.0.1"
     }
 
-    /// The first free port from `wanted` upwards.
-    private static func freePort(_ address: String, from wanted: Int) -> Int {
-        (wanted..<wanted + portsTried).first { isFree(address, $0) } ?? wanted
+    /// The first free port from `first` upwards.
+    private static func freePort(_ address: String, from first: Int) -> Int {
+        (first..<first + maxPortAttempts).first { isFree(address, $0) } ?? first
     }
 
     private static func isFree(_ address: String, _ port: Int) -> Bool {
@@ -227,7 +227,7 @@ struct NodeAddresses: Sendable, Equatable {
         defer { close(descriptor) }
         var one: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))
-        var wanted = IPv4SocketAddress(bytes, port: UInt16(port))
-        return wanted.withPointer { bind(descriptor, $0, $1) == 0 }
+        var socketAddress = IPv4SocketAddress(bytes, port: UInt16(port))
+        return socketAddress.withPointer { bind(descriptor, $0, $1) == 0 }
     }
 }

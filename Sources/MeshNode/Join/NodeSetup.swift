@@ -10,10 +10,10 @@ import Trust
 /// The last step of joining or founding a federation: writes the configuration, checks it, and prints a report.
 struct NodeSetup {
     let folder: JoinFolder
-    let answer: JoinResponse
+    let response: JoinResponse
     let addresses: NodeAddresses
-    let findings: Findings
-    let carriers: [String]
+    let detected: DetectedServices
+    let relays: [String]
     let proxy: ProxyConfiguration?
     var isAuthority = false
 
@@ -37,18 +37,18 @@ struct NodeSetup {
     ///
     /// - Throws: exit code 1 if a file cannot be written, or exit code 2 with the validation errors.
     func finish(_ invocation: Invocation) throws(CommandFailure) {
-        let unit = SystemdUnit(federation: answer.federation, site: answer.site, node: answer.node, folder: folder)
+        let unit = SystemdUnit(federation: response.federation, site: response.site, node: response.node, folder: folder)
         try orFail {
             let digest = Digest.hex(Digest.sha256(Array(try folder.operatorToken().utf8)))
             let file = NodeFile(
-                federation: answer.federation, site: answer.site, node: answer.node, addresses: addresses,
-                seeds: answer.seeds, carriers: carriers, proxy: proxy, findings: findings, operatorDigest: digest,
+                federation: response.federation, site: response.site, node: response.node, addresses: addresses,
+                seeds: response.seeds, relays: relays, proxy: proxy, detected: detected, operatorDigest: digest,
                 isAuthority: isAuthority)
             if invocation.flag(.systemd) { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
             try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
         }
         _ = try ServeCommand.read(folder.configurationFile, validatingFiles: true)
-        try PackagedService.handOver(folder)
+        try PackagedService.transferOwnership(folder)
         if PackagedService.isInstalled, folder.path != PackagedService.directory {
             Output.note(
                 "the package's service runs the node in \(PackagedService.directory), not this one: \(isAuthority ? "--node-directory" : "--directory") sets a node up there"
@@ -64,22 +64,22 @@ struct NodeSetup {
     }
 
     private func report(_ unit: SystemdUnit, _ invocation: Invocation) -> Report {
-        let leaf = (try? EncodedCertificates.decode(answer.certificates, atMost: JoinResponse.certificatesAllowed))?.first
+        let leaf = (try? EncodedCertificates.decode(response.certificates, atMost: JoinResponse.certificatesAllowed))?.first
         let scheme = addresses.api.isLoopback ? "http" : "https"
         return Report(
-            federation: answer.federation, site: answer.site, node: answer.node, directory: folder.path,
+            federation: response.federation, site: response.site, node: response.node, directory: folder.path,
             configuration: folder.configurationFile, certificateExpires: Timestamp.text(seconds: leaf?.notAfter ?? 0),
             api: addresses.advertisedAPI ?? "\(scheme)://\(addresses.api)",
             mesh: "https://\(addresses.advertisedMesh?.description ?? addresses.mesh.description)",
-            models: NodeFile.models(findings).map(\.id), operatorTokenFile: folder.operatorTokenFile,
+            models: NodeFile.models(detected).map(\.id), operatorTokenFile: folder.operatorTokenFile,
             systemdUnit: invocation.flag(.systemd) ? unit.path : nil,
             start: invocation.flag(.systemd) ? unit.command : folder.startCommand)
     }
 
     /// The command for this program: its bare name if it was invoked that way, otherwise its path.
     fileprivate static var program: String {
-        let called = CommandLine.arguments.first ?? ""
-        return called.contains("/") || called.isEmpty ? ChildProcess.ownPath : called
+        let invokedAs = CommandLine.arguments.first ?? ""
+        return invokedAs.contains("/") || invokedAs.isEmpty ? ChildProcess.ownPath : invokedAs
     }
 
     private func text(_ report: Report) -> String {
@@ -87,15 +87,15 @@ struct NodeSetup {
         out += " \(report.federation) as \(report.site)/\(report.node); the certificate is valid until "
         out += "\(report.certificateExpires) and renews itself\n"
         var table = Table(["", ""])
-        for server in findings.servers {
-            let what = server.models.map { $0.isEmpty ? "no models" : $0.joined(separator: ", ") } ?? server.obstacle ?? ""
-            table.add(["  found \(server.url)", what])
+        for server in detected.servers {
+            let summary = server.models.map { $0.isEmpty ? "no models" : $0.joined(separator: ", ") } ?? server.problem ?? ""
+            table.add(["  found \(server.url)", summary])
         }
-        if findings.servers.isEmpty {
+        if detected.servers.isEmpty {
             table.add(["  no inference server found", "add it under models in node.json5"])
         }
-        if let scheduler = findings.scheduler { table.add(["  found \(scheduler)", "see docs/globus.md for its jobs"]) }
-        if findings.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
+        if let scheduler = detected.scheduler { table.add(["  found \(scheduler)", "see docs/globus.md for its jobs"]) }
+        if detected.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
         table.add(["  mesh port", report.mesh])
         table.add(["  API", report.api])
         table.add(["  configuration", "\(report.configuration), checked"])
@@ -104,13 +104,13 @@ struct NodeSetup {
         out += table.text.split(separator: "\n", omittingEmptySubsequences: true).map { "\($0)\n" }.joined()
         return out + "start it:\n  \(report.start)\n"
     }
-}
 
-extension NodeSetup {
+    static let proxyVariables = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]
+
     /// The outbound proxy from the standard environment variables.
     static func environmentProxy() -> ProxyConfiguration? {
-        let named = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].lazy.compactMap { Environment.value($0) }
-        guard let url = named.first.map(Self.withScheme), let address = WebAddress(url), address.scheme == "http",
+        let urls = proxyVariables.lazy.compactMap { Environment.value($0) }
+        guard let url = urls.first.map(Self.withScheme), let address = WebAddress(url), address.scheme == "http",
             address.isOrigin
         else { return nil }
         let exempt = Environment.value("NO_PROXY") ?? Environment.value("no_proxy") ?? ""

@@ -18,28 +18,28 @@ enum PassphraseSource {
 
     /// The passphrase of an existing key.
     static func existing(_ invocation: Invocation, of path: String) throws(TrustError) -> [UInt8] {
-        if let given = try supplied(invocation) { return given }
-        return try ask("passphrase of \(path): ")
+        if let passphrase = try supplied(invocation) { return passphrase }
+        return try prompt("passphrase of \(path): ")
     }
 
     /// The passphrase for a new key. At a terminal it is asked for twice.
     static func new(_ invocation: Invocation) throws(TrustError) -> [UInt8] {
-        if let given = try supplied(invocation) {
-            return try typeable(given, from: invocation.text(.passphraseFile) ?? "MESHNODE_PASSPHRASE")
+        if let passphrase = try supplied(invocation) {
+            return try requireTypeable(passphrase, from: invocation.text(.passphraseFile) ?? "MESHNODE_PASSPHRASE")
         }
-        let first = try ask("passphrase for the federation's root key: ")
+        let first = try prompt("passphrase for the federation's root key: ")
         guard PrivateKey.passphraseBytes.contains(first.count) else {
             throw TrustError(
                 .limitExceeded, "a passphrase has at least \(PrivateKey.passphraseBytes.lowerBound) bytes")
         }
-        guard constantTimeEqual(first, try ask("repeat the passphrase: ")) else {
+        guard constantTimeEqual(first, try prompt("repeat the passphrase: ")) else {
             throw TrustError(.wrongPassphrase, "the two passphrases differ")
         }
         return first
     }
 
     /// Rejects a passphrase that its owner could not retype years later.
-    private static func typeable(_ bytes: [UInt8], from source: String) throws(TrustError) -> [UInt8] {
+    private static func requireTypeable(_ bytes: [UInt8], from source: String) throws(TrustError) -> [UInt8] {
         func refusal(_ problem: String) -> TrustError {
             TrustError(.wrongPassphrase, "the passphrase in \(source) \(problem)")
         }
@@ -57,7 +57,7 @@ enum PassphraseSource {
     }
 
     /// Reads one line from the terminal with echo off.
-    private static func ask(_ question: String) throws(TrustError) -> [UInt8] {
+    private static func prompt(_ question: String) throws(TrustError) -> [UInt8] {
         let terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY)
         guard terminal >= 0 else {
             throw TrustError(
@@ -66,12 +66,12 @@ enum PassphraseSource {
                     + "--passphrase-file")
         }
         defer { close(terminal) }
-        var before = termios()
-        tcgetattr(terminal, &before)
-        var quiet = before
+        var original = termios()
+        tcgetattr(terminal, &original)
+        var quiet = original
         quiet.c_lflag &= ~tcflag_t(ECHO)
         tcsetattr(terminal, TCSAFLUSH, &quiet)
-        defer { tcsetattr(terminal, TCSAFLUSH, &before) }
+        defer { tcsetattr(terminal, TCSAFLUSH, &original) }
         _ = write(terminal, question, question.utf8.count)
         var line: [UInt8] = []
         var byte: UInt8 = 0

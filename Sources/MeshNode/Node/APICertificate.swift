@@ -17,7 +17,7 @@ actor APICertificate {
     private lazy var alarm = Alarm(loop: loop)
     private var stamps: [FileStamp?]
 
-    private static let tickNanoseconds: UInt64 = 10_000_000_000
+    private static let pollIntervalNanoseconds: UInt64 = 10_000_000_000
 
     /// - Parameter source: holds the TLS context built from the files.
     init(_ files: CertificateConfiguration, _ source: TLSSource, loop: Loop, log: Logger) {
@@ -47,12 +47,12 @@ actor APICertificate {
 
     private func run() async {
         while true {
-            await alarm.sleep(nanoseconds: Self.tickNanoseconds)
-            let found = FileStamp.of(files)
-            guard found != stamps else { continue }
+            await alarm.sleep(nanoseconds: Self.pollIntervalNanoseconds)
+            let current = FileStamp.of(files)
+            guard current != stamps else { continue }
             do throws(TransportError) {
                 source.replace(with: try Self.context(files))
-                stamps = found
+                stamps = current
                 log.info("the API port now presents the certificate in \(files.certificateFile)")
             } catch {
                 // The certificate and the key may not be replaced at the same moment.

@@ -2,6 +2,7 @@ import API
 import Backends
 import Base
 import CLinux
+import Client
 import Configuration
 import Glibc
 import Gossip
@@ -10,6 +11,30 @@ import NodeCore
 import Routing
 import Storage
 import Transport
+
+/// `meshnode serve --config node.json5`: runs one node until a signal ends it.
+enum ServeCommand {
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let path = invocation.text(.config) ?? ""
+        let (configuration, manager) = (try load(path), ServiceManager())
+        try PackagedService.refuseRoot(in: configuration.stateDirectory)
+        Descriptors.raiseLimit()
+        let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
+        node.run(path, under: manager)
+    }
+
+    /// Loads the configuration and enforces FIPS if it requires that. Call this before anything else uses OpenSSL.
+    static func load(_ path: String) throws(CommandFailure) -> NodeConfiguration {
+        let configuration = try read(path)
+        if configuration.fips == .required { try FIPSRequirement.enforce() }
+        return configuration
+    }
+
+    /// Loads the configuration without enforcing FIPS.
+    static func read(_ path: String, validatingFiles: Bool = false) throws(CommandFailure) -> NodeConfiguration {
+        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path, validatingFiles: validatingFiles) }
+    }
+}
 
 /// The node that `meshnode serve` runs: the core and the list of capabilities. Used by the main thread only.
 final class Node {
@@ -61,15 +86,15 @@ final class Node {
     ///
     /// - Parameter path: the configuration file.
     func run(_ path: String, under manager: ServiceManager) {
-        var pulse = WatchdogHeartbeat(of: environment.workers, watchdog: manager.watchdog)
+        var heartbeat = WatchdogHeartbeat(of: environment.workers, watchdog: manager.watchdog)
         var isReady = !manager.isPresent
         while true {
             if !isReady, isSettled {
                 isReady = true
                 manager.notify(.ready, "serves")
             }
-            if pulse.isDue() { manager.notify(.alive) }
-            switch Signals.wait(milliseconds: isReady ? pulse.milliseconds : Self.settlingMilliseconds) {
+            if heartbeat.isDue() { manager.notify(.alive) }
+            switch Signals.wait(milliseconds: isReady ? heartbeat.milliseconds : Self.readinessPollMilliseconds) {
             case SIGINT, SIGTERM:
                 manager.notify(.stopping, "ends \(api.inFlightCount) requests in flight")
                 return stop()
@@ -83,7 +108,7 @@ final class Node {
         }
     }
 
-    private static let settlingMilliseconds = 10
+    private static let readinessPollMilliseconds = 10
 
     /// Whether requests would find every model: this node's servers were polled, and other nodes have sent their catalogs.
     private var isSettled: Bool {
@@ -137,11 +162,14 @@ final class Node {
             await mesh.leave()
             var areIdle = false
             for worker in workers { areIdle = await worker.drain() || areIdle }
-            if areIdle { await workers[0].run { await Alarm(loop: $0.loop).sleep(nanoseconds: Ports.drainGrace) } }
+            if areIdle {
+                await workers[0].run { await Alarm(loop: $0.loop).sleep(nanoseconds: Ports.drainGraceNanoseconds) }
+            }
             hasLeft.raise()
         }
-        let limit = mesh_monotonic_ns() + nanoseconds(configuration.timeouts.drainSeconds)
-        while mesh_monotonic_ns() < limit, !(hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle))
+        let deadline = mesh_monotonic_ns() + nanoseconds(configuration.timeouts.drainSeconds)
+        while mesh_monotonic_ns() < deadline,
+            !(hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle))
         {
             // A second signal stops the node immediately.
             if let signal = Signals.wait(milliseconds: 20), signal == SIGINT || signal == SIGTERM { break }

@@ -8,9 +8,9 @@ import Transport
 
 /// The node's listening sockets, and the limits that all connections share.
 struct Ports: Sendable {
-    /// Grace period in which a client may send one more request on a kept-alive connection, in nanoseconds. The client cannot know yet that the
+    /// Grace period in which a client may send one more request on a kept-alive connection. The client cannot know yet that the
     /// node is stopping.
-    static let drainGrace: UInt64 = 1_000_000_000
+    static let drainGraceNanoseconds: UInt64 = 1_000_000_000
 
     private let environment: NodeEnvironment
     let sockets: ListeningSockets
@@ -53,7 +53,7 @@ struct Ports: Sendable {
     /// Starts accepting client connections as soon as `condition` is true. Until then they wait in the kernel's backlog.
     func openAPI(_ server: APIServer, once condition: @escaping @Sendable () -> Bool) {
         func clients(_ handler: any HTTPHandler) -> HTTPService {
-            service(handler, apiSecurity, drainGrace: Self.drainGrace, admits: Self.admission(configuration))
+            service(handler, apiSecurity, drainGrace: Self.drainGraceNanoseconds, admits: Self.admission(configuration))
         }
         let users: any HTTPHandler = sockets.admin.isEmpty ? server : UsersPort(server: server)
         open([(sockets.api, clients(users)), (sockets.admin, clients(server))], once: condition)

@@ -16,9 +16,9 @@ enum Preflight {
     /// service has its own environment.
     static func problems(of configuration: NodeConfiguration) -> [String] {
         let log = Logger(level: .error, json: false, source: "check")
-        var found: [String] = []
+        var problems: [String] = []
         func open<Value>(_ field: String, _ body: () throws -> Value) {
-            do { _ = try body() } catch { found.append("\(field): \((error as? CommandFailure)?.message ?? "\(error)")") }
+            do { _ = try body() } catch { problems.append("\(field): \((error as? CommandFailure)?.message ?? "\(error)")") }
         }
         func secret(_ field: String, _ file: String?) {
             if file != nil { open(field) { try SecretSource(file: file, environment: nil).read() } }
@@ -47,17 +47,17 @@ enum Preflight {
         }
         for model in configuration.models {
             let field = "model \(model.id)"
-            let (key, authorities): (String?, String?)
+            let (key, rootsFile): (String?, String?)
             switch model.backend {
-            case .openAI(let server): (key, authorities) = (server.keyFile ?? server.tokenFile, server.caFile)
+            case .openAI(let server): (key, rootsFile) = (server.keyFile ?? server.tokenFile, server.caFile)
             case .first(let gateway):
-                (key, authorities) = (gateway.tokenFile, gateway.caFile)
+                (key, rootsFile) = (gateway.tokenFile, gateway.caFile)
                 secret(field, gateway.token?.secretFile)
             case .simulated, .globusCompute: continue
             }
             if let key { open(field) { try TokenFile(path: key).readNow() } }
-            if let authorities { open(field) { try TLSContext.client(caFile: authorities) } }
+            if let rootsFile { open(field) { try TLSContext.client(caFile: rootsFile) } }
         }
-        return found
+        return problems
     }
 }

@@ -16,20 +16,20 @@ extension GlobusSite {
         on thread: StorageThread, log: Logger, onRecord: @escaping @Sendable (RequestRecord) -> Void,
         quotas: QuotaRules?
     ) -> SiteBatches? {
-        var places: [String: SiteBatchTarget] = [:]
+        var targets: [String: SiteBatchTarget] = [:]
         for model in configuration.models {
             guard case .globusCompute(let globus) = model.backend, let batch = globus.batch else { continue }
-            places[model.id] = place(of: model, globus, batch)
+            targets[model.id] = target(of: model, globus, batch)
         }
-        guard !places.isEmpty else { return nil }
+        guard !targets.isEmpty else { return nil }
         do throws(StorageError) {
             let opened = try SiteBatchStore.open(
                 configuration.stateDirectory + "/" + Self.batchesFile, thread: thread, now: wallSeconds())
-            if let aside = opened.damagedFile {
-                log.warning("the batch database was damaged; it was set aside as \(aside)")
+            if let movedTo = opened.damagedFile {
+                log.warning("the batch database was damaged; it was set aside as \(movedTo)")
             }
             return SiteBatches(
-                store: opened.store, service: service, places: places, log: { log.log($0, $1) },
+                store: opened.store, service: service, places: targets, log: { log.log($0, $1) },
                 onRecord: onRecord, quotas: quotas)
         } catch {
             log.warning("batches on this site's files are disabled: \(error.message)")
@@ -37,21 +37,21 @@ extension GlobusSite {
         }
     }
 
-    private func place(
+    private func target(
         of model: ModelConfiguration, _ globus: GlobusComputeBackend, _ batch: GlobusComputeBackend.Batch
     ) -> SiteBatchTarget {
         let settings = settings(
             endpoint: batch.endpoint ?? globus.endpoint, style: batch.style == .first ? .first : .meshnode)
-        let (given, store) = (batch.function, store)
-        var place = SiteBatchTarget(
-            endpoint: settings.endpoint, style: settings.style, function: { given ?? store.identifier(of: .batch) },
+        let (configured, store) = (batch.function, store)
+        var target = SiteBatchTarget(
+            endpoint: settings.endpoint, style: settings.style, function: { configured ?? store.identifier(of: .batch) },
             upstreamModel: globus.upstreamModel ?? model.id, paths: SitePaths(directories: batch.directories),
             maxActivePerUser: batch.perUser, serverJSON: Self.serverJSON(globus), callbackURL: settings.callbackURL)
         // Each endpoint configuration has its own process, so reuse the model's for batches.
-        place.endpointConfig = batch.endpoint == nil ? globus.endpointConfig : batch.endpointConfig
-        place.userRuntime = batch.endpoint == nil ? globus.userRuntime : nil
-        place.callbackCA = settings.callbackCA
-        place.callbackProxy = settings.callbackProxy
-        return place
+        target.endpointConfig = batch.endpoint == nil ? globus.endpointConfig : batch.endpointConfig
+        target.userRuntime = batch.endpoint == nil ? globus.userRuntime : nil
+        target.callbackCA = settings.callbackCA
+        target.callbackProxy = settings.callbackProxy
+        return target
     }
 }

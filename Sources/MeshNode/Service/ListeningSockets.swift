@@ -36,8 +36,8 @@ struct ListeningSockets: Sendable {
 
     /// Applies the rules for `listen` to inherited sockets as well.
     private func check(_ configuration: NodeConfiguration) throws(CommandFailure) {
-        let isProtected = configuration.tls != nil || !configuration.trustedProxies.isEmpty
-        for socket in api + admin where !isProtected && !socket.address.isLoopback {
+        let isSecured = configuration.tls != nil || !configuration.trustedProxies.isEmpty
+        for socket in api + admin where !isSecured && !socket.address.isLoopback {
             throw CommandFailure(
                 exitCode: 2,
                 message:
@@ -82,12 +82,13 @@ struct SocketActivation: Equatable {
             throw CommandFailure(
                 exitCode: 2, message: "\(count) sockets were inherited; allowed: at most \(Self.maximumSockets)")
         }
-        let given = (variable("LISTEN_FDNAMES") ?? "").split(separator: ":", omittingEmptySubsequences: false).map(
+        let passedNames = (variable("LISTEN_FDNAMES") ?? "").split(separator: ":", omittingEmptySubsequences: false).map(
             String.init)
-        let areNamed = given.contains { Self.names.contains($0) }
+        let areNamed = passedNames.contains { Self.names.contains($0) }
         for index in 0..<count {
             let name =
-                areNamed ? (index < given.count ? given[index] : "") : (index < Self.names.count ? Self.names[index] : "")
+                areNamed
+                ? (index < passedNames.count ? passedNames[index] : "") : (index < Self.names.count ? Self.names[index] : "")
             guard Self.names.contains(name) else {
                 throw CommandFailure(
                     exitCode: 2,

@@ -33,15 +33,15 @@ enum PackagedService {
 
     /// Transfers ownership of the files that root just wrote to the service's user. Symbolic links are not followed, because that user could have
     /// created them.
-    static func handOver(_ folder: JoinFolder) throws(CommandFailure) {
+    static func transferOwnership(_ folder: JoinFolder) throws(CommandFailure) {
         guard geteuid() == 0, let (user, group) = owner(of: folder.path) else { return }
-        let own = [
+        let paths = [
             folder.keyFile, folder.certificateFile, folder.rootsFile, folder.configurationFile, folder.operatorTokenFile,
             folder.issuerFile, folder.issuerKeyFile, folder.stateDirectory,
         ]
         let state = open(folder.stateDirectory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         defer { close(state) }
-        for (base, path) in (state < 0 ? [] : [(state, StatementStore.fileName)]) + own.map({ (AT_FDCWD, $0) }) {
+        for (base, path) in (state < 0 ? [] : [(state, StatementStore.fileName)]) + paths.map({ (AT_FDCWD, $0) }) {
             guard fchownat(base, path, user, group, AT_SYMLINK_NOFOLLOW) == 0 || errno == ENOENT else {
                 throw CommandFailure(
                     exitCode: 1, message: "cannot give \(path) to the user \(Self.user): \(String(cString: strerror(errno)))"

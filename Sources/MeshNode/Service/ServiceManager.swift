@@ -38,15 +38,15 @@ struct ServiceManager: Sendable {
         let isDone = Flag()
         defer { isDone.raise() }
         startThread(name: "start") { [clock] in
-            var before = timespec()
+            var previous = timespec()
             for seconds in stride(from: 2, to: Int.max, by: 2) {
                 sleep(2)
                 var used = timespec()
                 guard !isDone.isRaised, clock_gettime(clock, &used) == 0 else { return }
-                if (used.tv_sec, used.tv_nsec) != (before.tv_sec, before.tv_nsec) {
+                if (used.tv_sec, used.tv_nsec) != (previous.tv_sec, previous.tv_nsec) {
                     notify(.starting, "checking its state, for \(seconds) s so far")
                 }
-                before = used
+                previous = used
             }
         }
         return try start()
@@ -54,16 +54,16 @@ struct ServiceManager: Sendable {
 
     /// - Parameter now: monotonic nanoseconds, which let the manager tell the response to its own reload request from an older one.
     static func message(_ state: State, _ status: String?, now: UInt64) -> String {
-        let words: String
+        let fields: String
         switch state {
-        case .starting: words = "EXTEND_TIMEOUT_USEC=90000000\n"
-        case .ready: words = "READY=1\n"
-        case .reloading: words = "RELOADING=1\nMONOTONIC_USEC=\(now / 1000)\n"
-        case .stopping: words = "STOPPING=1\n"
-        case .alive: words = "WATCHDOG=1\n"
+        case .starting: fields = "EXTEND_TIMEOUT_USEC=90000000\n"
+        case .ready: fields = "READY=1\n"
+        case .reloading: fields = "RELOADING=1\nMONOTONIC_USEC=\(now / 1000)\n"
+        case .stopping: fields = "STOPPING=1\n"
+        case .alive: fields = "WATCHDOG=1\n"
         }
         // Keep the status on one line, because a newline would start another field.
-        return words + (status.map { "STATUS=\($0.split(whereSeparator: \.isNewline).joined(separator: " "))\n" } ?? "")
+        return fields + (status.map { "STATUS=\($0.split(whereSeparator: \.isNewline).joined(separator: " "))\n" } ?? "")
     }
 }
 
@@ -72,7 +72,7 @@ struct ServiceManager: Sendable {
 struct WatchdogHeartbeat {
     private let workers: [Worker]
     private let interval: UInt64?
-    private var awaited: [Flag] = []
+    private var pending: [Flag] = []
     private var dueAt: UInt64 = 0
 
     /// - Parameter watchdog: the watchdog timeout in nanoseconds, or nil if there is no watchdog.
@@ -86,9 +86,9 @@ struct WatchdogHeartbeat {
 
     /// Returns true if a keep-alive is due and every loop has responded, and then starts the next round.
     mutating func isDue(now: UInt64 = mesh_monotonic_ns()) -> Bool {
-        guard let interval, now >= dueAt, awaited.allSatisfy(\.isRaised) else { return false }
+        guard let interval, now >= dueAt, pending.allSatisfy(\.isRaised) else { return false }
         dueAt = now + interval
-        awaited = workers.map { worker in
+        pending = workers.map { worker in
             let flag = Flag()
             worker.spawn { _ in flag.raise() }
             return flag

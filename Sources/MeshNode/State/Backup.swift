@@ -19,9 +19,9 @@ struct Backup {
     let node: BackupManifest.Node?
 
     /// Maximum size of a file other than a database. A node reads none larger.
-    static let fileBytes = 64 << 20
+    static let maxFileBytes = 64 << 20
     /// Maximum number of attempts. The copy is repeated if the node changes the set of files meanwhile.
-    private static let attempts = 5
+    private static let maxAttempts = 5
 
     /// Writes the backup next to `target` and renames it, so that it appears atomically.
     ///
@@ -34,7 +34,7 @@ struct Backup {
         }
         let temporary = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
         do throws(CommandFailure) {
-            let manifest = try make(temporary, at: time)
+            let manifest = try writeContents(temporary, at: time)
             guard rename(temporary, target) == 0 else { throw CommandFailure.system("make", target) }
             return manifest
         } catch {
@@ -43,28 +43,28 @@ struct Backup {
         }
     }
 
-    private func make(_ folder: String, at time: String) throws(CommandFailure) -> BackupManifest {
+    private func writeContents(_ folder: String, at time: String) throws(CommandFailure) -> BackupManifest {
         guard mkdir(folder, 0o700) == 0 else { throw CommandFailure.system("make", folder) }
         var paths = try copyState(to: folder)
-        for file in Set(files).sorted() where !isOfState(file) {
-            let path = BackupManifest.files + Self.plain(file)
+        for file in Set(files).sorted() where !isStateFile(file) {
+            let path = BackupManifest.files + Self.normalized(file)
             try Self.copy(file, to: "\(folder)/\(path)")
             paths.append(path)
         }
         var manifest = BackupManifest(at: time, node: node)
-        for path in paths { manifest.files.append(try Self.described(path, in: folder)) }
+        for path in paths { manifest.files.append(try Self.manifestEntry(path, in: folder)) }
         let text = try encode(manifest)
         try orFail { try SecretFile.write("\(folder)/\(BackupManifest.fileName)", Array(text.utf8)) }
         return manifest
     }
 
-    private func isOfState(_ file: String) -> Bool {
+    private func isStateFile(_ file: String) -> Bool {
         ConfigurationFile.directory(of: file) == directory
             && StateDirectory.isStateFile(String(file.dropFirst(directory.count + 1)))
     }
 
     /// Normalizes an absolute path, removing empty components, `.` and `..`.
-    private static func plain(_ path: String) -> String {
+    private static func normalized(_ path: String) -> String {
         var parts: [Substring] = []
         for part in path.split(separator: "/") where part != "." {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }
@@ -75,7 +75,7 @@ struct Backup {
     /// - Returns: the paths of the copies, below `folder`.
     private func copyState(to folder: String) throws(CommandFailure) -> [String] {
         let copies = folder + "/" + BackupManifest.state
-        for attempt in 1...Self.attempts {
+        for attempt in 1...Self.maxAttempts {
             removeTree(copies)
             guard mkdir(copies, 0o700) == 0 else { throw CommandFailure.system("make", copies) }
             let names = stateNames
@@ -92,7 +92,7 @@ struct Backup {
                 }
             } catch {
                 // A file that was renamed meanwhile is found in the next attempt.
-                if stateNames == names || attempt == Self.attempts { throw error }
+                if stateNames == names || attempt == Self.maxAttempts { throw error }
                 continue
             }
             if stateNames == names { return names.map { BackupManifest.state + $0 } }
@@ -115,13 +115,13 @@ struct Backup {
     /// Copies a file other than a database, creating its parent directories.
     private static func copy(_ path: String, to copy: String) throws(CommandFailure) {
         try orFail {
-            let bytes = try PublicFile.read(path, maximumBytes: fileBytes)
+            let bytes = try PublicFile.read(path, maximumBytes: maxFileBytes)
             try SecretFile.makeDirectory(ConfigurationFile.directory(of: copy))
             try SecretFile.write(copy, bytes)
         }
     }
 
-    private static func described(_ path: String, in folder: String) throws(CommandFailure) -> BackupManifest.File {
+    private static func manifestEntry(_ path: String, in folder: String) throws(CommandFailure) -> BackupManifest.File {
         var status = stat()
         guard stat("\(folder)/\(path)", &status) == 0 else { throw CommandFailure.system("read", "\(folder)/\(path)") }
         let digest = try orFail { try Digest.sha256(file: "\(folder)/\(path)") }
@@ -149,8 +149,8 @@ struct BackupManifest: Codable, Equatable {
     static let currentFormat = 1
     static let state = "state/"
     static let files = "files"
-    private static let bytesAllowed = 16 << 20
-    private static let filesAllowed = 100_000
+    private static let maxBytes = 16 << 20
+    private static let maxFiles = 100_000
 
     var format = BackupManifest.currentFormat
     /// The version of meshnode that made the backup.
@@ -168,28 +168,28 @@ struct BackupManifest: Codable, Equatable {
     /// Reads a backup's manifest and verifies each file against it.
     ///
     /// - Throws: a failure with exit code 1 that says what is wrong with the backup.
-    static func checked(_ backup: String) throws(CommandFailure) -> BackupManifest {
-        func bad(_ why: String) -> CommandFailure {
-            CommandFailure(exitCode: 1, message: "\(backup) is not a backup that can be restored: \(why)")
+    static func loadVerified(_ backup: String) throws(CommandFailure) -> BackupManifest {
+        func invalid(_ reason: String) -> CommandFailure {
+            CommandFailure(exitCode: 1, message: "\(backup) is not a backup that can be restored: \(reason)")
         }
         let bytes: [UInt8]
         do throws(TrustError) {
-            bytes = try PublicFile.read("\(backup)/\(fileName)", maximumBytes: bytesAllowed)
-        } catch { throw bad(error.message) }
+            bytes = try PublicFile.read("\(backup)/\(fileName)", maximumBytes: maxBytes)
+        } catch { throw invalid(error.message) }
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
         if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > currentFormat {
-            throw bad("a later version of meshnode created it; restore it with that one")
+            throw invalid("a later version of meshnode created it; restore it with that one")
         }
         guard let manifest = try? JSONDecoder().decode(BackupManifest.self, from: data),
-            manifest.files.count <= filesAllowed, manifest.files.allSatisfy({ isSafe($0.path) })
-        else { throw bad("its \(fileName) is damaged") }
+            manifest.files.count <= maxFiles, manifest.files.allSatisfy({ isSafe($0.path) })
+        else { throw invalid("its \(fileName) is damaged") }
         for file in manifest.files {
             let digest: SHA256Digest
             do throws(TrustError) {
                 digest = try Digest.sha256(file: "\(backup)/\(file.path)")
-            } catch { throw bad(error.message) }
-            guard digest.hex == file.sha256 else { throw bad("\(file.path) was altered after it was written") }
+            } catch { throw invalid(error.message) }
+            guard digest.hex == file.sha256 else { throw invalid("\(file.path) was altered after it was written") }
         }
         return manifest
     }

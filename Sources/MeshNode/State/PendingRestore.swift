@@ -14,34 +14,34 @@ enum PendingRestore {
         for name in manifest.stateNames where StateDirectory.isDatabase(name) {
             try Restore.check("\(backup)/state/\(name)")
         }
-        let waiting = "\(directory)/\(folder)"
-        drop(in: directory)
-        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node).write(to: waiting, at: manifest.at)
+        let staged = "\(directory)/\(folder)"
+        discard(in: directory)
+        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node).write(to: staged, at: manifest.at)
         var owner = stat()
-        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner(waiting, in: AT_FDCWD, to: owner) }
+        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner(staged, in: AT_FDCWD, to: owner) }
     }
 
-    static func drop(in directory: String) { removeTree("\(directory)/\(folder)") }
+    static func discard(in directory: String) { removeTree("\(directory)/\(folder)") }
 
     /// Restores the staged backup, if any. One that cannot be restored is moved aside, and the state stays unchanged.
     ///
     /// - Parameter directory: The state directory, locked by this process, with its databases not yet open.
     static func run(in directory: String, log: Logger) {
-        let waiting = "\(directory)/\(folder)"
-        guard access(waiting, F_OK) == 0 else { return }
+        let staged = "\(directory)/\(folder)"
+        guard access(staged, F_OK) == 0 else { return }
         do throws(CommandFailure) {
-            let manifest = try BackupManifest.checked(waiting)
-            let outcome = try Restore(backup: waiting, manifest: manifest, directory: directory).run()
-            removeTree(waiting)
+            let manifest = try BackupManifest.loadVerified(staged)
+            let outcome = try Restore(backup: staged, manifest: manifest, directory: directory).run()
+            removeTree(staged)
             log.warning(
-                "the state is restored to \(manifest.at), as requested; the previous state is in \(outcome.aside ?? "no directory")"
+                "the state is restored to \(manifest.at), as requested; the previous state is in \(outcome.previousState ?? "no directory")"
             )
-            for loss in outcome.lost { log.warning("restored: \(loss)") }
+            for warning in outcome.warnings { log.warning("restored: \(warning)") }
         } catch {
-            let aside = "\(directory)/\(refusedPrefix)\(mesh_realtime_ns() / 1_000_000)"
-            _ = rename(waiting, aside)
+            let movedTo = "\(directory)/\(refusedPrefix)\(mesh_realtime_ns() / 1_000_000)"
+            _ = rename(staged, movedTo)
             log.error(
-                "the staged backup is not restored, and was moved to \(aside); the state is unchanged: \(error.message)")
+                "the staged backup is not restored, and was moved to \(movedTo); the state is unchanged: \(error.message)")
         }
     }
 
@@ -49,8 +49,8 @@ enum PendingRestore {
     private static func changeOwner(_ name: String, in folder: Int32, to owner: stat) {
         let descriptor = openat(folder, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         if descriptor >= 0 {
-            for inner in DirectoryNames.all(in: "/proc/self/fd/\(descriptor)") {
-                changeOwner(inner, in: descriptor, to: owner)
+            for child in DirectoryNames.all(in: "/proc/self/fd/\(descriptor)") {
+                changeOwner(child, in: descriptor, to: owner)
             }
             close(descriptor)
         }

@@ -16,29 +16,29 @@ struct Restore {
     /// The result of a restore.
     struct Outcome {
         /// Where the previous state was moved, or nil if there was none.
-        var aside: String?
+        var previousState: String?
         /// Messages about data that was rolled back although it should have been preserved.
-        var lost: [String] = []
+        var warnings: [String] = []
     }
 
     func run() throws(CommandFailure) -> Outcome {
         for name in manifest.stateNames where StateDirectory.isDatabase(name) { try Self.check("\(backup)/state/\(name)") }
         var outcome = Outcome()
         let keepsAudit = auditLogExtendsBackup(&outcome)
-        let stays = { (name: String) in keepsAudit && name.hasPrefix("audit") }
+        let isRetained = { (name: String) in keepsAudit && name.hasPrefix("audit") }
         let new = try StateSwap.prepare(in: directory)
         defer { removeTree(new) }
-        for name in manifest.stateNames where !stays(name) {
+        for name in manifest.stateNames where !isRetained(name) {
             try Self.copy("\(backup)/state/\(name)", to: "\(new)/\(name)")
-            if let why = PreservedRows.preserve(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
-                outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
+            if let reason = PreservedRows.preserve(name, from: "\(directory)/\(name)", in: "\(new)/\(name)") {
+                outcome.warnings.append("what was revoked or blocked since then, by \(name), is undone: \(reason)")
             }
         }
         try raiseGeneration(in: new)
-        try joinStatements(in: new)
+        try mergeStatements(in: new)
         try preserveQuotas(in: new)
-        let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !stays($0) }
-        outcome.aside = try StateSwap(directory: directory).swap(old, for: new)
+        let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !isRetained($0) }
+        outcome.previousState = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
     }
 
@@ -52,7 +52,7 @@ struct Restore {
         }
         if present.fault == nil { return true }
         // A freshly set up node has started a different log.
-        outcome.lost.append(
+        outcome.warnings.append(
             "the existing audit log does not continue the backup's, which ends with entry \(backupReport.head.sequence); it is set aside"
         )
         return false
@@ -66,11 +66,11 @@ struct Restore {
 
     /// Merges both sides' statements from the federation's operator, including revocations. Each statement is signed, and the node ignores
     /// superseded ones.
-    private func joinStatements(in new: String) throws(CommandFailure) {
+    private func mergeStatements(in new: String) throws(CommandFailure) {
         var lines: [ArraySlice<UInt8>] = []
         try orFail {
             for folder in [new, directory] where StateDirectory.isFile("\(folder)/\(StatementStore.fileName)") {
-                let bytes = try PublicFile.read("\(folder)/\(StatementStore.fileName)", maximumBytes: Backup.fileBytes)
+                let bytes = try PublicFile.read("\(folder)/\(StatementStore.fileName)", maximumBytes: Backup.maxFileBytes)
                 let known = Set(lines)
                 lines += bytes.split(separator: UInt8(ascii: "\n")).filter { !known.contains($0) }
             }
@@ -98,27 +98,27 @@ struct Restore {
         if StateDirectory.isDatabase(copy) {
             return try orFail { try DatabaseFile.copy(path, to: copy) }
         }
-        try orFail { try SecretFile.write(copy, try PublicFile.read(path, maximumBytes: Backup.fileBytes)) }
+        try orFail { try SecretFile.write(copy, try PublicFile.read(path, maximumBytes: Backup.maxFileBytes)) }
     }
 }
 
 extension Restore {
     /// Reverts a database to its copy from before an upgrade.
-    static func revert(to earlier: MigrationBackup) throws(CommandFailure) -> Outcome {
-        let directory = ConfigurationFile.directory(of: earlier.original)
-        let name = String(earlier.original.dropFirst(directory.count + 1))
+    static func revert(to migrationBackup: MigrationBackup) throws(CommandFailure) -> Outcome {
+        let directory = ConfigurationFile.directory(of: migrationBackup.original)
+        let name = String(migrationBackup.original.dropFirst(directory.count + 1))
         let directoryLock = try StateDirectory.claim(directory)
         defer { withExtendedLifetime(directoryLock) {} }
-        try check(earlier.path)
+        try check(migrationBackup.path)
         let new = try StateSwap.prepare(in: directory)
         defer { removeTree(new) }
-        try copy(earlier.path, to: "\(new)/\(name)")
+        try copy(migrationBackup.path, to: "\(new)/\(name)")
         var outcome = Outcome()
-        if let why = PreservedRows.preserve(name, from: earlier.original, in: "\(new)/\(name)") {
-            outcome.lost.append("what was revoked or blocked since then, by \(name), is undone: \(why)")
+        if let reason = PreservedRows.preserve(name, from: migrationBackup.original, in: "\(new)/\(name)") {
+            outcome.warnings.append("what was revoked or blocked since then, by \(name), is undone: \(reason)")
         }
         let old = StateDirectory.files(among: [name] + StateDirectory.auxiliaryFileSuffixes.map { name + $0 })
-        outcome.aside = try StateSwap(directory: directory).swap(old, for: new)
+        outcome.previousState = try StateSwap(directory: directory).swap(old, for: new)
         return outcome
     }
 }
@@ -169,13 +169,10 @@ enum PreservedRows {
             return nil
         } catch { return error.message }
     }
-}
 
-/// Preserves the usage recorded since the backup was made.
-extension PreservedRows {
-    /// If the current accounts continue those of the backup, they replace them entirely, because the backup's rows may already be in their
-    /// totals. Otherwise they were started afresh and are added.
-    static let accounts =
+    /// Preserves the usage recorded since the backup. If the current accounts continue those of the backup, they replace them entirely, because
+    /// the backup's rows may already be in their totals. Otherwise they were started afresh and are added.
+    private static let accounts =
         [
             """
             CREATE TEMP TABLE continued AS

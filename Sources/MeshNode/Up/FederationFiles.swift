@@ -81,12 +81,13 @@ struct FederationFiles {
     /// Reuses the authority of an earlier `up` in the same directory if it belongs to this federation, or creates one.
     private static func authority(_ federation: String, _ directory: String) throws -> FederationAuthority {
         if access(directory + "/federation.json", F_OK) == 0 {
-            let found = try FederationAuthority.load(directory: directory)
-            if found.federation == federation { return found }
+            let existing = try FederationAuthority.load(directory: directory)
+            if existing.federation == federation { return existing }
             throw CommandFailure(
                 exitCode: 1,
                 message:
-                    "\(directory) holds the federation \(found.federation); give another --state folder for \(federation)")
+                    "\(directory) holds the federation \(existing.federation); give another --state folder for \(federation)"
+            )
         }
         let created = try FederationAuthority.create(federation: federation, directory: directory, validDays: authorityDays)
         // Also write the root as `ca.pem`: some tools used with a local federation cannot follow a chain sent by the server.
@@ -114,9 +115,9 @@ struct FederationFiles {
         try authority.root.write(pemFile: node.directory + "/ca.pem")
     }
 
-    /// Returns `wanted`, or a free port if that is 0.
-    private static func port(_ wanted: Int) throws(CommandFailure) -> Int {
-        if wanted != 0 { return wanted }
+    /// Returns `requested`, or a free port if that is 0.
+    private static func port(_ requested: Int) throws(CommandFailure) -> Int {
+        if requested != 0 { return requested }
         guard let port = freePort() else {
             throw CommandFailure(exitCode: 1, message: "no free port: \(String(cString: strerror(errno)))")
         }
@@ -137,12 +138,12 @@ struct FederationFiles {
         let models = site.models.map { model in
             let backend: BackendConfiguration
             switch model.backend {
-            case .given(let given): backend = given
+            case .external(let external): backend = external
             case .simulated: backend = .simulated(url: servers[model.id] ?? "")
             case .emulatedGlobus(let emulated):
                 var globus = emulated.backend
                 globus.endpoint = EmulatedGlobus.endpoint(topology.federation, site.site, model.id)
-                let url: String? = if case .url(let given) = emulated.server { given } else { servers[model.id] }
+                let url: String? = if case .url(let url) = emulated.server { url } else { servers[model.id] }
                 if emulated.function == nil {
                     globus.serverURL = url
                 } else {
@@ -172,7 +173,7 @@ struct FederationFiles {
         configuration.trust.keyFile = node.directory + "/node.key"
         configuration.trust.issuer = issuer(of: node)
         configuration.seeds = nodes.filter { $0.id != node.id && !isOutbound($0.id.site) }.prefix(8).map(\.meshAddress)
-        (configuration.outbound, configuration.carrier) = (outbound(site), carries(node.id) ? .initial : nil)
+        (configuration.outbound, configuration.carrier) = (outbound(site), isRelay(node.id) ? .initial : nil)
         (configuration.stateDirectory, configuration.tokens) = (node.directory, tokens.configured)
         configuration.authentication = site.authentication ?? topology.authentication
         (configuration.access, configuration.data) = (site.access ?? topology.access, site.data ?? topology.data)
@@ -270,13 +271,13 @@ extension FederationFiles {
 
     /// The relay configuration for a site whose nodes accept no inbound connections.
     func outbound(_ site: Topology.Site) -> OutboundConfiguration? {
-        let carriers = topology.carriers(of: site)
-        guard !carriers.isEmpty else { return nil }
-        return OutboundConfiguration(carriers: nodes.filter { carriers.contains($0.id) }.map(\.meshAddress))
+        let relays = topology.relays(of: site)
+        guard !relays.isEmpty else { return nil }
+        return OutboundConfiguration(carriers: nodes.filter { relays.contains($0.id) }.map(\.meshAddress))
     }
 
     /// Whether a node is a relay for others.
-    func carries(_ id: NodeID) -> Bool { topology.sites.contains { topology.carriers(of: $0).contains(id) } }
+    func isRelay(_ id: NodeID) -> Bool { topology.sites.contains { topology.relays(of: $0).contains(id) } }
 }
 
 /// Ports below Linux's ephemeral range (`ip_local_port_range` starts at 32768), so that a port that is free now is not taken by chance before it
@@ -288,16 +289,16 @@ private let maximumPortAttempts = 256
 /// are looking for ports too.
 func freePort() -> Int? {
     for _ in 0..<maximumPortAttempts {
-        if let port = reserved(Int.random(in: nonEphemeralPorts)) { return port }
+        if let port = reserve(Int.random(in: nonEphemeralPorts)) { return port }
     }
-    return reserved(0)
+    return reserve(0)
 }
 
 /// Returns the port if it could be bound; 0 lets the kernel choose.
 ///
 /// This opens a connection to the port and closes it at once, which leaves it in TIME_WAIT for 60 s. The kernel then refuses the port to a plain
 /// bind like this one, but grants it to servers, which set SO_REUSEADDR or SO_REUSEPORT.
-private func reserved(_ port: Int) -> Int? {
+private func reserve(_ port: Int) -> Int? {
     let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard listener >= 0 else { return nil }
     defer { close(listener) }

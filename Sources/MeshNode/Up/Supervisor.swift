@@ -33,18 +33,18 @@ final class Supervisor {
     /// Where the Globus emulation listens, once it does.
     private var globusURL: String?
     private var children: [pid_t: (child: ChildProcess, role: Role)] = [:]
-    private var isEnding = false
+    private var isStopping = false
 
     /// Number of nodes started at once. Each begins with a TLS handshake with every other node.
     private static let nodesPerStep = 5
     /// Seconds within which one more node must become ready.
-    private static let readySeconds = 60
+    private static let readyTimeoutSeconds = 60
 
     init(_ topology: Topology, _ options: Options) throws(CommandFailure) {
         self.topology = topology
         self.options = options
-        if let given = options.stateDirectory {
-            directory = given.hasPrefix("/") ? given : JoinFolder.workingDirectory + "/" + given
+        if let path = options.stateDirectory {
+            directory = path.hasPrefix("/") ? path : JoinFolder.workingDirectory + "/" + path
             ownsDirectory = false
         } else {
             directory = try Self.temporaryDirectory()
@@ -69,14 +69,14 @@ final class Supervisor {
         do throws(CommandFailure) {
             if let globus = files.globus { globusURL = try startGlobus(globus) }
             for first in stride(from: 0, to: files.nodes.count, by: Self.nodesPerStep) {
-                for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try awaitReady(node, isWhole: false) }
+                for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try waitUntilReady(node, allStarted: false) }
                 if first > 0 { logLine("\(first) of \(files.nodes.count) nodes running") }
                 for node in files.nodes[first...].prefix(Self.nodesPerStep) { try startNode(node) }
             }
-            for node in files.nodes { try awaitReady(node, isWhole: true) }
+            for node in files.nodes { try waitUntilReady(node, allStarted: true) }
             try writeReadyFile()
         } catch {
-            end()
+            stop()
             throw error
         }
     }
@@ -95,7 +95,7 @@ final class Supervisor {
             case .emulatedGlobus(let emulated):
                 guard case .simulated(let server) = emulated.server else { continue }
                 urls[model.id] = try startServer(model, server, node)
-            case .given: continue
+            case .external: continue
             }
         }
         let configuration = try files.writeConfiguration(of: node, servers: urls, globusURL: globusURL)
@@ -168,22 +168,24 @@ final class Supervisor {
         return child.pid
     }
 
-    /// Reaps exited children. An exit before the mesh is ready is an error.
-    private func reap(failing: Bool = true) throws(CommandFailure) {
+    /// Reaps exited children.
+    ///
+    /// - Parameter exitIsError: true until the mesh is ready.
+    private func reap(exitIsError: Bool = true) throws(CommandFailure) {
         while true {
             var status: Int32 = 0
             let pid = waitpid(-1, &status, WNOHANG)
             guard pid > 0 else { return }
-            guard let (child, role) = children.removeValue(forKey: pid), !isEnding else { continue }
+            guard let (child, role) = children.removeValue(forKey: pid), !isStopping else { continue }
             let signal = mesh_wait_status_signal(status)
-            let how = signal != 0 ? "killed by signal \(signal)" : "ended with \(mesh_wait_status_exit(status))"
-            if failing {
+            let cause = signal != 0 ? "killed by signal \(signal)" : "ended with \(mesh_wait_status_exit(status))"
+            if exitIsError {
                 throw CommandFailure(
-                    exitCode: 1, message: "\(child.name) \(how) before the mesh was ready\(lastLogLine(role))")
+                    exitCode: 1, message: "\(child.name) \(cause) before the mesh was ready\(lastLogLine(role))")
             }
-            logLine("\(child.name) (pid \(pid)) \(how)")
-            if options.restarts, case .companion = role {
-            } else if options.restarts {
+            logLine("\(child.name) (pid \(pid)) \(cause)")
+            if case .companion = role { continue }
+            if options.restarts {
                 try start(role)
                 logLine("\(child.name) started again")
             }
@@ -203,20 +205,20 @@ final class Supervisor {
 
     // MARK: Ready
 
-    private func awaitReady(_ node: FederationFiles.PlannedNode, isWhole: Bool) throws(CommandFailure) {
-        let limit = mesh_monotonic_ns() + UInt64(Self.readySeconds) * 1_000_000_000
+    private func waitUntilReady(_ node: FederationFiles.PlannedNode, allStarted: Bool) throws(CommandFailure) {
+        let deadline = mesh_monotonic_ns() + UInt64(Self.readyTimeoutSeconds) * 1_000_000_000
         let check = ReadyCheck(files: files)
         var missing = ""
-        while mesh_monotonic_ns() < limit {
+        while mesh_monotonic_ns() < deadline {
             try reap()
-            guard let found = check.missing(at: node, isWhole: isWhole) else { return }
+            guard let found = check.missing(at: node, allStarted: allStarted) else { return }
             missing = found
             if let signal = Signals.wait(milliseconds: 50), signal == SIGINT || signal == SIGTERM {
                 throw CommandFailure(exitCode: 1, message: "interrupted before the mesh was ready")
             }
         }
         throw CommandFailure(
-            exitCode: 1, message: "the mesh was not ready after \(Self.readySeconds) s without progress: \(missing)")
+            exitCode: 1, message: "the mesh was not ready after \(Self.readyTimeoutSeconds) s without progress: \(missing)")
     }
 
     /// The process of each node that runs.
@@ -240,22 +242,22 @@ final class Supervisor {
 
     /// Supervises the children until a termination signal arrives, and then stops them.
     func runUntilSignal() throws(CommandFailure) {
-        defer { end() }
+        defer { stop() }
         while true {
             switch Signals.wait() {
             case SIGINT, SIGTERM, SIGHUP: return
-            default: try reap(failing: false)
+            default: try reap(exitIsError: false)
             }
         }
     }
 
     /// Stops all children: gracefully first, then by force.
-    func end() {
-        isEnding = true
+    func stop() {
+        isStopping = true
         for pid in children.keys { kill(pid, SIGTERM) }
-        let limit = mesh_monotonic_ns() + 5_000_000_000
-        while !children.isEmpty, mesh_monotonic_ns() < limit {
-            try? reap(failing: false)
+        let deadline = mesh_monotonic_ns() + 5_000_000_000
+        while !children.isEmpty, mesh_monotonic_ns() < deadline {
+            try? reap(exitIsError: false)
             if !children.isEmpty { _ = Signals.wait(milliseconds: 20) }
         }
         for pid in children.keys { kill(pid, SIGKILL) }
@@ -268,7 +270,8 @@ final class Supervisor {
     }
 
     private func logLine(_ text: String) {
-        var line = "meshnode up: \(text)\n"; line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
+        var line = "meshnode up: \(text)\n"
+        line.withUTF8 { _ = write(2, $0.baseAddress, $0.count) }
     }
 }
 
@@ -283,33 +286,33 @@ struct ReadyCheck {
     /// Returns the first unmet readiness condition at a node, or nil if it is ready.
     ///
     /// - Parameter isWhole: whether all nodes have been started. Until then, the node only has to report ready.
-    func missing(at node: FederationFiles.PlannedNode, isWhole: Bool) -> String? {
+    func missing(at node: FederationFiles.PlannedNode, allStarted: Bool) -> String? {
         do throws(CommandFailure) {
             let client = try NodeClient(node: node.api, token: files.tokens.viewer, timeoutSeconds: Self.timeoutSeconds)
             let ready = try client.fetch("/readyz")
             guard ready.status == 200 else {
                 return "node \(node.id) is not ready: \(String(decoding: ready.body, as: UTF8.self))"
             }
-            guard isWhole else { return nil }
+            guard allStarted else { return nil }
             let catalog = try client.fetch("/mesh/catalog")
             guard catalog.status == 200, let found = JSONCoding.decode(CatalogAnswer.self, catalog.body)
             else { return "node \(node.id) returned no catalog" }
             if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
-            return try missingCarrier(client).map { "at node \(node.id): \($0)" }
+            return try missingRelay(client).map { "at node \(node.id): \($0)" }
         } catch { return "node \(node.id): \(error.message)" }
     }
 
-    private func missingCarrier(_ client: NodeClient) throws(CommandFailure) -> String? {
-        let carried = files.topology.sites.filter(\.outboundOnly)
-        guard !carried.isEmpty else { return nil }
-        let answer = try client.fetch("/mesh/topology")
-        let found = JSONCoding.decode(TopologyAnswer.self, answer.body)
-        for site in carried {
+    private func missingRelay(_ client: NodeClient) throws(CommandFailure) -> String? {
+        let outboundSites = files.topology.sites.filter(\.outboundOnly)
+        guard !outboundSites.isEmpty else { return nil }
+        let response = try client.fetch("/mesh/topology")
+        let found = JSONCoding.decode(TopologyAnswer.self, response.body)
+        for site in outboundSites {
             let knownNodes = found?.sites.first { $0.site == site.site }?.nodes ?? []
             for node in site.nodes {
                 let via = knownNodes.first { $0.node == node.node }?.via ?? []
-                for carrier in files.topology.carriers(of: site) where !via.contains("\(carrier)") {
-                    return "\(carrier) is not relaying for \(site.site)/\(node.node) yet"
+                for relay in files.topology.relays(of: site) where !via.contains("\(relay)") {
+                    return "\(relay) is not relaying for \(site.site)/\(node.node) yet"
                 }
             }
         }

@@ -11,13 +11,11 @@ import Gossip
 import Routing
 
 extension Topology {
-    /// Reads a topology.
-    /// - Parameters:
-    ///   - path: the file. Relative paths in it are resolved against its directory.
-    ///   - validatingFiles: whether the files that it references must exist and be readable (`meshnode check`).
+    /// Reads a topology. Relative paths in it are resolved against its directory.
+    ///
     /// - Throws: all errors in the file.
-    static func load(path: String, validatingFiles: Bool = false) throws(ConfigurationErrors) -> Topology {
-        try Decoding.decode(path: path, validatingFiles: validatingFiles, decode)
+    static func load(path: String) throws(ConfigurationErrors) -> Topology {
+        try Decoding.decode(path: path, validatingFiles: false, decode)
     }
 
     static func decode(_ fields: ConfigurationFields) -> Topology {
@@ -46,18 +44,18 @@ extension Topology {
             accounts: AccountConfiguration.decode(fields["accounts"]),
             responses: ResponseConfiguration.decode(fields["responses"]),
             batches: BatchConfiguration.decode(fields["batches"]),
-            sites: fields["sites"].list(atLeast: 1, atMost: sitesAllowed) {
+            sites: fields["sites"].list(atLeast: 1, atMost: maxSites) {
                 Site.decode($0, names: names, ports: ports, federation: fields["federation"])
             })
-        topology.checkCarriers(fields["sites"])
+        topology.checkRelays(fields["sites"])
         for site in topology.sites {
             for model in site.models {
                 model.data.check(site.data ?? topology.data, model: model.id, path: model.path, by: fields["sites"])
             }
         }
         let models = topology.sites.reduce(0) { $0 + $1.models.count }
-        if models > modelsAllowed {
-            fields["sites"].fail("found \(models) models in all sites together; allowed: at most \(modelsAllowed)")
+        if models > maxModels {
+            fields["sites"].fail("found \(models) models in all sites together; allowed: at most \(maxModels)")
         }
         return topology
     }
@@ -98,7 +96,7 @@ extension Topology.Site {
             return Topology.Site(
                 site: site,
                 nodes: nodes(fields["nodes"], site: site, ports: ports),
-                models: fields["models"].list(atMost: Topology.modelsAllowed) { Topology.Model.decode($0, names: models) },
+                models: fields["models"].list(atMost: Topology.maxModels) { Topology.Model.decode($0, names: models) },
                 authentication: fields["authentication"].optional(AuthenticationConfiguration.decode),
                 access: fields["access"].optional(AccessConfiguration.decode),
                 data: fields["data"].optional(DataPolicy.decode),
@@ -118,7 +116,7 @@ extension Topology.Site {
     private static func nodes(_ cursor: ConfigurationCursor, site: String, ports: UniqueNames) -> [Topology.Node] {
         guard cursor.isPresent else { return [Topology.Node(node: "\(site.prefix(1))1")] }
         let names = UniqueNames()
-        return cursor.list(atLeast: 1, atMost: Topology.nodesPerSiteAllowed) { item in
+        return cursor.list(atLeast: 1, atMost: Topology.maxNodesPerSite) { item in
             item.object { fields in
                 let node = Topology.Node(
                     node: fields["node"].label(),
@@ -138,7 +136,7 @@ extension Topology.Model {
         cursor.object { fields in
             let description = ModelDescription.decode(fields)
             let backend: Topology.Backend = BackendConfiguration.decode(
-                fields["backend"], { .given($0) },
+                fields["backend"], { .external($0) },
                 simulated: { .simulated(SimulatedServerOptions.decode($0, contextTokens: description.contextTokens)) },
                 globusCompute: { EmulatedEndpoint.decode($0, description).map { .emulatedGlobus($0) } })
             return Topology.Model(
@@ -172,17 +170,19 @@ extension EmulatedEndpoint {
             )
             return nil
         }
-        return fields["emulated"].object { own in
+        return fields["emulated"].object { emulated in
             let server: Server
-            if own["simulated"].isPresent {
+            if emulated["simulated"].isPresent {
                 server = .simulated(
-                    own["simulated"].object { SimulatedServerOptions.decode($0, contextTokens: description.contextTokens) })
-                if own["url"].isPresent { own["url"].fail("conflicts with simulated; allowed: one of the two") }
+                    emulated["simulated"].object {
+                        SimulatedServerOptions.decode($0, contextTokens: description.contextTokens)
+                    })
+                if emulated["url"].isPresent { emulated["url"].fail("conflicts with simulated; allowed: one of the two") }
             } else {
-                server = .url(own["url"].webAddress())
+                server = .url(emulated["url"].webAddress())
             }
-            let functionFile = own["functionFile"].optional { $0.file() }
-            let functionName = own["functionName"].optional {
+            let functionFile = emulated["functionFile"].optional { $0.file() }
+            let functionName = emulated["functionName"].optional {
                 $0.string(length: 1...255, allowed: "the name of a Python function", where: FunctionRegistration.isName)
             }
             var backend = GlobusComputeBackend.initial
@@ -196,16 +196,17 @@ extension EmulatedEndpoint {
             if fields["status"].isPresent { backend.status = GlobusComputeBackend.Status.decode(fields["status"]) }
             backend.direct = fields["direct"].optional(GlobusComputeBackend.Direct.decode)
             backend.batch = fields["batch"].optional(GlobusComputeBackend.Batch.decode)
-            let batchFunctionFile = own["batchFunctionFile"].optional { $0.file() }
+            let batchFunctionFile = emulated["batchFunctionFile"].optional { $0.file() }
             if batchFunctionFile != nil {
                 if backend.batch == nil {
-                    own["batchFunctionFile"].fail("is set without batch; allowed: only together with it")
+                    emulated["batchFunctionFile"].fail("is set without batch; allowed: only together with it")
                 }
                 backend.batch?.style = .first
             }
             return EmulatedEndpoint(
-                server: server, workers: own["workers"].integer(in: workersAllowed, default: 8),
-                agent: own["agent"].optional { $0.string(length: 1...32, allowed: "a version such as 4.19.0") } ?? "4.19.0",
+                server: server, workers: emulated["workers"].integer(in: workersRange, default: 8),
+                agent: emulated["agent"].optional { $0.string(length: 1...32, allowed: "a version such as 4.19.0") }
+                    ?? "4.19.0",
                 functionFile: functionFile, functionName: functionName, batchFunctionFile: batchFunctionFile,
                 backend: backend)
         }
@@ -215,23 +216,23 @@ extension EmulatedEndpoint {
 extension SimulatedServerOptions {
     /// - Parameter contextTokens: the model's declared context length, used if the server sets none.
     static func decode(_ fields: ConfigurationFields, contextTokens: Int?) -> SimulatedServerOptions {
-        let own = SimulatedServerOptions()
+        let defaults = SimulatedServerOptions()
         return SimulatedServerOptions(
             timeToFirstTokenSeconds: fields["timeToFirstTokenSeconds"].duration(
-                in: timeToFirstTokenSecondsAllowed, default: own.timeToFirstTokenSeconds),
-            tokensPerSecond: fields["tokensPerSecond"].number(in: tokensPerSecondAllowed, default: own.tokensPerSecond),
-            slots: fields["slots"].integer(in: slotsAllowed, default: own.slots),
-            startupSeconds: fields["startupSeconds"].duration(in: startupSecondsAllowed, default: own.startupSeconds),
-            failureRate: fields["failureRate"].number(in: failureRateAllowed, default: own.failureRate),
+                in: timeToFirstTokenSecondsAllowed, default: defaults.timeToFirstTokenSeconds),
+            tokensPerSecond: fields["tokensPerSecond"].number(in: tokensPerSecondAllowed, default: defaults.tokensPerSecond),
+            slots: fields["slots"].integer(in: slotsAllowed, default: defaults.slots),
+            startupSeconds: fields["startupSeconds"].duration(in: startupSecondsAllowed, default: defaults.startupSeconds),
+            failureRate: fields["failureRate"].number(in: failureRateAllowed, default: defaults.failureRate),
             contextTokens: fields["contextTokens"].integer(
-                in: NodeConfiguration.contextTokensRange, default: contextTokens ?? own.contextTokens))
+                in: NodeConfiguration.contextTokensRange, default: contextTokens ?? defaults.contextTokens))
     }
 }
 
 extension Topology.Backend {
     var startsByRequest: Bool {
         switch self {
-        case .given(let backend): backend.startsByRequest
+        case .external(let backend): backend.startsByRequest
         case .emulatedGlobus: true
         case .simulated: false
         }

@@ -11,10 +11,10 @@ import Routing
 /// A whole federation on one machine, for `meshnode up topology/NAME.json5`.
 /// docs/reference/configuration.md is its reference.
 struct Topology: Equatable, Sendable {
-    static let sitesAllowed = 64
-    static let nodesPerSiteAllowed = 16
+    static let maxSites = 64
+    static let maxNodesPerSite = 16
     /// Maximum number of models across all sites.
-    static let modelsAllowed = 256
+    static let maxModels = 256
 
     var federation: String
     /// What the topology demonstrates.
@@ -107,7 +107,7 @@ struct Topology: Equatable, Sendable {
         var path: DataPath? {
             if let path = data.path { return path }
             switch backend {
-            case .given(let backend): return DataPath(backend: backend.kind.rawValue)
+            case .external(let backend): return DataPath(backend: backend.kind.rawValue)
             case .simulated: return .onSite
             case .emulatedGlobus: return .globusCloud
             }
@@ -116,7 +116,7 @@ struct Topology: Equatable, Sendable {
 
     enum Backend: Equatable, Sendable {
         /// A backend that is already running, as in a node's configuration.
-        case given(BackendConfiguration)
+        case external(BackendConfiguration)
         /// A simulated server that `up` starts with the nodes.
         case simulated(SimulatedServerOptions)
         /// An endpoint of the Globus emulation that `up` starts beside the nodes.
@@ -146,27 +146,27 @@ struct EmulatedEndpoint: Equatable, Sendable {
     /// The backend settings shared with a node's configuration.
     var backend: GlobusComputeBackend
 
-    static let workersAllowed = 1...256
+    static let workersRange = 1...256
 }
 
 extension Topology {
     /// The nodes that relay connections to an outbound-only site.
-    func carriers(of site: Site) -> [NodeID] {
+    func relays(of site: Site) -> [NodeID] {
         guard site.outboundOnly else { return [] }
-        var found: [NodeID] = []
+        var relays: [NodeID] = []
         for name in site.carriers {
             for other in sites {
                 for node in other.nodes where name == other.site || name == "\(other.site)/\(node.node)" {
                     let id = NodeID(site: other.site, node: node.node)
-                    if !found.contains(id) { found.append(id) }
+                    if !relays.contains(id) { relays.append(id) }
                 }
             }
         }
-        return Array(found.prefix(OutboundConfiguration.maximumRelays))
+        return Array(relays.prefix(OutboundConfiguration.maximumRelays))
     }
 
     /// Reports errors in the sites' relay settings.
-    func checkCarriers(_ cursor: ConfigurationCursor) {
+    func checkRelays(_ cursor: ConfigurationCursor) {
         for site in sites {
             guard site.outboundOnly else {
                 if !site.carriers.isEmpty {
@@ -178,10 +178,10 @@ extension Topology {
                 cursor.fail("site \(site.site) is outboundOnly; allowed: with carriers: [\"SITE\", \"SITE/NODE\", …]")
             }
             for name in site.carriers {
-                let named = sites.filter { other in
+                let matches = sites.filter { other in
                     name == other.site || other.nodes.contains { name == "\(other.site)/\($0.node)" }
                 }
-                if !named.contains(where: { !$0.outboundOnly }) {
+                if !matches.contains(where: { !$0.outboundOnly }) {
                     cursor.fail(
                         "carrier \(Quoting.excerpt(name)) of site \(site.site) is not valid; allowed: a site or node of this "
                             + "topology that is not outboundOnly")

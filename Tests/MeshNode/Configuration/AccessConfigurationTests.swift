@@ -9,20 +9,7 @@ import Testing
 private let group = "1f1a2b3c-0000-4000-8000-00000000000A"
 private let client = "6a2fc1e0-7d3f-4c0a-9c55-0e1d6f3c2b1a"
 
-private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
-    let text = """
-        {
-          federation: "demo", site: "argonne", node: "a1",
-          listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
-          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "./state",
-          \(fields)
-        }
-        """
-    return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
-}
-
-private let whole = """
+private let allFields = """
     authentication: { globus: {
       clientId: "\(client.uppercased())", secretFile: "globus.secret", scope: "https://auth.globus.org/scopes/x/y",
       shared: true, nativeClientId: "\(client)", policies: ["\(client)"], groups: false, cacheSeconds: 60, staleSeconds: 0,
@@ -41,9 +28,9 @@ private let whole = """
     """
 
 @Suite struct AccessConfigurationTests {
-    @Test("every field is read, and comes back from its own rendering")
+    @Test("every field is read and survives a round trip")
     func roundTrip() throws {
-        let node = try decode(whole)
+        let node = try decodeNode(allFields)
         #expect(node.authentication.globus?.clientID == client)
         #expect(node.authentication.globus?.isShared == true)
         #expect(node.authentication.globus?.secretFile == "/etc/site/globus.secret")
@@ -55,23 +42,22 @@ private let whole = """
         #expect(node.access.federation == AccessRule(domains: ["anl.gov"], users: ["ci"]))
         #expect(node.access.site?.groups == [group.lowercased()])
         #expect(node.keys.perUser == 3 && node.keys.recheckSeconds == 60)
-        let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        let again = try node.renderedAndDecoded()
         #expect(again == node)
     }
 
-    @Test("the rules of a model are the federation's, the site's and its own, by name")
+    @Test("a model has the federation's rule, the site's and its own")
     func rules() throws {
-        let node = try decode(whole)
+        let node = try decodeNode(allFields)
         let model = try #require(node.models.first)
         #expect(node.rules(of: model).map(\.name) == ["the federation demo", "site argonne", "model m at argonne"])
         #expect(node.entryRules.map(\.name) == ["the federation demo"])
-        let open = try decode(#"models: [{ id: "m", backend: { kind: "simulated", url: "http://h:1" } }],"#)
+        let open = try decodeNode(#"models: [{ id: "m", backend: { kind: "simulated", url: "http://h:1" } }],"#)
         #expect(open.rules(of: try #require(open.models.first)).isEmpty && open.entryRules.isEmpty)
     }
 
     @Test(
-        "each rule: a bad line, and what is said of it",
+        "rejects invalid settings",
         arguments: [
             ("access: { site: {} },", "5: access.site: is empty and would admit everyone"),
             ("access: { site: { group: ['x'] } },", "access.site.group: unknown key; did you mean `groups`?"),
@@ -106,7 +92,7 @@ private let whole = """
             ("keys: { maximumDays: 366 },", "keys.maximumDays: found 366; allowed: an integer from 0 to 365"),
         ])
     func errors(_ fields: String, _ expected: String) throws {
-        let errors = #expect(throws: ConfigurationErrors.self) { try decode(fields) }
+        let errors = #expect(throws: ConfigurationErrors.self) { try decodeNode(fields) }
         #expect(errors?.description.contains(expected) == true, "\(errors?.description ?? "")")
     }
 }

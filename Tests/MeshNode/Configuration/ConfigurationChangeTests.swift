@@ -30,7 +30,7 @@ private func globus(_ id: String, port: Int = 8000, _ more: String = "") -> Stri
 
 @Suite struct ConfigurationChangeTests {
     @Test(
-        "each setting is applied, or said to wait",
+        "each setting is applied or reported as needing a restart",
         arguments: [
             ("log", #"{ level: "debug" }"#, ["log.level"], []),
             ("limits", "{ connections: 5, queueRequests: 3 }", ["limits.connections"], ["limits.queueRequests"]),
@@ -42,10 +42,10 @@ private func globus(_ id: String, port: Int = 8000, _ more: String = "") -> Stri
             ("models", "[\(model("a")), \(model("b")), \(globus("g"))]", ["model b"], []),
             ("models", "[\(globus("g"))]", ["model a"], []),
             ("models", "[\(model("a", port: 1)), \(globus("g"))]", ["model a"], []),
-            // Who may use it is said anew at any time; how it runs was agreed with Globus.
+            // A Globus model's access can change at run time, but its backend cannot.
             ("models", "[\(model("a")), \(globus("g", port: 8000, #", policy: "local""#))]", ["model g"], []),
             ("models", "[\(model("a")), \(globus("g", port: 1))]", [], ["model g"]),
-            // Whoever is shut out is shut out now, whatever else waits.
+            // An access change applies at once, even if other changes need a restart.
             ("models", "[\(model("a")), \(globus("g", port: 1, #", policy: "local""#))]", ["model g"], ["model g"]),
             ("models", "[\(model("a")), \(globus("g")), \(globus("h"))]", [], ["model h"]),
             ("models", "[\(model("a"))]", [], ["model g"]),
@@ -56,12 +56,12 @@ private func globus(_ id: String, port: Int = 8000, _ more: String = "") -> Stri
         #expect(change.waiting == waiting)
     }
 
-    @Test func theSameFileChangesNothing() throws {
+    @Test func anUnchangedFileChangesNothing() throws {
         let change = ConfigurationChange(from: try configuration(), to: try configuration())
         #expect(change.applied.isEmpty && change.waiting.isEmpty)
     }
 
-    @Test func whatWaitsIsSaidAgainUntilTheRestart() throws {
+    @Test func aPendingChangeIsReportedUntilTheRestart() throws {
         let new = try configuration(["stateDirectory": #""elsewhere""#])
         let first = ConfigurationChange(from: try configuration(), to: new)
         #expect(ConfigurationChange(from: first.next, to: new).waiting == ["stateDirectory"])

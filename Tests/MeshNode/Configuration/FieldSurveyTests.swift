@@ -8,13 +8,13 @@ import Testing
 
     private func field(_ path: String) -> FieldSurvey.Field? { Self.node.fields.first { $0.path == path } }
 
-    @Test("says of every field that the code asks for what it takes")
-    func whole() {
+    @Test("describes the allowed values of every field")
+    func everyFieldIsDescribed() {
         #expect(Self.node.unexplained == [])
         #expect(Set(Self.node.fields.map(\.path)).count == Self.node.fields.count)
     }
 
-    @Test("defaults, bounds, and what must be there")
+    @Test("defaults, bounds and required fields")
     func fields() {
         #expect(
             field("limits.connections")
@@ -30,7 +30,7 @@ import Testing
         #expect(field("projects.NAME.default")?.fallback == "false")
     }
 
-    @Test("fields that go with a choice of another one")
+    @Test("fields that depend on another field's value")
     func conditions() {
         #expect(field("models[].backend.kind")?.conditions == [])
         #expect(field("models[].backend.keyFile")?.conditions == [#"kind: "openai""#])

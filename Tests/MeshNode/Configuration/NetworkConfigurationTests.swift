@@ -5,16 +5,6 @@ import Transport
 @testable import Configuration
 @testable import MeshNode
 
-private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
-    let text = """
-        { federation: "demo", site: "argonne", node: "a1", listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
-          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "state",
-          \(fields) }
-        """
-    return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
-}
-
 private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
     let text = "{ federation: 'demo', sites: [{ site: 'alpha' }, { site: 'beta', \(site) }] }"
     return try Decoding.decode(
@@ -23,7 +13,7 @@ private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
 
 @Suite struct NetworkConfigurationTests {
     @Test(
-        "what is written is read again",
+        "settings survive a round trip",
         arguments: [
             #"proxy: { url: "http://proxy.example:3128" }"#,
             #"proxy: { url: "http://proxy.example:3128", userFile: "/u", passwordFile: "/p", noProxy: [] }"#,
@@ -33,17 +23,16 @@ private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
             #"timeouts: { linkKeepAliveSeconds: 10 }"#,
         ])
     func roundTrip(_ fields: String) throws {
-        let node = try decode(fields)
-        let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        let node = try decodeNode(fields)
+        let again = try node.renderedAndDecoded()
         #expect(again == node)
-        #expect(node != (try decode("")))
+        #expect(node != (try decodeNode("")))
     }
 
-    @Test("this machine needs no proxy, unless an empty list says so")
+    @Test("loopback bypasses the proxy unless noProxy is empty")
     func bypass() throws {
         func covers(_ fields: String, _ host: String) throws -> Bool {
-            let proxy = try #require(try decode("proxy: { url: 'http://p:1', \(fields) }").proxy)
+            let proxy = try #require(try decodeNode("proxy: { url: 'http://p:1', \(fields) }").proxy)
             return try proxy.httpProxy().covers(host)
         }
         #expect(try !covers("", "127.0.0.1"))
@@ -54,7 +43,7 @@ private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
     }
 
     @Test(
-        "each rule",
+        "rejects invalid settings",
         arguments: [
             (#"proxy: { url: "https://p:1" }"#, "proxy.url"),
             (#"proxy: { url: "http://user:pw@p:1" }"#, "proxy.url"),
@@ -67,21 +56,21 @@ private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {
             (#"carrier: { enabled: "yes" }"#, "carrier.enabled"),
             (#"timeouts: { linkKeepAliveSeconds: 0 }"#, "timeouts.linkKeepAliveSeconds"),
         ])
-    func rules(fields: String, wanted: String) {
-        #expect { try decode(fields) } throws: { "\($0)".contains(" \(wanted)") }
+    func rules(fields: String, field: String) {
+        #expect { try decodeNode(fields) } throws: { "\($0)".contains(" \(field)") }
     }
 
-    @Test("a carrier that is not enabled carries nothing")
-    func byChoice() throws {
-        #expect(try decode("carrier: {}").carrier == nil)
-        #expect(try decode("carrier: { enabled: false }").carrier == nil)
-        #expect(try decode("carrier: { enabled: true }").carrier == RelayConfiguration())
+    @Test("a relay is off unless it is enabled")
+    func disabledRelay() throws {
+        #expect(try decodeNode("carrier: {}").carrier == nil)
+        #expect(try decodeNode("carrier: { enabled: false }").carrier == nil)
+        #expect(try decodeNode("carrier: { enabled: true }").carrier == RelayConfiguration())
     }
 
-    @Test("carriers of a topology's sites")
+    @Test("relays of a topology's sites")
     func topologies() throws {
         let good = try topology("outboundOnly: true, carriers: ['alpha/a1']")
-        #expect(good.carriers(of: good.sites[1]).map(\.description) == ["alpha/a1"])
+        #expect(good.relays(of: good.sites[1]).map(\.description) == ["alpha/a1"])
         for bad in [
             "outboundOnly: true", "carriers: ['alpha']", "outboundOnly: true, carriers: ['beta']",
             "outboundOnly: true, carriers: ['gamma']", "outboundOnly: true, carriers: ['alpha/a2']",

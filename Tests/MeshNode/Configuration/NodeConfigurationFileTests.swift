@@ -10,7 +10,7 @@ import Testing
 @testable import Configuration
 @testable import MeshNode
 
-/// Loading from files: round trip, relative paths, files that are named.
+/// Loading from files: round trip, relative paths, referenced files.
 @Suite struct NodeConfigurationFileTests {
     private static let start: Starter.Settings = {
         var start = Starter.Settings()
@@ -96,7 +96,7 @@ import Testing
         federation: "d", site: "a", node: "a1", listen: ListenConfiguration(api: .loopback, mesh: .loopback),
         trust: TrustConfiguration(caFile: "/a", certificateFile: "/b", keyFile: "/c"), stateDirectory: "/s")
 
-    @Test("what is rendered reads as it was", arguments: [full, small])
+    @Test("a rendered configuration loads unchanged", arguments: [full, small])
     func roundTrip(node: NodeConfiguration) throws {
         let directory = try TemporaryDirectory()
         let path = try directory.write("node.json5", node.render())
@@ -104,7 +104,7 @@ import Testing
         #expect(node.render().contains("// "))
     }
 
-    @Test("named files must be readable where that is asked")
+    @Test("validation requires referenced files to be readable")
     func files() throws {
         let directory = try TemporaryDirectory()
         let here = directory.path
@@ -126,7 +126,7 @@ import Testing
         #expect(checked == error)
     }
 
-    @Test("relative paths begin at the file, whatever the working directory")
+    @Test("relative paths are resolved against the file's directory")
     func relative() throws {
         let directory = try TemporaryDirectory()
         var node = Self.small
@@ -140,7 +140,7 @@ import Testing
     }
 
     @Test(
-        "a file that cannot be read is said to be so",
+        "reports an unreadable file",
         arguments: [
             ("/nonexistent/node.json5", "No such file or directory"), ("/", "Is a directory"),
         ])

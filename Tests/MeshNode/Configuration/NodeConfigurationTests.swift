@@ -56,9 +56,9 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
     }
 
     @Test(
-        "each rule: a bad line, and what is said of it",
+        "rejects invalid settings",
         arguments: [
-            // Names and the top
+            // Names and top-level keys
             (2, "", "1: federation: is missing; allowed: a name such as demo"),
             (2, "federation: 'a..b',", "2: federation: found \"a..b\"; allowed: a name"),
             (3, "site: 'Argonne',", "3: site: found \"Argonne\"; allowed: a name such as site-a (a-z, 0-9, and - inside)"),
@@ -347,14 +347,14 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
         let error = #expect(throws: ConfigurationErrors.self) { try decode(changed(line: line, to: text)) }
         let lines = error?.description.split(separator: "\n").map(String.init) ?? []
         // A fragment that begins with a line number is the beginning of a line of the output.
-        let begins = expected.first?.isNumber == true
+        let isPrefix = expected.first?.isNumber == true
         #expect(
-            lines.contains { begins ? $0.hasPrefix("node.json5:\(expected)") : $0.contains(expected) },
+            lines.contains { isPrefix ? $0.hasPrefix("node.json5:\(expected)") : $0.contains(expected) },
             "\(error?.description ?? "no error")")
     }
 
     @Test(
-        "what the rules allow",
+        "a public listener is allowed with TLS or trusted proxies",
         arguments: [
             "tls: { certificateFile: 'c', keyFile: 'k' },", "trustedProxies: ['10.0.0.0/8', '::1', 'fe80::/10'],",
         ])
@@ -364,7 +364,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
         #expect(!node.listen.api.isLoopback && node.advertise.mesh == "https://h:8201")
     }
 
-    @Test("all errors of a file are collected, by line, and no more than 20 kept")
+    @Test("collects up to 20 errors, sorted by line")
     func collected() {
         let bad = "{ federation: 1,\n site: 2,\n trust: [],\n bogus: 1,\n loops: -1 }"
         let error = #expect(throws: ConfigurationErrors.self) { try decode(bad) }
@@ -374,13 +374,13 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             ])
         #expect(error?.errors.map(\.line) == [1, 1, 1, 1, 2, 3, 4, 5])
         let many = changed(to: (1...30).map { "unknown\($0): 1," }.joined(separator: "\n"))
-        let cut = #expect(throws: ConfigurationErrors.self) { try decode(many) }
-        #expect(cut?.errors.count == 20 && cut?.omitted == 10)
-        #expect(cut?.description.hasSuffix("node.json5: and 10 more") == true)
+        let truncated = #expect(throws: ConfigurationErrors.self) { try decode(many) }
+        #expect(truncated?.errors.count == 20 && truncated?.omitted == 10)
+        #expect(truncated?.description.hasSuffix("node.json5: and 10 more") == true)
     }
 
     @Test("counts are limited", arguments: [("tokens", 256), ("seeds", 64), ("trustedProxies", 64), ("models", 256)])
-    func counts(key: String, most: Int) throws {
+    func counts(key: String, limit: Int) throws {
         func item(_ number: Int) -> String {
             switch key {
             case "tokens": "{name:'t\(number)',role:'user',sha256:'\(numbered(number))'}"
@@ -390,10 +390,10 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             }
         }
         func file(_ count: Int) -> String { changed(to: "\(key): [\((0..<count).map(item).joined(separator: ","))],") }
-        _ = try decode(file(most))
-        let error = #expect(throws: ConfigurationErrors.self) { try decode(file(most + 1)) }
+        _ = try decode(file(limit))
+        let error = #expect(throws: ConfigurationErrors.self) { try decode(file(limit + 1)) }
         #expect(
-            error?.description == "node.json5:8: \(key): found a list of \(most + 1); allowed: a list of at most \(most)")
+            error?.description == "node.json5:8: \(key): found a list of \(limit + 1); allowed: a list of at most \(limit)")
     }
 
     @Test("errors as JSON")

@@ -7,20 +7,7 @@ import Testing
 
 private let group = "1f1a2b3c-0000-4000-8000-00000000000a"
 
-private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
-    let text = """
-        {
-          federation: "demo", site: "argonne", node: "a1",
-          listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
-          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "./state",
-          \(fields)
-        }
-        """
-    return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
-}
-
-private let whole = """
+private let allFields = """
     access: { vouching: { alcf: ["ANL.gov", "uchicago.edu"], "nersc": ["*"], lrz: [] } },
     data: {
       classes: {
@@ -38,8 +25,8 @@ private let whole = """
     """
 
 @Suite struct PolicyConfigurationTests {
-    @Test func everyFieldIsReadAndComesBackFromItsOwnRendering() throws {
-        let node = try decode(whole)
+    @Test func everyFieldRoundTrips() throws {
+        let node = try decodeNode(allFields)
         #expect(node.access.vouching == ["alcf": ["anl.gov", "uchicago.edu"], "nersc": ["*"], "lrz": []])
         #expect(node.data["phi"] == DataClass(name: "phi", paths: [.onSite], description: "patients' data"))
         #expect(node.data["export-controlled"]?.paths == [.onSite, .peer])
@@ -52,8 +39,7 @@ private let whole = """
         let variants = node.models.map { $0.variant(of: node) }
         #expect(variants.map(\.path) == [.onSite, .peer, .globusCloud])
         #expect(variants[0].highAssurance && variants[0].dataClasses == ["phi", "export-controlled"])
-        let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        let again = try node.renderedAndDecoded()
         #expect(again.models == node.models && again.data == node.data && again.access == node.access)
     }
 
@@ -83,10 +69,10 @@ private let whole = """
             "goes through Globus Compute"
         ),
     ])
-    func whatMakesNoSenseIsAnError(_ fields: String, _ words: String) {
+    func rejectsInvalidSettings(_ fields: String, _ expected: String) {
         do {
-            _ = try decode(fields)
+            _ = try decodeNode(fields)
             Issue.record("accepted: \(fields)")
-        } catch { #expect(error.description.contains(words), "\(error.description)") }
+        } catch { #expect(error.description.contains(expected), "\(error.description)") }
     }
 }

@@ -8,20 +8,7 @@ import Testing
 
 private let group = "1f1a2b3c-0000-4000-8000-00000000000a"
 
-private func decode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
-    let text = """
-        {
-          federation: "demo", site: "argonne", node: "a1",
-          listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
-          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "./state",
-          \(fields)
-        }
-        """
-    return try Decoding.decode(
-        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
-}
-
-private let whole = """
+private let allFields = """
     projects: {
       climate: { groups: ["\(group.uppercased())"], domains: ["ANL.gov"], default: true },
       "proj-7": { users: ["static:ci"] },
@@ -34,8 +21,8 @@ private let whole = """
     """
 
 @Suite struct QuotaConfigurationTests {
-    @Test func everyFieldIsReadAndComesBackFromItsOwnRendering() throws {
-        let node = try decode(whole)
+    @Test func everyFieldRoundTrips() throws {
+        let node = try decodeNode(allFields)
         #expect(
             node.projects == [
                 Project(name: "climate", members: AccessRule(domains: ["anl.gov"], groups: [group]), isDefault: true),
@@ -51,13 +38,12 @@ private let whole = """
                     isShared: true),
                 QuotaRule(name: "guests", each: .peer, peers: ["*", "nersc", "demo.eu:lrz"], concurrentRequests: 8),
             ])
-        let again = try Decoding.decode(
-            Array(node.render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+        let again = try node.renderedAndDecoded()
         #expect(again == node)
     }
 
     @Test(
-        "each rule: a bad line, and what is said of it",
+        "rejects invalid settings",
         arguments: [
             (
                 "projects: { 'a\\nb': { users: ['x'] } },",
@@ -90,7 +76,7 @@ private let whole = """
             ),
         ])
     func errors(_ fields: String, _ expected: String) throws {
-        let errors = #expect(throws: ConfigurationErrors.self) { try decode(fields) }
+        let errors = #expect(throws: ConfigurationErrors.self) { try decodeNode(fields) }
         #expect(errors?.description.contains(expected) == true, "\(errors?.description ?? "")")
     }
 }

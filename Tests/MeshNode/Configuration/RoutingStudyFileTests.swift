@@ -11,23 +11,23 @@ private func decode(_ text: String) throws(ConfigurationErrors) -> RoutingStudy 
 
 private let head = "{ study: 'tests', description: 'what it shows', sites: [{ count: 3 }], load: 0.5, views: [30, 1],"
 private let shape = "workload: 'azure-code',"
-private let ends = "expect: [{ of: 'best', measure: 'refusals', atMost: 0.3 }] }"
+private let tail = "expect: [{ of: 'best', measure: 'refusals', atMost: 0.3 }] }"
 
 /// Fields of the study itself, on line 2.
-private func study(_ fields: String) -> String { "\(head)\n\(shape) \(fields), \(ends)" }
+private func study(_ fields: String) -> String { "\(head)\n\(shape) \(fields), \(tail)" }
 private func expectation(_ fields: String) -> String { "\(head) \(shape)\nexpect: [{ \(fields) }] }" }
 
-private func whole(_ head: String, ends: String = ends) -> String { "\(head)\(shape)\(ends)" }
-private func changed(_ text: String, _ other: String) -> String { whole(head.replacing(text, with: other)) }
+private func file(_ head: String, tail: String = tail) -> String { "\(head)\(shape)\(tail)" }
+private func changed(_ text: String, _ other: String) -> String { file(head.replacing(text, with: other)) }
 
-/// What is wrong, and how it is told.
-private let wrong: [(String, String)] = [
-    (whole(head, ends: "}"), "1: expect: is missing; allowed: a list of 1 to 64"),
-    ("{ \(ends)", "1: study: is missing; allowed: a name"),
-    ("{ \(ends)", "1: sites: is missing; allowed: a list of 1 to 64"),
-    ("{ \(ends)", "1: views: is missing; allowed: a list of 1 to 8"),
-    ("{ \(ends)", "1: load: is missing; allowed: a number from 0.01 to 10"),
-    ("{ \(ends)", "1: workload: is missing; allowed: \"azure-conversation\", \"azure-code\", \"mooncake\""),
+/// Invalid files, each with its expected error.
+private let invalidStudies: [(String, String)] = [
+    (file(head, tail: "}"), "1: expect: is missing; allowed: a list of 1 to 64"),
+    ("{ \(tail)", "1: study: is missing; allowed: a name"),
+    ("{ \(tail)", "1: sites: is missing; allowed: a list of 1 to 64"),
+    ("{ \(tail)", "1: views: is missing; allowed: a list of 1 to 8"),
+    ("{ \(tail)", "1: load: is missing; allowed: a number from 0.01 to 10"),
+    ("{ \(tail)", "1: workload: is missing; allowed: \"azure-conversation\", \"azure-code\", \"mooncake\""),
     (study("request: 3"), "2: request: unknown key; did you mean `requests`"),
     (study("load: 1"), "2: load: the key is given twice"),
     (study("requests: 99"), "2: requests: found 99; allowed: an integer from 100 to 2000000"),
@@ -72,7 +72,7 @@ private let wrong: [(String, String)] = [
 ]
 
 @Suite struct RoutingStudyFileTests {
-    @Test("the shipped studies are clean", arguments: try shippedStudies())
+    @Test("the shipped studies are valid", arguments: try shippedStudies())
     func shipped(path: String) throws {
         guard case .study(let study) = try CheckedFile.load(path: path) else {
             Issue.record("\(path) is no study")
@@ -87,7 +87,7 @@ private let wrong: [(String, String)] = [
 
     @Test("defaults")
     func defaults() throws {
-        let study = try decode("\(head) \(shape) \(ends)")
+        let study = try decode("\(head) \(shape) \(tail)")
         var expected = RoutingStudy(
             name: "tests", description: "what it shows", sites: [RoutingStudy.Sites(count: 3)],
             workload: Workload(.azureCode), load: 0.5, views: [30, 1])
@@ -96,7 +96,7 @@ private let wrong: [(String, String)] = [
         #expect(study == expected)
     }
 
-    @Test("all that a file can say")
+    @Test("reads every field")
     func everything() throws {
         let study = try decode(
             """
@@ -136,7 +136,7 @@ private let wrong: [(String, String)] = [
     }
 
     @Test(
-        "expectations, and what they say",
+        "summarizes expectations",
         arguments: [
             ("of: 'best', measure: 'wait.mean', atMost: 2", "best with views of 30 s, wait.mean: at most 2 s"),
             ("of: 'random', measure: 'refusals', atMost: 0.5", "random, refusals: at most 0.5"),
@@ -153,12 +153,12 @@ private let wrong: [(String, String)] = [
                 "first, completion.mean: at least 50 times best's with views of 1 s"
             ),
         ])
-    func expectations(fields: String, words: String) throws {
+    func expectations(fields: String, expected: String) throws {
         let study = try decode(expectation(fields))
-        #expect(try #require(study.expectations.first).summary(in: study) == words)
+        #expect(try #require(study.expectations.first).summary(in: study) == expected)
     }
 
-    @Test("each rule", arguments: wrong)
+    @Test("rejects invalid settings", arguments: invalidStudies)
     func rules(text: String, message: String) {
         do throws(ConfigurationErrors) {
             _ = try decode(text)

@@ -12,12 +12,12 @@ private func decode(_ text: String) throws(ConfigurationErrors) -> Scenario {
 }
 
 private let head = "{ scenario: 'tests', description: 'what it shows', nodes: 10, runSeconds: 60,"
-private let ends = "expect: [{ that: 'falseDeaths', atMost: 0 }] }"
+private let tail = "expect: [{ that: 'falseDeaths', atMost: 0 }] }"
 private let group = "groups: [{ name: 'some', count: 3 }],"
 
 /// Fields of the scenario itself, on line 2.
-private func scenario(_ fields: String) -> String { "\(head)\n\(fields), \(ends)" }
-private func step(_ fields: String) -> String { "\(head)\n\(group) steps: [{ \(fields) }], \(ends)" }
+private func scenario(_ fields: String) -> String { "\(head)\n\(fields), \(tail)" }
+private func step(_ fields: String) -> String { "\(head)\n\(group) steps: [{ \(fields) }], \(tail)" }
 private func expectation(_ fields: String) -> String {
     "\(head)\n\(group) steps: [{ atSeconds: 5, do: 'mark', name: 'here' }], expect: [{ \(fields) }] }"
 }
@@ -25,7 +25,7 @@ private func expectation(_ fields: String) -> String {
 @Suite struct ScenarioTests {
     @Test("defaults")
     func defaults() throws {
-        let scenario = try decode(head + ends)
+        let scenario = try decode(head + tail)
         var expected = Scenario(name: "tests", description: "what it shows", nodes: 10, runSeconds: 60)
         expected.expectations = [Simulation.Expectation(.falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))]
         #expect(scenario == expected)
@@ -68,7 +68,7 @@ private func expectation(_ fields: String) -> String {
         #expect(try decode(step("atSeconds: 7, \(fields)")).steps == [Step(at: 7, action)])
     }
 
-    @Test("a step's network is the scenario's with what it says changed")
+    @Test("a step's network overrides fields of the scenario's")
     func network() throws {
         let scenario = try decode(
             scenario(
@@ -121,14 +121,14 @@ private func expectation(_ fields: String) -> String {
     }
 
     @Test(
-        "each rule",
+        "rejects invalid settings",
         arguments: [
             (head + "}", "1: expect: is missing; allowed: a list of 1 to 64"),
             (head + "expect: [] }", "1: expect: found a list of 0; allowed: a list of 1 to 64"),
-            ("{ \(ends)", "1: scenario: is missing; allowed: a name"),
-            ("{ \(ends)", "1: description: is missing"),
-            ("{ \(ends)", "1: nodes: is missing; allowed: an integer from 1 to 4096"),
-            ("{ \(ends)", "1: runSeconds: is missing; allowed: a number of seconds from 1 to 2592000"),
+            ("{ \(tail)", "1: scenario: is missing; allowed: a name"),
+            ("{ \(tail)", "1: description: is missing"),
+            ("{ \(tail)", "1: nodes: is missing; allowed: an integer from 1 to 4096"),
+            ("{ \(tail)", "1: runSeconds: is missing; allowed: a number of seconds from 1 to 2592000"),
             (scenario("node: 3"), "2: node: unknown key; did you mean `nodes`"),
             (scenario("runSeconds: 5"), "2: runSeconds: the key is given twice"),
             (scenario("seeds: [10]"), "2: seeds[0]: found 10; allowed: an integer from 0 to 9"),
@@ -231,7 +231,7 @@ private func expectation(_ fields: String) -> String {
         #expect(lines.contains { $0.hasPrefix("s.json5:\(expected)") }, "\(error?.description ?? "no error")")
     }
 
-    @Test("every setting of the gossip can be given, within its range")
+    @Test("every gossip setting can be configured")
     func settings() throws {
         let names = Mirror(reflecting: Settings()).children.compactMap { $0.label.map { String($0.drop { $0 == "_" }) } }
         let readable = SettingField.all.map(\.name)
@@ -246,13 +246,15 @@ private func expectation(_ fields: String) -> String {
         #expect(SeedRange(text) == SeedRange(first: expected.lowerBound, last: expected.upperBound))
     }
 
-    @Test("no seeds", arguments: ["", "1", "1..", "..1", "2..1", "1...2", "1..2..3", "-1..2", "a..b", "1..1000001", "1.2"])
-    func noSeeds(text: String) { #expect(SeedRange(text) == nil) }
+    @Test(
+        "invalid seed ranges",
+        arguments: ["", "1", "1..", "..1", "2..1", "1...2", "1..2..3", "-1..2", "a..b", "1..1000001", "1.2"])
+    func invalidSeedRanges(text: String) { #expect(SeedRange(text) == nil) }
 }
 
 /// The files of /topology.
 @Suite struct ScenarioFileTests {
-    @Test("the shipped scenarios are clean, and are read again as they are written", arguments: try shippedScenarios())
+    @Test("the shipped scenarios are valid and survive a round trip", arguments: try shippedScenarios())
     func shipped(path: String) throws {
         let scenario = try Decoding.decode(path: path, validatingFiles: false, Scenario.decode)
         #expect(try CheckedFile.load(path: path) == .scenario(scenario))
@@ -260,7 +262,7 @@ private func expectation(_ fields: String) -> String {
         #expect(try decode(scenario.render()) == scenario)
     }
 
-    @Test("all that a file can say is written and read again")
+    @Test("every field survives a round trip")
     func everything() throws {
         let scenario = try decode(
             """

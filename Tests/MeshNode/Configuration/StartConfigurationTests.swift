@@ -6,7 +6,7 @@ import Testing
 @testable import Configuration
 @testable import MeshNode
 
-/// `start` of a model.
+/// A model's `start` settings.
 @Suite struct StartConfigurationTests {
     private func decode(_ start: String, backend: String = "kind: 'openai', url: 'http://h/v1'") throws(ConfigurationErrors)
         -> Starter.Settings?
@@ -26,15 +26,15 @@ import Testing
         ).models.first?.start
     }
 
-    /// Whatever it is called: it holds a secret.
-    @Test func aVariableThatTheConfigurationNamesIsWithheldFromPrograms() throws {
+    /// A variable that the configuration names holds a secret, whatever its name.
+    @Test func secretVariablesAreWithheldFromPrograms() throws {
         _ = try decode("command: ['a']", backend: "kind: 'openai', url: 'http://h/v1', keyEnvironment: 'SITE_LICENSE'")
         #expect(ProgramEnvironment.secretVariables.contains("SITE_LICENSE"))
     }
 
     private static let first = "kind: 'first', url: 'https://h', cluster: 'c', framework: 'f', tokenFile: '/t'"
 
-    @Test func aPinAndARelease() throws {
+    @Test func readsKeepAndStopSettings() throws {
         let start = try #require(
             try decode("command: ['a', 'b'], keep: true, stop: ['c', 'd e'], idleSeconds: 7200, expectedSeconds: 900"))
         let named = try #require(try decode("command: ['sbatch'], commandEnvironment: ['SLURM_JWT', 'B']"))
@@ -42,7 +42,7 @@ import Testing
         #expect(start.isKept && start.stop == ["c", "d e"] && start.idleSeconds == 7200 && start.expectedSeconds == 900)
         let plain = try #require(try decode("command: ['a']"))
         #expect(!plain.isKept && plain.stop == nil && plain.idleSeconds == nil && plain.expectedSeconds == nil)
-        // What a first request starts needs no command.
+        // A backend that starts on the first request needs no command.
         #expect(try #require(try decode("keep: true", backend: Self.first)).isKept)
         #expect(try #require(try decode("stop: ['qdel'], idleSeconds: 60", backend: Self.first)).idleSeconds == 60)
     }
@@ -61,20 +61,20 @@ import Testing
         ("command: ['a'], kept: true", "models[0].start.kept: unknown key"),
         ("command: ['a'], expectedSeconds: 0.5", "models[0].start.expectedSeconds: found 0.5"),
     ])
-    func whatIsWrongIsNamed(start: String, message: String) {
-        let found = #expect(throws: ConfigurationErrors.self) { try decode(start) }
-        #expect(found.map { "\($0)" }?.contains(message) == true, "\(found.map { "\($0)" } ?? "")")
+    func rejectsInvalidSettings(start: String, message: String) {
+        let errors = #expect(throws: ConfigurationErrors.self) { try decode(start) }
+        #expect(errors.map { "\($0)" }?.contains(message) == true, "\(errors.map { "\($0)" } ?? "")")
     }
 
-    @Test func aTopologysToo() {
+    @Test func aTopologyIsValidatedToo() {
         let text = """
             { federation: "d", sites: [{ site: "a", models: [
               { id: "m", backend: { kind: "simulated" }, start: { keep: true } } ] }] }
             """
-        let found = #expect(throws: ConfigurationErrors.self) {
+        let errors = #expect(throws: ConfigurationErrors.self) {
             try Decoding.decode(
                 Array(text.utf8), file: "t.json5", directory: "/", validatingFiles: false, Topology.decode)
         }
-        #expect(found.map { "\($0)" }?.contains("start.keep: is set without command") == true)
+        #expect(errors.map { "\($0)" }?.contains("start.keep: is set without command") == true)
     }
 }

@@ -58,12 +58,12 @@ private func simulated(_ fields: String) -> String {
                         contextTokens: 50)))
         #expect(
             topology.sites[0].models[1].backend
-                == .given(.openAI(OpenAIBackend(url: "http://127.0.0.1:9101/v1", keyFile: "/t/key")))
+                == .external(.openAI(OpenAIBackend(url: "http://127.0.0.1:9101/v1", keyFile: "/t/key")))
         )
     }
 
     @Test(
-        "each rule",
+        "rejects invalid settings",
         arguments: [
             ("{ federation: 'demo' }", "1: sites: is missing; allowed: a list of 1 to 64"),
             ("{ federation: 'demo', sites: [] }", "1: sites: found a list of 0; allowed: a list of 1 to 64"),
@@ -135,7 +135,7 @@ private func simulated(_ fields: String) -> String {
         }
     }
 
-    @Test("the shipped files are clean", arguments: ["demo.json5", "real-llm.json5"])
+    @Test("the shipped files are valid", arguments: ["demo.json5", "real-llm.json5"])
     func shippedFiles(name: String) throws {
         let path = try shipped(name)
         #expect(try CheckedFile.load(path: path) == .topology(Topology.load(path: path)))
@@ -154,12 +154,12 @@ private func simulated(_ fields: String) -> String {
         #expect(holders.values.contains(Set(sites[1...].map(\.site))))
     }
 
-    @Test("with the real model, the second and third site have it and the first has not")
+    @Test("only the second and third sites have the real model")
     func realModel() throws {
         let sites = try Topology.load(path: shipped("real-llm.json5")).sites
         let urls = sites.map { site in
             site.models.compactMap { model in
-                if case .given(.openAI(let server)) = model.backend { "\(model.id) \(server.url)" } else { nil }
+                if case .external(.openAI(let server)) = model.backend { "\(model.id) \(server.url)" } else { nil }
             }
         }
         #expect(

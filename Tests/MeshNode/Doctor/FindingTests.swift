@@ -10,16 +10,16 @@ import Transport
 @testable import Trust
 
 @Suite struct FindingTests {
-    @Test func aLineSaysWhatAndWhatToDo() {
+    @Test func aLineHasTheSummaryAndTheAdvice() {
         #expect(Finding.ok("proxy", "none").text == "ok    proxy        none\n")
         #expect(Finding.fail("tls", "a\nb", "c").text == #"fail  tls          a\nb  -> c"# + "\n")
     }
 
-    /// At half of its life a certificate renews itself: a little later it has not, from 80 % that is loud.
+    /// A certificate renews itself at half of its lifetime. A later age is a warning, and from 80 % a failure.
     @Test(
         arguments: [(0, .ok), (50, .ok), (54, .ok), (55, .warn), (79, .warn), (80, .fail), (100, .fail), (300, .fail)]
             as [(Int64, Finding.Level)])
-    func lifeOfACertificate(percent: Int64, level: Finding.Level) throws {
+    func certificateAge(percent: Int64, level: Finding.Level) throws {
         let key = try PrivateKey.generate()
         let certificate = try CertificateBuilder.leaf("a/a1", from: 1000, until: 1100).sign(
             key: key, issuer: nil, signer: key)
@@ -31,11 +31,11 @@ import Transport
     @Test(
         arguments: [(0.0, .ok), (-4.9, .ok), (5.1, .warn), (-29, .warn), (31, .fail), (-4000, .fail)]
             as [(Double, Finding.Level)])
-    func clocksThatDiffer(seconds: Double, level: Finding.Level) {
-        let answer = MeshProbe.Answer(
+    func clockSkew(seconds: Double, level: Finding.Level) {
+        let report = MeshProbe.Report(
             peer: NodeID(site: "a", node: "a1"), roundTripSeconds: 0.01, aheadSeconds: seconds, dialedBack: nil, status: 200
         )
-        #expect(Doctor.skew(answer).map(\.level) == [level])
+        #expect(Doctor.clockSkew(report).map(\.level) == [level])
     }
 
     @Test(
@@ -43,24 +43,24 @@ import Transport
             (.reached, 200, .ok), (.refused, 200, .fail), (.timedOut, 200, .fail), (nil, 429, .warn), (nil, 500, .warn),
             (nil, 404, nil),
         ] as [(DialBack.Result?, Int, Finding.Level?)])
-    func dialledBack(result: DialBack.Result?, status: Int, level: Finding.Level?) {
-        let answer = MeshProbe.Answer(
+    func dialBackResults(result: DialBack.Result?, status: Int, level: Finding.Level?) {
+        let report = MeshProbe.Report(
             peer: NodeID(site: "a", node: "a1"), roundTripSeconds: 0.01, aheadSeconds: 0,
             dialedBack: result.map { ($0, "10.0.0.7:8201") }, status: status)
-        #expect(Doctor.dialBack(answer)?.level == level)
+        #expect(Doctor.dialBack(report)?.level == level)
     }
 
-    /// A node goes by its configuration: a proxy in the environment alone is worth a word.
-    @Test func proxiesOfTheEnvironmentAlone() throws {
+    /// A node takes its proxy only from its configuration.
+    @Test func warnsOfAProxySetOnlyInTheEnvironment() throws {
         var node = NodeConfiguration(
             federation: "d", site: "a", node: "a1", listen: ListenConfiguration(api: .loopback, mesh: .loopback),
             trust: TrustConfiguration(caFile: "", certificateFile: "", keyFile: ""), stateDirectory: "/s")
         let environment = ["https_proxy": "http://proxy:3128"]
-        #expect(Doctor.proxies(node, of: { _ in nil }).map(\.level) == [.ok])
-        #expect(Doctor.proxies(node, of: { environment[$0] }).map(\.level) == [.warn])
+        #expect(Doctor.proxies(node, environment: { _ in nil }).map(\.level) == [.ok])
+        #expect(Doctor.proxies(node, environment: { environment[$0] }).map(\.level) == [.warn])
         node.globusCompute = GlobusComputeConfiguration(clientID: "id", secretFile: "/s")
         node.globusCompute?.services.proxy = "http://proxy:3128"
-        #expect(Doctor.proxies(node, of: { environment[$0] }).map(\.level) == [.ok])
+        #expect(Doctor.proxies(node, environment: { environment[$0] }).map(\.level) == [.ok])
     }
 
     @Test(
@@ -71,7 +71,7 @@ import Transport
     func servers(probe: ServerProbe, level: Finding.Level) {
         let server = InferenceServer(
             upstream: Upstream(target: HostPort(host: "h", port: 1), tls: nil), basePath: "", kind: "openai")
-        let findings = Doctor.evaluate(probe, server, wanted: ["m"])
+        let findings = Doctor.evaluate(probe, server, expected: ["m"])
         #expect(findings.map(\.level) == [level])
         #expect((findings[0].advice == nil) == (level == .ok))
     }

@@ -24,8 +24,8 @@ import Testing
         return node
     }
 
-    /// Each place once; what is on this machine not at all.
-    @Test func namesEachPlaceOnce() {
+    /// Destinations on this machine are omitted.
+    @Test func listsEachDestinationOnce() {
         let request = FirewallRequest(Self.node)
         #expect(
             request.outbound.map { "\($0.host):\($0.port)" } == [
@@ -42,8 +42,8 @@ import Testing
         for host in ["mesh.ornl.gov", "mesh.anl.gov:9443", "vllm.anl.gov"] { #expect(text.contains(host)) }
     }
 
-    /// A node that takes no calls asks for nothing inwards on its mesh port, and says what its proxy must let pass.
-    @Test func aNodeThatOnlyCalls() {
+    /// It needs no inbound mesh rule, and lists the connections that its proxy must allow.
+    @Test func anOutboundOnlyNode() {
         var node = Self.node
         node.outbound = OutboundConfiguration(carriers: [HostAndPort(host: "mesh.ornl.gov", port: 8201)])
         node.proxy = ProxyConfiguration(url: "http://proxy.anl.gov:3128", noProxy: [".anl.gov"])
@@ -56,7 +56,7 @@ import Testing
         #expect(request.exempt == ["mesh.ornl.gov:8201"])
     }
 
-    @Test func whereTheAuditLogAndTracesGo() {
+    @Test func listsAuditLogAndTraceDestinations() {
         var node = Self.node
         node.audit.syslog = .init(host: "logs.anl.gov")
         node.tracing = TracingConfiguration(endpoint: "http://traces.anl.gov:4318")
@@ -66,8 +66,7 @@ import Testing
         #expect(!FirewallRequest(node).outbound.contains { $0.purpose == "traces" })
     }
 
-    /// An API on loopback is nobody else's to reach.
-    @Test func anAPIOnLoopbackIsNotAskedFor() {
+    @Test func aLoopbackAPINeedsNoRule() {
         var node = Self.node
         node.tls = nil
         node.listen.api = ListenAddress(address: "127.0.0.1", port: 8101)

@@ -23,7 +23,7 @@ import Trust
         let token = try InviteToken(
             root: authority.root, federation: "demo", site: "beta", authority: ("alpha", "a1"),
             address: "alpha.example.org:8201")
-        return try JoinCheck(token: token).answer(
+        return try JoinCheck(token: token).verifiedResponse(
             BufferedHTTPResponse(status: 200, body: JoinJSON.encode(response)),
             TrustLedger(federation: "demo", roots: [authority.root]), request: request, node: expected
         ).node

@@ -14,7 +14,7 @@ private func write(_ text: String, _ path: String) throws {
     try SecretFile.write(path, Array(text.utf8))
 }
 
-/// A folder of one test, gone with it.
+/// A temporary path, removed on deinit.
 private final class Folder {
     let path = "/tmp/meshnode-state-\(UInt64.random(in: 0 ... .max))"
     deinit { removeTree(path) }
@@ -22,7 +22,7 @@ private final class Folder {
 
 private func read(_ path: String) -> String? { (try? PublicFile.read(path)).map { String(decoding: $0, as: UTF8.self) } }
 
-@Test func aRestoreThatWasCutShortIsTakenBack() throws {
+@Test func anInterruptedRestoreIsRolledBack() throws {
     let folder = Folder()
     let directory = folder.path + "/state"
     // Two files were set aside, and for one of them the new one is in place.
@@ -36,7 +36,7 @@ private func read(_ path: String) -> String? { (try? PublicFile.read(path)).map 
     #expect(DirectoryNames.all(in: directory) == ["generation", "keys.db", "keys.db-wal", "lock"])
 }
 
-@Test func whatCannotBePutInPlaceLeavesAllAsItWas() throws {
+@Test func aFailedSwapLeavesTheStateUnchanged() throws {
     let folder = Folder()
     let directory = folder.path + "/state"
     try write("old", "\(directory)/keys.db")
@@ -50,7 +50,7 @@ private func read(_ path: String) -> String? { (try? PublicFile.read(path)).map 
     #expect(DirectoryNames.all(in: directory) == ["keys.db", "policy"])
 }
 
-private struct Sides {
+private struct RestoreFixture {
     private let folder = Folder()
     var backup: String { folder.path + "/backup" }
     var directory: String { folder.path + "/state" }
@@ -68,52 +68,54 @@ private struct Sides {
 }
 
 @Test(arguments: [("5", "7", "7"), ("7", "5", "7"), ("5", nil, "5"), ("5", "damaged", "5")] as [(String, String?, String)])
-func theGenerationDoesNotGoBack(_ kept: String, _ present: String?, _ after: String) throws {
-    let sides = try Sides()
-    try write(kept, "\(sides.backup)/state/generation")
-    if let present { try write(present, "\(sides.directory)/generation") }
-    _ = try sides.restore(["generation"])
-    #expect(read("\(sides.directory)/generation") == after)
+func theHigherGenerationIsKept(_ backedUp: String, _ present: String?, _ after: String) throws {
+    let fixture = try RestoreFixture()
+    try write(backedUp, "\(fixture.backup)/state/generation")
+    if let present { try write(present, "\(fixture.directory)/generation") }
+    _ = try fixture.restore(["generation"])
+    #expect(read("\(fixture.directory)/generation") == after)
 }
 
-@Test func whatTheFederationsOperatorSaidIsNotForgotten() throws {
-    let sides = try Sides()
-    try write("a\nb\n", "\(sides.backup)/state/statements.jws")
-    try write("b\nc\n", "\(sides.directory)/statements.jws")
-    let outcome = try sides.restore(["statements.jws"])
-    #expect(read("\(sides.directory)/statements.jws") == "a\nb\nc\n")
-    #expect(outcome.lost == [])
-    #expect(outcome.aside.map { read("\($0)/statements.jws") } == "b\nc\n")
+@Test func federationStatementsAreMerged() throws {
+    let fixture = try RestoreFixture()
+    try write("a\nb\n", "\(fixture.backup)/state/statements.jws")
+    try write("b\nc\n", "\(fixture.directory)/statements.jws")
+    let outcome = try fixture.restore(["statements.jws"])
+    #expect(read("\(fixture.directory)/statements.jws") == "a\nb\nc\n")
+    #expect(outcome.warnings == [])
+    #expect(outcome.previousState.map { read("\($0)/statements.jws") } == "b\nc\n")
 }
 
-/// An invitation that was used since then must not be good once more.
+/// An invitation used since the backup must not become valid again.
 @Test func usedInvitationsStayUsed() throws {
-    let sides = try Sides()
+    let fixture = try RestoreFixture()
     let make = { (path: String, uses: [String]) throws(StorageError) in
         let database = try DatabaseFile.open(path, migrations: InviteStore.migrations, nowSeconds: 1)
         try database.execute("INSERT INTO invites VALUES (x'01', 'beta', 1, NULL, 0, 9, 1, 'op', NULL)")
         for key in uses { try database.execute("INSERT INTO uses VALUES (x'01', x'\(key)', 'b1', '', 9, 2, '')") }
     }
-    try make("\(sides.backup)/state/federation.db", [])
-    try make("\(sides.directory)/federation.db", ["02"])
-    let outcome = try sides.restore(["federation.db"])
-    #expect(outcome.lost == [])
-    let after = try DatabaseFile.open("\(sides.directory)/federation.db", migrations: InviteStore.migrations, nowSeconds: 3)
+    try make("\(fixture.backup)/state/federation.db", [])
+    try make("\(fixture.directory)/federation.db", ["02"])
+    let outcome = try fixture.restore(["federation.db"])
+    #expect(outcome.warnings == [])
+    let after = try DatabaseFile.open(
+        "\(fixture.directory)/federation.db", migrations: InviteStore.migrations, nowSeconds: 3)
     #expect(try after.integer("SELECT count(*) FROM uses") == 1)
     #expect(try after.integer("SELECT count(*) FROM invites") == 1)
 }
 
-@Test func whatCannotBeTakenOverIsTold() throws {
-    let sides = try Sides()
-    _ = try DatabaseFile.open("\(sides.backup)/state/blocks.db", migrations: ["CREATE TABLE blocks (id)"], nowSeconds: 1)
+@Test func warnsIfRowsCannotBePreserved() throws {
+    let fixture = try RestoreFixture()
+    _ = try DatabaseFile.open("\(fixture.backup)/state/blocks.db", migrations: ["CREATE TABLE blocks (id)"], nowSeconds: 1)
     try write(
-        "no database, and long enough to be told from an empty one: its first bytes say so", "\(sides.directory)/blocks.db")
-    let outcome = try sides.restore(["blocks.db"])
-    #expect(outcome.lost.count == 1 && outcome.lost[0].contains("blocks.db, is undone"), "\(outcome.lost)")
+        "no database, and long enough to be told from an empty one: its first bytes say so", "\(fixture.directory)/blocks.db"
+    )
+    let outcome = try fixture.restore(["blocks.db"])
+    #expect(outcome.warnings.count == 1 && outcome.warnings[0].contains("blocks.db, is undone"), "\(outcome.warnings)")
 }
 
-/// Adds entries to the audit log of a directory, or begins one.
-private func note(_ texts: [String], in directory: String) async throws {
+/// Appends entries to a directory's audit log, creating it if needed.
+private func appendAuditEntries(_ texts: [String], in directory: String) async throws {
     let thread = StorageThread()
     try thread.start()
     let log = try AuditLog(directory: directory, federation: "f", site: "s", node: "n", thread: thread)
@@ -121,31 +123,32 @@ private func note(_ texts: [String], in directory: String) async throws {
     await log.flush()
 }
 
-@Test func theAuditLogDoesNotGoBack() async throws {
-    let sides = try Sides()
-    let kept = "\(sides.backup)/state"
-    try await note(["one", "two"], in: sides.directory)
-    try DatabaseFile.copy("\(sides.directory)/audit.db", to: "\(kept)/audit.db")
-    try await note(["three"], in: sides.directory)
-    let head = try AuditVerification.check(directory: sides.directory).head
-    let outcome = try sides.restore(["audit.db"])
-    #expect(try AuditVerification.check(directory: sides.directory).head == head)
-    #expect(outcome.lost == [] && outcome.aside == nil)
+@Test func theAuditLogIsNotRolledBack() async throws {
+    let fixture = try RestoreFixture()
+    let backedUp = "\(fixture.backup)/state"
+    try await appendAuditEntries(["one", "two"], in: fixture.directory)
+    try DatabaseFile.copy("\(fixture.directory)/audit.db", to: "\(backedUp)/audit.db")
+    try await appendAuditEntries(["three"], in: fixture.directory)
+    let head = try AuditVerification.check(directory: fixture.directory).head
+    let outcome = try fixture.restore(["audit.db"])
+    #expect(try AuditVerification.check(directory: fixture.directory).head == head)
+    #expect(outcome.warnings == [] && outcome.previousState == nil)
 }
 
-/// The node was set up anew before it was restored: the older log goes on, and what is set aside is told.
-@Test func anAuditLogThatWasBegunAnewMakesRoom() async throws {
-    let sides = try Sides()
-    try await note(["one"], in: "\(sides.backup)/state")
-    let head = try AuditVerification.check(directory: "\(sides.backup)/state").head
-    try await note(["an", "other", "log"], in: sides.directory)
-    let outcome = try sides.restore(["audit.db"])
-    #expect(try AuditVerification.check(directory: sides.directory).head == head)
-    #expect(outcome.lost.count == 1 && outcome.lost[0].contains("does not continue the backup"), "\(outcome.lost)")
+/// The node was set up afresh before the restore. The backup's log is restored, with a warning about the other one.
+@Test func anUnrelatedAuditLogIsSetAside() async throws {
+    let fixture = try RestoreFixture()
+    try await appendAuditEntries(["one"], in: "\(fixture.backup)/state")
+    let head = try AuditVerification.check(directory: "\(fixture.backup)/state").head
+    try await appendAuditEntries(["an", "other", "log"], in: fixture.directory)
+    let outcome = try fixture.restore(["audit.db"])
+    #expect(try AuditVerification.check(directory: fixture.directory).head == head)
+    #expect(
+        outcome.warnings.count == 1 && outcome.warnings[0].contains("does not continue the backup"), "\(outcome.warnings)")
 }
 
-/// Writes down requests of one token each, the first at minute `from` of a day.
-private func account(_ requests: [String], in directory: String, from minute: UInt64) async throws {
+/// Records requests of one output token each, `minute` minutes after a fixed time.
+private func recordUsage(_ requests: [String], in directory: String, from minute: UInt64) async throws {
     let thread = StorageThread()
     try thread.start()
     let now = 1_797_595_200_000 + minute * 60_000
@@ -167,23 +170,23 @@ private func outputTokens(in directory: String) async throws -> [Int] {
     return try await reader.sums(UsageQuery(by: [.user])).map(\.outputTokens)
 }
 
-/// What requests took since the backup stays in the books, and nothing is in them twice.
-@Test func accountsDoNotGoBack() async throws {
-    let sides = try Sides()
-    try await account(["one", "two"], in: sides.directory, from: 0)
-    try DatabaseFile.copy("\(sides.directory)/usage.db", to: "\(sides.backup)/state/usage.db")
-    try await account(["three"], in: sides.directory, from: 5)
-    #expect(try sides.restore(["usage.db"]).lost == [])
-    #expect(try await outputTokens(in: sides.directory) == [3])
+/// Usage recorded since the backup is preserved, and nothing is counted twice.
+@Test func accountsAreNotRolledBack() async throws {
+    let fixture = try RestoreFixture()
+    try await recordUsage(["one", "two"], in: fixture.directory, from: 0)
+    try DatabaseFile.copy("\(fixture.directory)/usage.db", to: "\(fixture.backup)/state/usage.db")
+    try await recordUsage(["three"], in: fixture.directory, from: 5)
+    #expect(try fixture.restore(["usage.db"]).warnings == [])
+    #expect(try await outputTokens(in: fixture.directory) == [3])
 }
 
-/// The node was set up anew before it was restored: both books are one.
-@Test func accountsThatWereBegunAnewAreAdded() async throws {
-    let sides = try Sides()
-    try await account(["one", "two"], in: "\(sides.backup)/state", from: 0)
-    try await account(["three", "four", "five"], in: sides.directory, from: 5)
-    #expect(try sides.restore(["usage.db"]).lost == [])
-    #expect(try await outputTokens(in: sides.directory) == [5])
+/// The node was set up afresh before the restore, so both sets of accounts are merged.
+@Test func unrelatedAccountsAreAdded() async throws {
+    let fixture = try RestoreFixture()
+    try await recordUsage(["one", "two"], in: "\(fixture.backup)/state", from: 0)
+    try await recordUsage(["three", "four", "five"], in: fixture.directory, from: 5)
+    #expect(try fixture.restore(["usage.db"]).warnings == [])
+    #expect(try await outputTokens(in: fixture.directory) == [5])
 }
 
 @Test(arguments: [
@@ -192,4 +195,6 @@ private func outputTokens(in directory: String) async throws -> [Int] {
     ("keys.db-wal", false), ("keys.db.damaged-5", false), ("keys.db.version1-5", false), ("audit.db.next", false),
     ("node.log", false),
 ])
-func aBackupTakes(_ name: String, _ isTaken: Bool) { #expect(StateDirectory.isStateFile(name) == isTaken) }
+func aBackupIncludesOnlyStateFiles(_ name: String, _ isIncluded: Bool) {
+    #expect(StateDirectory.isStateFile(name) == isIncluded)
+}

@@ -20,7 +20,7 @@ enum CreateCommand {
         let authority: FederationAuthority
         do throws(TrustError) {
             switch (invocation.text(.requestOut), invocation.text(.certificateIn)) {
-            case (let file?, nil): return try request(name, directory, file)
+            case (let file?, nil): return try writeRequest(name, directory, file)
             case (nil, let file?): authority = try complete(name, directory, file, invocation)
             case (nil, nil):
                 authority = try FederationAuthority.create(
@@ -54,32 +54,32 @@ enum CreateCommand {
 
     /// Determines the source of the root certificate and key from the options.
     private static func root(_ invocation: Invocation) throws(TrustError) -> FederationAuthority.Root {
-        let held: PrivateKey?
+        let key: PrivateKey?
         if let uri = invocation.text(.keyURI) {
-            held = try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.supplied(invocation))
+            key = try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.supplied(invocation))
         } else if let file = invocation.text(.caKey) {
-            held = try PrivateKey.load(pemFile: file, anyKind: true) { () throws(TrustError) in
+            key = try PrivateKey.load(pemFile: file, anyKind: true) { () throws(TrustError) in
                 try PassphraseSource.existing(invocation, of: file)
             }
         } else {
-            held = nil
+            key = nil
         }
         if let file = invocation.text(.caCertificate) {
-            guard let held else {
+            guard let key else {
                 throw TrustError(.malformedName, "--ca-cert needs --ca-key FILE or --key-uri URI, or --cert-in")
             }
-            return .existing(try Certificate(pemFile: file), held)
+            return .existing(try Certificate(pemFile: file), key)
         }
         guard invocation.text(.caKey) == nil else {
             throw TrustError(.malformedName, "--ca-key needs --ca-cert, the certificate that it belongs to")
         }
-        if let held { return .held(held) }
+        if let key { return .held(key) }
         return .generated(passphrase: try PassphraseSource.new(invocation))
     }
 
     // MARK: Manual signing
 
-    private static func request(_ name: String, _ directory: String, _ file: String) throws(TrustError) {
+    private static func writeRequest(_ name: String, _ directory: String, _ file: String) throws(TrustError) {
         let request = try FederationAuthority.request(federation: name, directory: directory)
         try FileArgument.write(file, request.pem)
         Output.note(
@@ -112,7 +112,7 @@ enum SignCommand {
         }
         try orFail {
             let authority = try FederationAuthority.load(directory: invocation.text(.signingDirectory) ?? "")
-            let bytes = try FileArgument.read(file, inputBytes: CertificateRequest.maximumBytes * 2)
+            let bytes = try FileArgument.read(file, maxInputBytes: CertificateRequest.maximumBytes * 2)
             let request = try CertificateRequest(pem: bytes)
             let id = try SPIFFEID(federation: authority.federation, site: site, node: node)
             guard request.uris.isEmpty || request.uris == [id.uri] else {
@@ -121,11 +121,11 @@ enum SignCommand {
             }
             let certificate = try authority.issuer.issue(
                 id: id, publicKey: request.publicKey, dnsNames: ["localhost"], addresses: ["127.0.0.1", "::1"])
-            let answer = try authority.admit(
+            let response = try authority.admit(
                 Admission(site: site, domains: domains, nodes: invocation.integer(.nodes) ?? 1), node: node,
                 with: certificate,
                 seeds: Array((invocation.list(.seedNode) ?? []).prefix(JoinResponse.seedsAllowed)))
-            let text = JoinJSON.encode(answer) + [UInt8(ascii: "\n")]
+            let text = JoinJSON.encode(response) + [UInt8(ascii: "\n")]
             if let out = invocation.text(.out) {
                 try PublicFile.write(out, text)
                 Output.note(
@@ -156,18 +156,18 @@ enum SiteRootCommand {
                 exitCode: 2, message: "federation site-root: give either --root FILE, the site's own root, or --remove")
         }
         let client = try NodeClient(invocation)
-        let answer = try FederationAnswer.fetch(client)
+        let response = try FederationResponse.fetch(client)
         let token = try orFail {
             let rollover = try RootRollover(directory: directory)
-            guard answer.federation == rollover.federation else {
+            guard response.federation == rollover.federation else {
                 throw TrustError(
-                    .malformedName, "the node belongs to \(answer.federation), the folder holds \(rollover.federation)")
+                    .malformedName, "the node belongs to \(response.federation), the folder holds \(rollover.federation)")
             }
             let roots: [Certificate] = if let file { try Certificate.load(pemFile: file) } else { [] }
             return try rollover.bundle(
                 withRoots: roots, of: site, key: try RootKeys.open(rollover, next: false, invocation),
-                present: answer.bundleStatement,
-                serial: answer.bundle.serial)
+                present: response.bundleStatement,
+                serial: response.bundle.serial)
         }
         try client.submit(statements: [token])
         if invocation.flag(.json) { return Output.write(#"{"site":"\#(site)","hasRoot":\#(file != nil)}"# + "\n") }
@@ -180,9 +180,9 @@ enum SiteRootCommand {
 
 /// A file named on the command line, where `-` stands for standard input or output.
 enum FileArgument {
-    /// - Parameter inputBytes: where reading of standard input stops.
-    static func read(_ file: String, inputBytes: Int) throws(TrustError) -> [UInt8] {
-        file == "-" ? StandardInput.read(atMost: inputBytes) : try PublicFile.read(file)
+    /// - Parameter maxInputBytes: the maximum to read from standard input.
+    static func read(_ file: String, maxInputBytes: Int) throws(TrustError) -> [UInt8] {
+        file == "-" ? StandardInput.read(atMost: maxInputBytes) : try PublicFile.read(file)
     }
 
     static func write(_ file: String, _ bytes: [UInt8]) throws(TrustError) {

@@ -12,21 +12,21 @@ enum MembersCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/federation")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let answer = try decode(FederationAnswer.self, body)
-        var out = "federation \(Quoting.cut(answer.federation)), seen from \(answer.own.site)/\(answer.own.node)\n"
-        if let revoked = answer.own.revoked { out += "! this node was revoked: \(Quoting.cut(revoked))\n" }
+        let response = try decode(FederationResponse.self, body)
+        var out = "federation \(Quoting.cut(response.federation)), seen from \(response.local.site)/\(response.local.node)\n"
+        if let revoked = response.local.revoked { out += "! this node was revoked: \(Quoting.cut(revoked))\n" }
         var members = Table(["SITE", "NODE", "STATE", "CERTIFICATE UNTIL", "ISSUES", "BUNDLE", "STATEMENTS"])
-        for member in answer.members {
+        for member in response.members {
             members.add([
                 member.site, member.node, member.state, member.certificateExpires ?? "-", member.issues ? "yes" : "no",
-                member.bundle == answer.bundle.serial ? "same" : "other",
-                (member.ledger ?? "") == answer.ledger ? "same" : "other",
+                member.bundle == response.bundle.serial ? "same" : "other",
+                (member.ledger ?? "") == response.ledger ? "same" : "other",
             ])
         }
         out += "\n" + members.text
-        if !answer.revocations.isEmpty {
+        if !response.revocations.isEmpty {
             var table = Table(["REVOKED", "SINCE", "FORGOTTEN", "REASON"])
-            for entry in answer.revocations {
+            for entry in response.revocations {
                 table.add([
                     entry.site + (entry.node.map { "/\($0)" } ?? ""), entry.revokedAt,
                     entry.node == nil ? "after a new invitation" : entry.expires, entry.reason,
@@ -65,7 +65,7 @@ enum InviteCommand {
         var address: String?
     }
 
-    private struct Answer: Decodable {
+    private struct InviteResponse: Decodable {
         var token: String
         var site: String
         var nodes: Int
@@ -74,13 +74,13 @@ enum InviteCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let order = InviteRequest(
+        let request = InviteRequest(
             site: invocation.positional(CommandSpecification.invitedSite) ?? "", nodes: invocation.integer(.nodes),
             expiresInSeconds: invocation.text(.expires).flatMap { Lifetime.seconds($0) },
             domains: invocation.list(.vouchedDomain),
             addsNodes: invocation.flag(.addNodes), address: invocation.text(.inviteAddress))
-        let body = try NodeClient(invocation).post("/mesh/federation/invites", order)
-        let created = try decode(Answer.self, body)
+        let body = try NodeClient(invocation).post("/mesh/federation/invites", request)
+        let created = try decode(InviteResponse.self, body)
         if let address = (try? InviteToken(created.token))?.address, WebAddress("https://\(address)")?.isLoopback == true {
             Output.note(
                 "warning: the invitation names the loopback address \(address), which no other machine reaches: set listen.mesh or advertise.mesh, or give \(OptionSpecification.inviteAddress.name)"
@@ -116,9 +116,9 @@ enum InviteCommand {
         let path = "/mesh/federation/invites"
         if let id = invocation.text(.withdrawn) {
             let body = try client.get("\(path)/\(percentEncoded(id))", method: "DELETE")
-            let gone = try decode(InviteList.Invite.self, body)
+            let withdrawn = try decode(InviteList.Invite.self, body)
             if invocation.flag(.json) { return Output.writeLine(body) }
-            return Output.write("withdrew the invitation for \(Quoting.cut(gone.site))\n")
+            return Output.write("withdrew the invitation for \(Quoting.cut(withdrawn.site))\n")
         }
         let body = try client.get(path)
         if invocation.flag(.json) { return Output.writeLine(body) }
@@ -151,32 +151,33 @@ enum RevokeCommand {
             throw CommandFailure(
                 exitCode: 2, message: "federation revoke: --reason TEXT is missing: the reason, visible to all members")
         }
-        let order = RevokeRequest(
+        let request = RevokeRequest(
             site: parts[0], node: parts.count > 1 ? parts[1] : nil, reason: reason)
         if let directory = invocation.text(.directory) {
-            try revoke(order, directory, invocation)
+            try revoke(request, directory, invocation)
         } else {
-            _ = try NodeClient(invocation).post("/mesh/federation/revoke", order)
+            _ = try NodeClient(invocation).post("/mesh/federation/revoke", request)
         }
         if invocation.flag(.json) { return Output.write(#"{"revoked":true}"# + "\n") }
         Output.write("revoked \(Quoting.cut(target)): its connections end and its certificates are refused everywhere\n")
     }
 
     /// Signs the revocation locally with the federation's issuer and submits it to the node, which propagates it.
-    private static func revoke(_ order: RevokeRequest, _ directory: String, _ invocation: Invocation) throws(CommandFailure)
+    private static func revoke(_ request: RevokeRequest, _ directory: String, _ invocation: Invocation)
+        throws(CommandFailure)
     {
         let client = try NodeClient(invocation)
-        let answer = try FederationAnswer.fetch(client)
-        let serial = answer.decodedStatements.filter { $0.isAbout(site: order.site) }.map(\.serial).max() ?? 0
+        let response = try FederationResponse.fetch(client)
+        let serial = response.decodedStatements.filter { $0.isAbout(site: request.site) }.map(\.serial).max() ?? 0
         let now = FederationAuthority.currentSeconds()
         let token = try orFail {
             let issuer = try Issuer(certificateFile: directory + "/issuer.pem", keyFile: directory + "/issuer.key")
             // No certificate can outlive its issuer.
             let revocation = Revocation(
-                site: order.site, node: order.node, revokedAt: UInt64(max(0, now)),
+                site: request.site, node: request.node, revokedAt: UInt64(max(0, now)),
                 expires: UInt64(
                     max(issuer.certificate.notAfter, now + 1) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400),
-                reason: order.reason)
+                reason: request.reason)
             return try issuer.sign(.revocation(revocation), now: now, previous: serial)
         }
         try client.submit(statements: [token])

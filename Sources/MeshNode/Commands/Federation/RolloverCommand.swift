@@ -13,8 +13,8 @@ enum RolloverCommand {
         let client: NodeClient
         let invocation: Invocation
         var rollover: RootRollover
-        var answer: FederationAnswer
-        var state: RolloverState { RolloverState(answer, next: rollover.new.map { Digest.hex($0.thumbprint) }) }
+        var response: FederationResponse
+        var state: RolloverState { RolloverState(response, next: rollover.new.map { Digest.hex($0.thumbprint) }) }
 
         init(_ invocation: Invocation) throws(CommandFailure) {
             self.invocation = invocation
@@ -24,21 +24,21 @@ enum RolloverCommand {
             }
             client = try NodeClient(invocation)
             rollover = try orFail { try RootRollover(directory: directory) }
-            answer = try FederationAnswer.fetch(client)
-            guard answer.federation == rollover.federation else {
+            response = try FederationResponse.fetch(client)
+            guard response.federation == rollover.federation else {
                 throw CommandFailure(
                     exitCode: 1,
                     message:
-                        "the node belongs to \(answer.federation), the folder holds the federation \(rollover.federation)")
+                        "the node belongs to \(response.federation), the folder holds the federation \(rollover.federation)")
             }
         }
 
-        /// Waits until the phase is `wanted`, for at most `--wait-seconds`.
-        mutating func wait(for wanted: RolloverState.Phase) throws(CommandFailure) {
-            let limit = mesh_monotonic_ns() + UInt64(invocation.number(.waitSeconds) ?? 30) * 1_000_000_000
-            while state.phase != wanted, mesh_monotonic_ns() < limit {
+        /// Waits until the phase is `target`, for at most `--wait-seconds`.
+        mutating func wait(for target: RolloverState.Phase) throws(CommandFailure) {
+            let deadline = mesh_monotonic_ns() + UInt64(invocation.number(.waitSeconds) ?? 30) * 1_000_000_000
+            while state.phase != target, mesh_monotonic_ns() < deadline {
                 usleep(200_000)
-                answer = try FederationAnswer.fetch(client)
+                response = try FederationResponse.fetch(client)
             }
         }
     }
@@ -52,7 +52,7 @@ enum RolloverCommand {
         // The command table allows no other value than `finish`.
         default: return try finish(&context)
         }
-        show(context)
+        printStatus(context)
     }
 
     // MARK: Phases
@@ -62,13 +62,13 @@ enum RolloverCommand {
             let key = try RootKeys.open(context.rollover, next: false, context.invocation)
             if context.rollover.new == nil {
                 try context.rollover.makeRoot(
-                    held: try RootKeys.held(context.invocation, .nextKeyURI),
+                    held: try RootKeys.openFromStore(context.invocation, .nextKeyURI),
                     passphrase: try RootKeys.newPassphrase(context.rollover, context.invocation))
             }
             guard context.state.phase == .widening else { return }
             let token = try context.rollover.bundleOfBoth(
-                key: key, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
-            if context.answer.bundle.roots.count < 2 { try submitStatements(context, [token]) }
+                key: key, present: context.response.bundleStatement, serial: context.response.bundle.serial)
+            if context.response.bundle.roots.count < 2 { try submitStatements(context, [token]) }
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .widened)
     }
@@ -83,35 +83,35 @@ enum RolloverCommand {
             let new = try RootKeys.open(context.rollover, next: true, context.invocation)
             let issuer = try context.rollover.switchIssuer(key: new)
             let thumbprint = Digest.hex(issuer.certificate.thumbprint)
-            try awaitAuthority(&context, thumbprint)
+            try waitForAuthority(&context, thumbprint)
             if state.phase == .widened {
                 let token = try context.rollover.bundleOfBoth(
-                    key: old, present: context.answer.bundleStatement, serial: context.answer.bundle.serial,
+                    key: old, present: context.response.bundleStatement, serial: context.response.bundle.serial,
                     renewBefore: FederationAuthority.currentSeconds())
                 try submitStatements(context, [token])
             }
-            try submitStatements(context, try RootRollover.renew(context.answer.decodedStatements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.response.decodedStatements, by: issuer))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         try context.wait(for: .switched)
     }
 
     /// If the queried node is a registration authority, waits for it to load the new issuer before all nodes renew.
-    private static func awaitAuthority(_ context: inout Context, _ thumbprint: String) throws(TrustError) {
-        guard context.answer.own.issuer != nil else {
+    private static func waitForAuthority(_ context: inout Context, _ thumbprint: String) throws(TrustError) {
+        guard context.response.local.issuer != nil else {
             Output.note(
                 "copy issuer.pem and issuer.key from the folder to the paths configured on each registration authority")
             return
         }
-        let limit = mesh_monotonic_ns() + 5_000_000_000
-        while context.answer.own.issuer != thumbprint, mesh_monotonic_ns() < limit {
+        let deadline = mesh_monotonic_ns() + 5_000_000_000
+        while context.response.local.issuer != thumbprint, mesh_monotonic_ns() < deadline {
             usleep(200_000)
-            guard let fresh = try? FederationAnswer.fetch(context.client) else { continue }
-            context.answer = fresh
+            guard let latest = try? FederationResponse.fetch(context.client) else { continue }
+            context.response = latest
         }
-        guard context.answer.own.issuer == thumbprint else {
+        guard context.response.local.issuer == thumbprint else {
             throw TrustError(
                 .file,
-                "\(context.answer.own.site)/\(context.answer.own.node) still issues with another certificate: copy issuer.key, then issuer.pem, from the folder to the paths in its configuration (trust.issuer), and run this again"
+                "\(context.response.local.site)/\(context.response.local.node) still issues with another certificate: copy issuer.key, then issuer.pem, from the folder to the paths in its configuration (trust.issuer), and run this again"
             )
         }
     }
@@ -124,13 +124,13 @@ enum RolloverCommand {
         do throws(TrustError) {
             let new = try RootKeys.open(context.rollover, next: true, context.invocation)
             let issuer = try context.rollover.switchIssuer(key: new)
-            try submitStatements(context, try RootRollover.renew(context.answer.decodedStatements, by: issuer))
+            try submitStatements(context, try RootRollover.renew(context.response.decodedStatements, by: issuer))
             var token =
-                context.answer.bundle.roots.count == 1
-                ? context.answer.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
+                context.response.bundle.roots.count == 1
+                ? context.response.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
                 let newBundle = try context.rollover.bundleOfNew(
-                    key: new, present: context.answer.bundleStatement, serial: context.answer.bundle.serial)
+                    key: new, present: context.response.bundleStatement, serial: context.response.bundle.serial)
                 try submitStatements(context, [newBundle])
                 token = newBundle
             }
@@ -140,7 +140,7 @@ enum RolloverCommand {
             return Output.write(#"{"phase":"finished"}"# + "\n")
         }
         Output.write("the old root is dropped; it is saved as root.old.*: destroy its key\n")
-        for node in state.away { Output.write("! \(node) was offline: it must join again\n") }
+        for node in state.offline { Output.write("! \(node) was offline: it must join again\n") }
     }
 
     private static func submitStatements(_ context: Context, _ tokens: [[UInt8]]) throws(TrustError) {
@@ -158,25 +158,25 @@ enum RolloverCommand {
         var advice: String
     }
 
-    private static func show(_ context: Context) {
+    private static func printStatus(_ context: Context) {
         let state = context.state
         if context.invocation.flag(.json) {
             let statusReport = StatusReport(
-                phase: state.phase.rawValue, missing: state.missing, away: state.away, advice: state.advice)
+                phase: state.phase.rawValue, missing: state.missing, away: state.offline, advice: state.advice)
             Output.write((try? encode(statusReport)) ?? "")
             return
         }
         let next = context.rollover.new.map { Digest.hex($0.thumbprint) }
         var table = Table(["NODE", "STATE", "BUNDLE", "CERTIFICATE UNDER", "UNTIL"])
-        for member in context.answer.members {
+        for member in context.response.members {
             let root = member.root.map { $0 == next ? "the new root" : "the old root" } ?? "-"
             table.add([
-                member.name, member.state, member.bundle >= context.answer.bundle.serial ? "acknowledged" : "not yet",
+                member.name, member.state, member.bundle >= context.response.bundle.serial ? "acknowledged" : "not yet",
                 next == nil ? "the root" : root, member.certificateExpires ?? "-",
             ])
         }
         Output.write("\(state.phase.rawValue): \(state.advice)\n")
-        for node in state.away {
+        for node in state.offline {
             Output.write("! \(node) is offline: it must join again if it does not return in time\n")
         }
         Output.write("\n" + table.text)
@@ -202,32 +202,32 @@ struct RolloverState {
     /// Live nodes that have not completed the phase.
     let missing: [String]
     /// Offline nodes that had not completed the phase when last seen.
-    let away: [String]
+    let offline: [String]
 
     /// - Parameter next: the new root's SHA-256 in hexadecimal, or nil if there is no new root.
-    init(_ answer: FederationAnswer, next: String?) {
+    init(_ response: FederationResponse, next: String?) {
         guard let next else {
             self.init(.none)
             return
         }
-        let bundle = answer.bundle
+        let bundle = response.bundle
         guard bundle.roots.contains(where: { $0.sha256 == next }), bundle.roots.count > 1 || bundle.renewBefore != nil else {
-            self.init(.widening, answer.members)
+            self.init(.widening, response.members)
             return
         }
-        let behind = answer.members.filter { $0.bundle < bundle.serial }
+        let behind = response.members.filter { $0.bundle < bundle.serial }
         guard bundle.renewBefore != nil else {
             self.init(behind.contains(where: \.isAlive) ? .widening : .widened, behind)
             return
         }
-        let old = answer.members.filter { $0.root != next || $0.bundle < bundle.serial }
+        let old = response.members.filter { $0.root != next || $0.bundle < bundle.serial }
         self.init(old.contains(where: \.isAlive) ? .switching : .switched, old)
     }
 
-    private init(_ phase: Phase, _ behind: [FederationAnswer.Member] = []) {
+    private init(_ phase: Phase, _ behind: [FederationResponse.Member] = []) {
         self.phase = phase
         missing = behind.filter(\.isAlive).map(\.name)
-        away = behind.filter { !$0.isAlive && $0.state != "left" }.map(\.name)
+        offline = behind.filter { !$0.isAlive && $0.state != "left" }.map(\.name)
     }
 
     /// The operator's next step.
@@ -248,13 +248,13 @@ enum RootKeys {
     static func open(
         _ rollover: RootRollover, next: Bool, _ invocation: Invocation
     ) throws(TrustError) -> PrivateKey {
-        if let key = try held(invocation, next ? .nextKeyURI : .keyURI) { return key }
+        if let key = try openFromStore(invocation, next ? .nextKeyURI : .keyURI) { return key }
         let path = next ? RootRollover.nextKeyPath(rollover.directory) : rollover.directory + "/root.key"
         return try PrivateKey.load(pemFile: path, anyKind: true) { () throws(TrustError) in try passphrase(invocation) }
     }
 
     /// Opens the key whose URI `option` gives, or returns nil if the option is absent.
-    static func held(_ invocation: Invocation, _ option: OptionSpecification) throws(TrustError) -> PrivateKey? {
+    static func openFromStore(_ invocation: Invocation, _ option: OptionSpecification) throws(TrustError) -> PrivateKey? {
         guard let uri = invocation.text(option) else { return nil }
         return try PrivateKey.open(storeURI: uri, pin: try PassphraseSource.supplied(invocation))
     }

@@ -5,7 +5,7 @@ import Host
 import Transport
 
 /// What `join` detects on a machine for its node to use: inference servers, Globus credentials and a scheduler.
-struct Findings: Sendable {
+struct DetectedServices: Sendable {
     /// An inference server that speaks the OpenAI API.
     struct Server: Sendable, Equatable {
         /// The base URL, including `/v1`.
@@ -13,7 +13,7 @@ struct Findings: Sendable {
         /// Nil if the server requires a key or does not respond.
         var models: [String]?
         /// Why its models are not known.
-        var obstacle: String?
+        var problem: String?
     }
 
     var servers: [Server] = []
@@ -24,30 +24,30 @@ struct Findings: Sendable {
 
     /// Ports that inference servers use by default: vLLM, llama.cpp, Ollama, SGLang, TGI, LM Studio.
     static let defaultPorts = [8000, 8080, 11434, 30000, 3000, 1234]
-    private static let modelsAllowed = 64
-    private static let answerBytes = 4 << 20
+    private static let maxModels = 64
+    private static let maxResponseBytes = 4 << 20
 
     /// Probes this machine.
     ///
     /// - Parameter servers: the server URLs to probe. If nil, the default ports of this machine are tried.
-    static func probeMachine(servers: [String]?) throws(CommandFailure) -> Findings {
-        var found = Findings()
+    static func probeMachine(servers: [String]?) throws(CommandFailure) -> DetectedServices {
+        var detected = DetectedServices()
         if let servers {
-            for url in servers { found.servers.append(try ask(try base(url))) }
+            for url in servers { detected.servers.append(try probe(try baseURL(url))) }
         } else {
             for port in defaultPorts {
-                guard let server = try? ask("http://127.0.0.1:\(port)/v1"), server.obstacle != unreachable else { continue }
-                found.servers.append(server)
+                guard let server = try? probe("http://127.0.0.1:\(port)/v1"), server.problem != unreachable else { continue }
+                detected.servers.append(server)
             }
         }
-        found.globusClient = globus()
-        found.scheduler = scheduler()
-        return found
+        detected.globusClient = globus()
+        detected.scheduler = scheduler()
+        return detected
     }
 
     static let unreachable = "nothing answers there yet"
 
-    private static func base(_ url: String) throws(CommandFailure) -> String {
+    private static func baseURL(_ url: String) throws(CommandFailure) -> String {
         guard WebAddress(url) != nil else {
             throw CommandFailure(
                 exitCode: 2, message: "--server: \(Quoting.excerpt(url)) is not a URL such as http://HOST:PORT/v1")
@@ -60,25 +60,25 @@ struct Findings: Sendable {
         var data: [Model]
     }
 
-    private static func ask(_ url: String) throws(CommandFailure) -> Server {
+    private static func probe(_ url: String) throws(CommandFailure) -> Server {
         var server = Server(url: url)
         let request = WebRequest(
             url: url + "/models", fields: [(name: "Accept", value: "application/json")], timeoutSeconds: 3,
-            answerBytes: answerBytes)
+            answerBytes: maxResponseBytes)
         do throws(WebError) {
-            let answer = try BlockingHTTP.send(request)
-            switch answer.status {
+            let response = try BlockingHTTP.send(request)
+            switch response.status {
             case 200:
-                guard let models = JSONCoding.decode(Models.self, answer.body)?.data else {
-                    server.obstacle = "it responds, but not with an OpenAI-style model list"
+                guard let models = JSONCoding.decode(Models.self, response.body)?.data else {
+                    server.problem = "it responds, but not with an OpenAI-style model list"
                     return server
                 }
                 let ids = models.map(\.id).filter { (1...256).contains($0.utf8.count) && Names.isModel($0) }
-                server.models = Array(ids.prefix(modelsAllowed))
-            case 401, 403: server.obstacle = "it requires a key: set keyFile or keyEnvironment"
-            default: server.obstacle = "it answered \(answer.status)"
+                server.models = Array(ids.prefix(maxModels))
+            case 401, 403: server.problem = "it requires a key: set keyFile or keyEnvironment"
+            default: server.problem = "it answered \(response.status)"
             }
-        } catch { server.obstacle = unreachable }
+        } catch { server.problem = unreachable }
         return server
     }
 
@@ -93,9 +93,12 @@ struct Findings: Sendable {
     }
 
     private static func scheduler() -> String? {
-        let folders = (Environment.value("PATH") ?? "").split(separator: ":").map(String.init)
-        func has(_ program: String) -> Bool { folders.contains { access("\($0)/\(program)", X_OK) == 0 } }
-        if has("sbatch") { return "Slurm" }
-        return has("qsub") && has("qstat") ? "PBS" : nil
+        if isOnPath("sbatch") { return "Slurm" }
+        return isOnPath("qsub") && isOnPath("qstat") ? "PBS" : nil
     }
+}
+
+/// Whether a directory in `PATH` has an executable of this name.
+func isOnPath(_ program: String) -> Bool {
+    (Environment.value("PATH") ?? "").split(separator: ":").contains { access("\($0)/\(program)", X_OK) == 0 }
 }

@@ -1,7 +1,29 @@
 import Glibc
 import Testing
 
+@testable import Configuration
 @testable import MeshNode
+
+/// Decodes a minimal node configuration with additional fields, which begin on line 5.
+func decodeNode(_ fields: String) throws(ConfigurationErrors) -> NodeConfiguration {
+    let text = """
+        {
+          federation: "demo", site: "argonne", node: "a1",
+          listen: { api: "127.0.0.1:8101", mesh: "127.0.0.1:8201" },
+          trust: { caFile: "ca.pem", certificateFile: "node.pem", keyFile: "node.key" }, stateDirectory: "./state",
+          \(fields)
+        }
+        """
+    return try Decoding.decode(
+        Array(text.utf8), file: "node.json5", directory: "/etc/site", validatingFiles: false, NodeConfiguration.decode)
+}
+
+extension NodeConfiguration {
+    func renderedAndDecoded() throws(ConfigurationErrors) -> NodeConfiguration {
+        try Decoding.decode(
+            Array(render().utf8), file: "node.json5", directory: "/", validatingFiles: false, NodeConfiguration.decode)
+    }
+}
 
 /// A file of /topology, wherever the sources were checked out.
 func shipped(_ name: String) throws -> String {

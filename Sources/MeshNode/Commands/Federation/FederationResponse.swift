@@ -3,8 +3,8 @@ import Host
 import Trust
 
 /// The fields of `GET /mesh/federation` that the commands use.
-struct FederationAnswer: Decodable {
-    struct Own: Decodable {
+struct FederationResponse: Decodable {
+    struct LocalNode: Decodable {
         var site: String
         var node: String
         var revoked: String?
@@ -42,18 +42,18 @@ struct FederationAnswer: Decodable {
     }
     enum CodingKeys: String, CodingKey {
         case federation, ledger, bundle, members, revocations, statements
-        case own = "self"
+        case local = "self"
     }
     var federation: String
-    var own: Own
+    var local: LocalNode
     var ledger: String
     var bundle: Bundle
     var members: [Member]
     var revocations: [Revocation]
     var statements: [String]
 
-    static func fetch(_ client: NodeClient) throws(CommandFailure) -> FederationAnswer {
-        try decode(FederationAnswer.self, try client.get("/mesh/federation"))
+    static func fetch(_ client: NodeClient) throws(CommandFailure) -> FederationResponse {
+        try decode(FederationResponse.self, try client.get("/mesh/federation"))
     }
 
     /// The statements, decoded without checking their signatures.

@@ -1,0 +1,141 @@
+import Batches
+import Client
+import Configuration
+import Host
+import Storage
+
+/// `meshnode backup DIR`: backs up a node while it runs.
+enum BackupCommand {
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let location = try StateLocation(invocation)
+        let target = StateLocation.absolute(invocation.positional(CommandSpecification.backupTarget) ?? "")
+        let manifest = try Backup(directory: location.directory, files: location.files, node: location.node).write(
+            to: target)
+        let bytes = manifest.files.reduce(0) { $0 + $1.bytes }
+        Output.write("\(manifest.files.count) files, \(bytes >> 10) KiB, of \(location.name) are in \(target)\n")
+        Output.note("it holds the node's keys and secrets: anyone who can read it can act as this node")
+    }
+}
+
+/// The location of a node's state, as given on the command line.
+struct StateLocation {
+    let directory: String
+    /// The configuration file and all files that it refers to. Empty without `--config`.
+    var files: [String] = []
+    var node: BackupManifest.Node?
+
+    var name: String { node.map { "\($0.site)/\($0.node)" } ?? directory }
+
+    /// Returns the absolute path, without a trailing slash.
+    static func absolute(_ path: String) -> String {
+        var path = ConfigurationFile.absolute(path)
+        while path.count > 1, path.hasSuffix("/") { path.removeLast() }
+        return path
+    }
+
+    init(_ invocation: Invocation) throws(CommandFailure) {
+        switch (invocation.text(.stateConfig), invocation.text(.stateDirectory)) {
+        case (let config?, nil):
+            let (node, files) = try orFail(exitCode: 2) { try NodeConfiguration.loadWithFiles(path: config) }
+            directory = node.stateDirectory
+            self.files = [ConfigurationFile.absolute(config)] + files
+            self.node = BackupManifest.Node(federation: node.federation, site: node.site, node: node.node)
+        case (nil, let state?):
+            directory = Self.absolute(state)
+        default:
+            throw CommandFailure(
+                exitCode: 2,
+                message:
+                    "\(invocation.command.rawValue): give exactly one of --config FILE and --state DIR to select the node")
+        }
+    }
+}
+
+/// `meshnode restore BACKUP`: replaces a node's state with a backup, or reverts one database to its copy from before an upgrade.
+enum RestoreCommand {
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        let source = StateLocation.absolute(invocation.positional(CommandSpecification.backupSource) ?? "")
+        if let copy = MigrationBackup(path: source), StateDirectory.isFile(source) {
+            return try revert(to: copy, invocation)
+        }
+        let location = try StateLocation(invocation)
+        let manifest = try BackupManifest.loadVerified(source)
+        if let expected = location.node, let found = manifest.node, expected != found {
+            throw CommandFailure(
+                exitCode: 1,
+                message:
+                    "\(source) is a backup of \(found.site)/\(found.node) in \(found.federation), not of \(location.name)")
+        }
+        if StateDirectory.isInUse(location.directory) {
+            try PendingRestore.stage(source, manifest, in: location.directory)
+            Output.write(
+                "a node is running with the state in \(location.directory): the backup of \(manifest.at) is restored at its next start\n"
+            )
+            return Output.note("restart the node to apply the backup; until then nothing changes")
+        }
+        let directoryLock = try StateDirectory.claim(location.directory)
+        defer { withExtendedLifetime(directoryLock) {} }
+        let outcome = try Restore(backup: source, manifest: manifest, directory: location.directory).run()
+        PendingRestore.discard(in: location.directory)
+        Output.write("the state in \(location.directory) is restored to \(manifest.at)\n")
+        printOutcome(outcome)
+        Output.note(
+            "later key revocations and blocks are kept; keys created later are gone, and blocks lifted later are active again"
+        )
+    }
+
+    private static func revert(to copy: MigrationBackup, _ invocation: Invocation) throws(CommandFailure) {
+        guard invocation.text(.stateConfig) == nil, invocation.text(.stateDirectory) == nil else {
+            throw CommandFailure(
+                exitCode: 2,
+                message: "restore: a copy that an upgrade left is restored in its own directory; omit --config and --state")
+        }
+        let outcome = try Restore.revert(to: copy)
+        Output.write("\(copy.original) is restored to its state before the upgrade\n")
+        printOutcome(outcome)
+    }
+
+    private static func printOutcome(_ outcome: Restore.Outcome) {
+        if let path = outcome.previousState { Output.write("the previous state was moved to \(path)\n") }
+        for warning in outcome.warnings { Output.note("warning: \(warning)") }
+    }
+}
+
+/// `meshnode batch export|import`: transfers a node's files and batches through a directory, so that another node of its site can resume them.
+enum BatchTransferCommand {
+    static func exportBatches(_ invocation: Invocation) throws(CommandFailure) {
+        let node = try ServeCommand.read(invocation.text(.config) ?? "")
+        let folder = try batchDirectory(of: node)
+        let target = StateLocation.absolute(invocation.positional(CommandSpecification.exportedBatches) ?? "")
+        try transfer(folder, to: target, node)
+        Output.note(
+            "to resume them on another node of site \(node.site), run: meshnode batch import \(target) --config FILE")
+    }
+
+    static func importBatches(_ invocation: Invocation) throws(CommandFailure) {
+        let node = try ServeCommand.read(invocation.text(.config) ?? "")
+        let source = StateLocation.absolute(invocation.positional(CommandSpecification.importedBatches) ?? "")
+        try transfer(source, to: try batchDirectory(of: node), node)
+        Output.note("\(node.site)/\(node.node) will resume them within seconds, or when it starts")
+    }
+
+    private static func batchDirectory(of node: NodeConfiguration) throws(CommandFailure) -> String {
+        guard node.batches.store else {
+            throw CommandFailure(
+                exitCode: 1, message: "\(node.site)/\(node.node) keeps no batches: its `batches.store` is false")
+        }
+        return BatchesCapability.folder(of: node)
+    }
+
+    private static func transfer(_ source: String, to target: String, _ node: NodeConfiguration) throws(CommandFailure) {
+        guard source != target else {
+            throw CommandFailure(exitCode: 2, message: "\(source) is already the node's batch directory")
+        }
+        let outcome = try orFail { try BatchTransfer(from: source, to: target, site: node.site).run() }
+        Output.write("\(outcome.batches) batches and \(outcome.files) files are in \(target)\n")
+        guard outcome.left.isEmpty else {
+            throw CommandFailure(
+                exitCode: 1, message: "the transfer is incomplete:\n\(outcome.left.joined(separator: "\n"))")
+        }
+    }
+}
