@@ -1,7 +1,6 @@
 import Base
 import Client
 import Configuration
-import FoundationEssentials
 import Host
 import Storage
 import Trust

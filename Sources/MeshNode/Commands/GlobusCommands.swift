@@ -1,4 +1,3 @@
-import API
 import Backends
 import Client
 import Configuration

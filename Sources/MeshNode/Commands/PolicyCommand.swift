@@ -1,5 +1,5 @@
-import Backends
 import API
+import Backends
 import Base
 import Client
 import Configuration

@@ -1,7 +1,6 @@
 import Backends
 import CLinux
 import Client
-import Configuration
 import Glibc
 import Gossip
 import Host

@@ -1,6 +1,5 @@
-import Backends
 import Access
-import API
+import Backends
 import CLinux
 import Client
 import Configuration

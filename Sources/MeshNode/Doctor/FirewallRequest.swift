@@ -1,11 +1,11 @@
-import Usage
-import Backends
 import Access
+import Backends
 import Client
 import Configuration
 import Federation
 import Globus
 import Transport
+import Usage
 
 /// A request to a site's network team, generated from a node's configuration: outbound and inbound connections, and exemptions from TLS
 /// inspection.

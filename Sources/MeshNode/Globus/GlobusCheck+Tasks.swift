@@ -4,7 +4,6 @@ import Client
 import Configuration
 import Globus
 import Host
-import Routing
 
 /// Checks that run tasks on the endpoints.
 extension GlobusCheck {

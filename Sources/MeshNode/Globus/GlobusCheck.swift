@@ -5,7 +5,6 @@ import Client
 import Configuration
 import Globus
 import Host
-import Routing
 import Transport
 
 /// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a

@@ -1,10 +1,8 @@
-import CLinux
 import Client
 import Configuration
 import Glibc
 import Host
 import Transport
-import Trust
 
 /// The configuration file that `join` writes. It is small and commented, serves the detected models, and explains what is missing.
 struct NodeFile {

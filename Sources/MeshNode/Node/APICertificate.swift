@@ -2,7 +2,6 @@ import Base
 import Configuration
 import Federation
 import Host
-import NodeCore
 import Transport
 
 /// Reloads the API port's certificate when its files change, after renewal by an ACME client or, for the node's own certificate, by the

@@ -5,7 +5,6 @@ import CLinux
 import Client
 import Configuration
 import Glibc
-import Gossip
 import Host
 import NodeCore
 import Routing

@@ -1,7 +1,6 @@
 import API
 import Access
 import Backends
-import Base
 import CLinux
 import Configuration
 import Federation

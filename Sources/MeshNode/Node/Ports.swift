@@ -1,6 +1,5 @@
 import API
 import Configuration
-import Gossip
 import Host
 import NodeCore
 import Routing

@@ -1,11 +1,9 @@
 import Access
-import API
 import Backends
 import Configuration
 import Federation
 import Host
 import NodeCore
-import Routing
 import Storage
 import Transport
 import Usage

@@ -1,8 +1,7 @@
-import Globus
-import API
 import Backends
 import Configuration
 import FirstAPI
+import Globus
 import Host
 import Routing
 import Storage

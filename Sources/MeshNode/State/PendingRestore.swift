@@ -2,7 +2,6 @@ import CLinux
 import Glibc
 import Host
 import Storage
-import Trust
 
 /// A backup that is staged while the node runs, and replaces its state at the next start.
 enum PendingRestore {

@@ -1,18 +1,17 @@
-import Batches
-import Usage
-import Quotas
-import Access
 import API
+import Access
 import Backends
 import Base
-import CLinux
+import Batches
 import Configuration
 import Glibc
 import Gossip
 import Host
 import NodeCore
+import Quotas
 import Transport
 import Trust
+import Usage
 
 /// The files that `up` writes before it starts anything: the federation's authority, and for each node a directory with its certificate, key and
 /// configuration.

@@ -5,7 +5,6 @@ import Configuration
 import Glibc
 import Gossip
 import Host
-import Routing
 import Transport
 import Trust
 

@@ -1,14 +1,14 @@
-import Quotas
-import Batches
-import Usage
+import API
 import Access
 import Backends
-import API
+import Batches
 import Client
 import Configuration
 import Globus
 import Gossip
+import Quotas
 import Routing
+import Usage
 
 extension Topology {
     /// Reads a topology. Relative paths in it are resolved against its directory.

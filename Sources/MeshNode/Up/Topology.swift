@@ -1,12 +1,12 @@
-import Batches
-import Usage
+import API
 import Access
 import Backends
-import API
+import Batches
 import Client
 import Configuration
 import Gossip
 import Routing
+import Usage
 
 /// A whole federation on one machine, for `meshnode up topology/NAME.json5`.
 /// docs/reference/configuration.md is its reference.

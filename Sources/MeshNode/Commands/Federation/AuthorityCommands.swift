@@ -3,7 +3,6 @@ import Client
 import Configuration
 import Federation
 import Host
-import Storage
 import Trust
 
 /// `meshnode federation create NAME`: creates a federation.

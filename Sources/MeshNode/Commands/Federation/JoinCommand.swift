@@ -4,7 +4,6 @@ import Federation
 import Glibc
 import Host
 import NodeCore
-import Transport
 import Trust
 
 /// `meshnode federation join`: makes this machine a node of a federation.

@@ -2,9 +2,7 @@ import Base
 import Client
 import Configuration
 import Federation
-import FoundationEssentials
 import Host
-import Storage
 import Trust
 
 /// `meshnode federation members`: lists the federation's members, their certificates, and revocations.

@@ -1,7 +1,6 @@
 import Base
 import CLinux
 import Client
-import FoundationEssentials
 import Glibc
 import Host
 import NodeCore
