@@ -70,15 +70,15 @@ extension String {
         var text = self
         return text.withUTF8 { bytes in
             // No branch per byte, so the loop is vectorized.
-            var others: UInt8 = 0
-            for byte in bytes { others |= byte &- 0x20 < 0x5F ? 0 : 1 }
-            return others == 0
+            var unprintable: UInt8 = 0
+            for byte in bytes { unprintable |= byte &- 0x20 < 0x5F ? 0 : 1 }
+            return unprintable == 0
         }
     }
 }
 
 /// Makes untrusted text safe for a log or terminal by truncating it and replacing everything but printable ASCII.
 public func printable(_ text: some Sequence<UInt8>, limit: Int = 256) -> String {
-    let shown = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
-    return String(decoding: shown.prefix(limit), as: UTF8.self) + (shown.count > limit ? "..." : "")
+    let sanitized = text.prefix(limit + 1).map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") }
+    return String(decoding: sanitized.prefix(limit), as: UTF8.self) + (sanitized.count > limit ? "..." : "")
 }

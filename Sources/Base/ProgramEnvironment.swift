@@ -4,13 +4,13 @@ import Glibc
 ///
 /// A scheduler such as Slurm copies the environment of `sbatch` to the job, where others may read it.
 public enum ProgramEnvironment {
-    private static let named = Locked<Set<String>>([])
+    private static let withheld = Locked<Set<String>>([])
 
     /// Variables that this process is configured to read secrets from.
-    public static var secretVariables: Set<String> { named.withLock { $0 } }
+    public static var secretVariables: Set<String> { withheld.withLock { $0 } }
 
     /// Hides the given variables from all future child processes, even if their names do not look secret.
-    public static func withhold(_ names: [String]) { named.withLock { $0.formUnion(names) } }
+    public static func withhold(_ names: [String]) { withheld.withLock { $0.formUnion(names) } }
 
     /// - Parameter passing: variables that the child needs even though they hold secrets.
     public static func variables(passing: [String] = []) -> [String: String] {
@@ -25,15 +25,15 @@ public enum ProgramEnvironment {
 
     /// - Parameter entries: variables in the form `NAME=VALUE`.
     static func variables(of entries: [String], withholding secrets: Set<String>, passing: [String]) -> [String: String] {
-        var found: [String: String] = [:]
+        var variables: [String: String] = [:]
         for entry in entries {
             let parts = entry.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             guard parts.count == 2 else { continue }
             let name = String(parts[0])
             guard passing.contains(name) || !(secrets.contains(name) || isNamedLikeSecret(name)) else { continue }
-            found[name] = String(parts[1])
+            variables[name] = String(parts[1])
         }
-        return found
+        return variables
     }
 
     /// Whether the name belongs to MeshNode's own commands (`MESHNODE_TOKEN`, `MESHNODE_PASSPHRASE`) or suggests a key, token, secret or

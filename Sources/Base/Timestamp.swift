@@ -3,7 +3,7 @@ import Glibc
 /// Formats and parses RFC 3339 timestamps in UTC.
 public enum Timestamp {
     /// 9999-12-31T23:59:59.999Z.
-    private static let latestMilliseconds: UInt64 = 253_402_300_799_999
+    private static let maxMilliseconds: UInt64 = 253_402_300_799_999
 
     /// The current time, to the second.
     public static var now: String {
@@ -17,7 +17,7 @@ public enum Timestamp {
 
     /// - Parameter milliseconds: Unix time, clamped to the end of the year 9999.
     public static func text(milliseconds: UInt64) -> String {
-        let bounded = min(milliseconds, latestMilliseconds)
+        let bounded = min(milliseconds, maxMilliseconds)
         return "\(format(bounded / 1000, "%Y-%m-%dT%H:%M:%S")).\(String(1000 + bounded % 1000).dropFirst())Z"
     }
 
@@ -25,7 +25,7 @@ public enum Timestamp {
     public static func httpDate(seconds: UInt64) -> String { format(seconds, "%a, %d %b %Y %H:%M:%S GMT") }
 
     private static func format(_ seconds: some BinaryInteger, _ pattern: String) -> String {
-        var moment = min(time_t(clamping: seconds), time_t(latestMilliseconds / 1000))
+        var moment = min(time_t(clamping: seconds), time_t(maxMilliseconds / 1000))
         var parts = tm()
         guard gmtime_r(&moment, &parts) != nil else { return "\(seconds) s since 1970" }
         var bytes = [CChar](repeating: 0, count: 64)

@@ -9,6 +9,6 @@ import Testing
     ("\u{9B}31m \u{85}x\u{9D}0;title", " 31m  x 0;title"),
     ("a\u{2028}b\u{2029}c\u{202E}d\u{200B}e", "a b c d e"), ("", ""),
 ])
-func whatSteersATerminalBecomesASpace(_ text: String, _ clean: String) {
+func controlCharactersBecomeSpaces(_ text: String, _ clean: String) {
     #expect(text.withoutControlCharacters == clean)
 }

@@ -10,5 +10,5 @@ import Testing
     func percent(text: String, encoded: String) { #expect(percentEncoded(text) == encoded) }
 
     @Test(arguments: [("abcd", "abcd"), ("abcde", "abcd..."), ("\u{1B}é", "???")])
-    func printableText(text: String, shown: String) { #expect(printable(text.utf8, limit: 4) == shown) }
+    func printableText(text: String, expected: String) { #expect(printable(text.utf8, limit: 4) == expected) }
 }

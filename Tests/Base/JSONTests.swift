@@ -2,7 +2,7 @@ import Base
 import Testing
 
 @Suite struct JSONTests {
-    static let read: [(text: String, value: WireValue)] = [
+    static let validTexts: [(text: String, value: WireValue)] = [
         (" [ 1 , -2 ] ", .list([.integer(1), .integer(-2)])), ("-0", .integer(0)), ("-0.0", .double(-0.0)),
         ("NaN", .null), ("[Infinity,-Infinity]", .list([.null, .null])), ("1e400", .null), ("1E+2", .double(100)),
         ("9223372036854775807", .integer(.max)), ("-9223372036854775808", .integer(.min)),
@@ -11,7 +11,7 @@ import Testing
         ("\"\\ude80\\ud83d\"", .string("\u{FFFD}\u{FFFD}")), ("\"\\ud83d\\ud83d\\ude80\"", .string("\u{FFFD}\u{1F680}")),
         ("\"\\ud83d\\n\"", .string("\u{FFFD}\n")), ("\"\\/\\b\\f\\u0000\"", .string("/\u{8}\u{C}\u{0}")),
         ("\"\u{7F}é\"", .string("\u{7F}é")), ("{}", .dictionary([])), ("[]", .list([])),
-        // The last of equal names counts, at the first one's place.
+        // For duplicate names, the last value wins at the position of the first.
         (
             "{\"a\": 1, \"b\": 2, \"\\u0061\": 3}",
             .dictionary([WirePair("a", .integer(3)), WirePair("b", .integer(2))])
@@ -23,7 +23,7 @@ import Testing
         ),
     ]
 
-    @Test(arguments: read)
+    @Test(arguments: validTexts)
     func reads(text: String, value: WireValue) throws { #expect(try WireJSON.parse(text) == value) }
 
     @Test func surrogatesInThreeBytes() throws {
@@ -81,12 +81,12 @@ import Testing
         #expect(
             try WireJSON.parse(String(repeating: "9", count: 1024)) == .largeInteger(String(repeating: "9", count: 1024)))
         #expect(throws: WireError.self) { try WireJSON.parse(String(repeating: "9", count: 1025)) }
-        var few = ParseLimits()
-        few.items = 4
-        few.bytes = 12
-        #expect(throws: Never.self) { try WireJSON.parse("[1,1,1]", limits: few) }
+        var limits = ParseLimits()
+        limits.items = 4
+        limits.bytes = 12
+        #expect(throws: Never.self) { try WireJSON.parse("[1,1,1]", limits: limits) }
         for text in ["[1,1,1,1]", "[1,1,1]      "] {
-            let error = #expect(throws: WireError.self) { try WireJSON.parse(text, limits: few) }
+            let error = #expect(throws: WireError.self) { try WireJSON.parse(text, limits: limits) }
             #expect(error?.code == .limitExceeded)
         }
     }
@@ -115,7 +115,7 @@ import Testing
         #expect(WireJSON.write(value, style: .compact, ascii: false) == compact)
     }
 
-    /// As Python's `repr` has them.
+    /// As Python's `repr` writes them.
     @Test(arguments: [
         (0.0, "0.0"), (-0.0, "-0.0"), (1.0, "1.0"), (0.1, "0.1"), (100.0, "100.0"), (1e15, "1000000000000000.0"),
         (9007199254740993.0, "9007199254740992.0"), (1e16, "1e+16"), (1.8014398509481984e16, "1.8014398509481984e+16"),

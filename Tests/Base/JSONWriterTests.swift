@@ -18,7 +18,7 @@ import Testing
         #expect(text == #"{"a\"":"x\\\n\u0001","none":null,"list":[1,{"b":true},2.5],"many":["x","y"]}"#)
     }
 
-    /// Answers are shown in terminals, some of which obey U+009B as they obey ESC [.
+    /// Responses are shown in terminals, some of which treat U+009B like ESC [.
     @Test func controlCharactersAreEscaped() {
         #expect(JSONWriter.object { $0.field("user", "\u{9B}2J\u{7F}é") } == #"{"user":"\u009b2J\u007fé"}"#)
     }

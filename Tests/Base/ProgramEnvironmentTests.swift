@@ -10,11 +10,11 @@ struct ProgramEnvironmentTests {
         ("MYSQL_PWD", true), ("SLURM_JWT", true), ("GLOBUS_COMPUTE_CLIENT_SECRET", true), ("apiKey", true),
         ("GOOGLE_APPLICATION_CREDENTIALS", true), ("MESHNODE_TOKEN", true), ("MESHNODE_PASSPHRASE", true),
     ])
-    func namesThatTellASecret(_ name: String, _ isSecret: Bool) {
+    func detectsSecretsByName(_ name: String, _ isSecret: Bool) {
         #expect(ProgramEnvironment.isNamedLikeSecret(name) == isSecret)
     }
 
-    /// Whatever the configuration reads a secret from is one, and goes only to the program for which it is named.
+    /// A variable that the configuration reads a secret from is passed only to the program that it is named for.
     @Test func secretsGoToTheProgramThatNeedsThem() {
         let entries = ["PATH=/bin", "LICENSE=of-another", "SITE_KEY=a=b", "broken"]
         func variables(passing: [String]) -> [String: String] {

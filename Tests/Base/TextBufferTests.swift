@@ -22,7 +22,7 @@ struct TextBufferTests {
         #expect(try JSONDecoder().decode(String.self, from: Data(buffer.bytes)) == text)
     }
 
-    /// As bytes that a terminal shows: DEL and C1 controls would steer it (ECMA-48 §5.3).
+    /// DEL and the C1 controls could control a terminal (ECMA-48 §5.3).
     @Test func controlCharactersAreEscaped() {
         var buffer = TextBuffer()
         buffer.append(json: "a\u{7f}b\u{80}c\u{9b}31m\u{9f}\u{a0}é")

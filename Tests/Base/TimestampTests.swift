@@ -10,12 +10,12 @@ import Testing
         (1_764_083_176_123, "2025-11-25T15:06:16.123Z"), (4_107_542_399_999, "2100-02-28T23:59:59.999Z"),
         (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
     ])
-    func known(_ milliseconds: UInt64, _ text: String) {
+    func knownValues(_ milliseconds: UInt64, _ text: String) {
         #expect(Timestamp.text(milliseconds: milliseconds) == text)
         #expect(Timestamp.milliseconds(text) == milliseconds)
     }
 
-    @Test func thereAndBack() {
+    @Test func roundTrips() {
         for moment in stride(from: UInt64(0), to: 253_402_300_800_000, by: 12_670_115_047) {
             #expect(Timestamp.milliseconds(Timestamp.text(milliseconds: moment)) == moment)
         }
@@ -35,5 +35,5 @@ import Testing
         "2026-11-25T14:03:00.Z", "2026-11-25T14:03:00.x1Z", "2026-11-25 14:03:00Z", "2026-11-00T14:03:00Z",
         "+026-11-25T14:03:00Z", "2026-11-25T14:03:00.123456789012345Z",
     ])
-    func nothingElse(_ text: String) { #expect(Timestamp.milliseconds(text) == nil) }
+    func rejectsOtherFormats(_ text: String) { #expect(Timestamp.milliseconds(text) == nil) }
 }

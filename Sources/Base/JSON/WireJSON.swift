@@ -16,7 +16,7 @@ public enum WireJSON {
             throw .limit("JSON of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }
         var reader = WireJSONReader(bytes, limits: limits)
-        return try reader.whole()
+        return try reader.document()
     }
 
     /// Parses a string.
@@ -31,7 +31,7 @@ public enum WireJSON {
         (limits.depth, limits.items) = (depthLimit, .max)
         var reader = WireJSONReader(bytes, limits: limits)
         reader.isStrict = true
-        do { return try reader.whole() } catch { throw JSONError(line: reader.line, reason: error.message) }
+        do { return try reader.document() } catch { throw JSONError(line: reader.line, reason: error.message) }
     }
 
     /// Writes strict JSON: non-finite floats become null, tuples become arrays, bytes become base64 strings, and keys become strings (numbers and

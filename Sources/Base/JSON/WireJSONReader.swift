@@ -14,7 +14,7 @@ struct WireJSONReader {
         self.limits = limits
     }
 
-    mutating func whole() throws(WireError) -> WireValue {
+    mutating func document() throws(WireError) -> WireValue {
         skipSpace()
         let value = try value(depth: 1)
         skipSpace()
@@ -121,9 +121,9 @@ extension WireJSONReader {
         let start = at
         if next == UInt8(ascii: "-") { at += 1 }
         let first = next
-        let whole = digits()
-        guard whole > 0 else { throw malformed("expected a digit") }
-        guard whole == 1 || first != UInt8(ascii: "0") else { throw malformed("a number with a leading zero") }
+        let integerDigits = digits()
+        guard integerDigits > 0 else { throw malformed("expected a digit") }
+        guard integerDigits == 1 || first != UInt8(ascii: "0") else { throw malformed("a number with a leading zero") }
         var isFloat = false
         if next == UInt8(ascii: ".") {
             isFloat = true

@@ -120,16 +120,13 @@ extension WireValue {
 
     /// Parses a string that contains a JSON object or array, as FIRST's functions return it. Any other value, including text that
     /// is not JSON, is returned unchanged. Nested strings are not unwrapped.
-    public func unwrapped(limits: ParseLimits = .default) -> WireValue {
+    public var unwrapped: WireValue {
         guard case .string(let text) = self,
             let first = text.utf8.first(where: { !WireJSON.isSpace($0) }),
             first == UInt8(ascii: "{") || first == UInt8(ascii: "[")
         else { return self }
-        return (try? WireJSON.parse(Array(text.utf8), limits: limits)) ?? self
+        return (try? WireJSON.parse(text)) ?? self
     }
-
-    /// `unwrapped` with the default limits.
-    public var unwrapped: WireValue { unwrapped() }
 
     /// An object with these members, in this order.
     public static func members(_ members: KeyValuePairs<String, WireValue>) -> WireValue {
@@ -196,8 +193,8 @@ public struct WireDictionary {
 
     public mutating func set(_ key: WireValue, _ value: WireValue, line: Int = 0) throws(WireError) {
         let hashed = try Key(key)
-        if let place = indexByKey[hashed] {
-            pairs[place].value = value
+        if let index = indexByKey[hashed] {
+            pairs[index].value = value
         } else {
             indexByKey[hashed] = pairs.count
             pairs.append(WirePair(key: key, value: value, line: line))
