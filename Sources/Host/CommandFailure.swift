@@ -11,6 +11,11 @@ package struct CommandFailure: Error, Sendable, CustomStringConvertible {
     }
 
     package var description: String { message }
+
+    /// The failure of a system call on a file, with the text of the current `errno`.
+    package static func system(_ verb: String, _ path: String) -> CommandFailure {
+        CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
+    }
 }
 
 /// Runs `body`, and turns a library's error into a command's failure, with the error's description as the message.
@@ -51,11 +56,5 @@ package struct ErrorBody: Decodable {
 
     package static func message(_ body: [UInt8]) -> String? {
         JSONCoding.decode(ErrorBody.self, body)?.error.message
-    }
-}
-
-extension CommandFailure {
-    package static func system(_ verb: String, _ path: String) -> CommandFailure {
-        CommandFailure(exitCode: 1, message: "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
     }
 }

@@ -4,8 +4,7 @@ import Glibc
 package final class FileLock: Sendable {
     private let descriptor: Int32
 
-    /// Milliseconds between two attempts.
-    private static let pauseMilliseconds = 20
+    private static let retryMilliseconds = 20
 
     private init(descriptor: Int32) { self.descriptor = descriptor }
 
@@ -21,7 +20,7 @@ package final class FileLock: Sendable {
             throw CommandFailure(exitCode: 1, message: "cannot open \(path): \(String(cString: strerror(errno)))")
         }
         let lock = FileLock(descriptor: descriptor)
-        var attempts = max(1, seconds * 1000 / pauseMilliseconds)
+        var attempts = max(1, seconds * 1000 / retryMilliseconds)
         while flock(descriptor, LOCK_EX | LOCK_NB) != 0 {
             let reason = errno
             if reason == EINTR { continue }
@@ -33,7 +32,7 @@ package final class FileLock: Sendable {
                 throw CommandFailure(
                     exitCode: 1, message: held ?? "another meshnode command has held \(path) for \(seconds) s")
             }
-            usleep(UInt32(pauseMilliseconds * 1000))
+            usleep(UInt32(retryMilliseconds * 1000))
         }
         return lock
     }

@@ -52,12 +52,14 @@ package final class Logger: Sendable {
         LogLine(json: json.load(ordering: .relaxed), source: source, isForJournal: isForJournal)
     }
 
-    package func debug(_ message: @autoclosure () -> String) { if level <= .debug { write(.debug, message()) } }
-    package func info(_ message: @autoclosure () -> String) { if level <= .info { write(.info, message()) } }
-    package func warning(_ message: String) { write(.warning, message) }
-    package func error(_ message: String) { write(.error, message) }
+    package func debug(_ message: @autoclosure () -> String) { if level <= .debug { log(.debug, message()) } }
+    package func info(_ message: @autoclosure () -> String) { if level <= .info { log(.info, message()) } }
+    package func warning(_ message: String) { log(.warning, message) }
+    package func error(_ message: String) { log(.error, message) }
 
-    package func log(_ level: LogLevel, _ message: String) { write(level, message) }
+    package func log(_ level: LogLevel, _ message: String) {
+        if level >= self.level { Array(line.text(level, message).utf8).withUnsafeBytes(write) }
+    }
 
     /// Logs a warning at most once per minute and topic. The next line reports how many were suppressed.
     package func warnThrottled(_ topic: String, _ message: String) {
@@ -75,7 +77,7 @@ package final class Logger: Sendable {
             return before
         }
         guard let suppressed else { return }
-        write(.warning, suppressed == 0 ? message : "\(message) (and \(suppressed) more times in the last minute)")
+        log(.warning, suppressed == 0 ? message : "\(message) (and \(suppressed) more times in the last minute)")
     }
 
     /// Logs a batch of events at level `info`.
@@ -86,11 +88,11 @@ package final class Logger: Sendable {
         let line = line
         var lines = TextBuffer(capacity: 2 * Self.atomicWriteBytes)
         line.begin(.info, message, at: Timestamp.now, &lines)
-        let beginning = lines.text
+        let linePrefix = lines.text
         lines.removeFirst(lines.count)
         for event in events {
             let before = lines.count
-            lines.append(beginning)
+            lines.append(linePrefix)
             fields(event, line, &lines)
             line.end(&lines)
             if lines.count > Self.atomicWriteBytes, before > 0 {
@@ -106,12 +108,9 @@ package final class Logger: Sendable {
 
     private func write(_ lines: UnsafeRawBufferPointer) {
         let dropped = LogOutput.shared.write(lines)
-        if dropped > 0 { write(.error, "log lines were dropped because standard error was not read: lines=\(dropped)") }
+        if dropped > 0 { log(.error, "log lines were dropped because standard error was not read: lines=\(dropped)") }
     }
 
-    private func write(_ level: LogLevel, _ message: String) {
-        if level >= self.level { Array(line.text(level, message).utf8).withUnsafeBytes(write) }
-    }
 }
 
 /// Formats a log event as text or as a JSON object, for a terminal, a file or the systemd journal.
@@ -247,7 +246,7 @@ extension LogLevel {
 /// the buffer are dropped and counted.
 package final class LogOutput: Sendable {
     package static let shared = LogOutput()
-    private static let maximumBytes = 1 << 20
+    private static let maxBytes = 1 << 20
 
     private struct State {
         var chunks: [[UInt8]] = []
@@ -275,14 +274,14 @@ package final class LogOutput: Sendable {
         let chunk = Array(lines)
         return state.withLock { state in
             if !state.hasThread { state.hasThread = startThread(name: "log") { self.run() } }
-            guard state.bytes + chunk.count <= Self.maximumBytes else {
+            guard state.bytes + chunk.count <= Self.maxBytes else {
                 state.droppedLines += chunk.count { $0 == 10 }
                 return 0
             }
             if state.chunks.isEmpty { wake.signal() }
             state.chunks.append(chunk)
             state.bytes += chunk.count
-            return state.bytes < Self.maximumBytes / 2 ? exchange(&state.droppedLines, with: 0) : 0
+            return state.bytes < Self.maxBytes / 2 ? exchange(&state.droppedLines, with: 0) : 0
         }
     }
 

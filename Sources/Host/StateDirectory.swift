@@ -51,8 +51,8 @@ package enum StateDirectory {
     /// Filters names down to the state files, including SQLite's auxiliary files.
     package static func files(among names: [String]) -> [String] {
         names.filter { name in
-            let side = auxiliaryFileSuffixes.first { name.hasSuffix($0) }
-            return isStateFile(side.map { String(name.dropLast($0.count)) } ?? name)
+            let suffix = auxiliaryFileSuffixes.first { name.hasSuffix($0) }
+            return isStateFile(suffix.map { String(name.dropLast($0.count)) } ?? name)
         }
     }
 

@@ -16,7 +16,7 @@ package struct StateSwap {
     /// Name prefix of the folder with the old files, during the swap.
     private static let oldPrefix = "unfinished-restore-"
     /// Name prefix of the folder with the old files, after the swap.
-    static let asidePrefix = "before-restore-"
+    private static let backupPrefix = "before-restore-"
 
     /// Creates the folder for the new files.
     package static func prepare(in directory: String) throws(CommandFailure) -> String {
@@ -46,7 +46,7 @@ package struct StateSwap {
             throw error
         }
         if rmdir(aside) == 0 { return nil }
-        let name = "\(Self.asidePrefix)\(time)"
+        let name = "\(Self.backupPrefix)\(time)"
         guard rename(aside, "\(directory)/\(name)") == 0 else { throw CommandFailure.system("move", aside) }
         restoreOwner(name)
         return "\(directory)/\(name)"

@@ -6,7 +6,7 @@ import Testing
 @testable import Host
 
 @Suite struct ChildProcessTests {
-    /// What the shell prints that is started with or without a variable that holds a secret.
+    /// The output of a shell that prints a secret variable.
     private func output(passing: [String]) throws -> String {
         let file = FileManager.default.temporaryDirectory.path + "/child-\(UInt64.random(in: 0 ... .max))"
         defer { try? FileManager.default.removeItem(atPath: file) }
@@ -17,7 +17,7 @@ import Testing
         return try String(contentsOfFile: file, encoding: .utf8)
     }
 
-    @Test func aChildSeesNoSecretButThoseThatAreNamedForIt() throws {
+    @Test func aChildSeesOnlyTheSecretsPassedToIt() throws {
         setenv("CHILD_SECRET", "of-the-parent", 1)
         #expect(try output(passing: []) == "none,path\n")
         #expect(try output(passing: ["CHILD_SECRET"]) == "of-the-parent,path\n")

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Host
 
-@Suite("Lines of the log")
+@Suite("Log lines")
 struct LogLineTests {
     private static let hostile = "a\nb\u{1B}[31m \"c\" \\"
 
@@ -15,7 +15,7 @@ struct LogLineTests {
         var status: Int
     }
 
-    @Test("One event is one line, whatever stands in it")
+    @Test("One event is one line, whatever it contains")
     func text() {
         let line = LogLine(json: false, source: "s/n", isForJournal: false)
         let text = line.text(
@@ -24,15 +24,15 @@ struct LogLineTests {
         #expect(text.filter { $0 == "\n" }.count == 1)
     }
 
-    /// Terminals that take C1 obey CSI and OSC as one character (`less -R`, `journalctl`, `tail`).
-    @Test("No terminal is steered by what a peer sends", arguments: [false, true])
+    /// Terminals that support C1 interpret CSI and OSC as single characters (`less -R`, `journalctl`, `tail`).
+    @Test("Text from a peer cannot control a terminal", arguments: [false, true])
     func terminal(json: Bool) {
         let line = LogLine(json: json, source: "s/n", isForJournal: false)
         let text = line.text(.info, "\u{9B}2J", [("user", .text("x\u{9D}0;title\u{9C}\u{202E}"))])
         #expect(!text.unicodeScalars.contains { (0x7F..<0xA0).contains($0.value) || $0.value == 0x202E })
     }
 
-    @Test("As JSON it can be read")
+    @Test("A JSON line can be parsed")
     func json() throws {
         let line = LogLine(json: true, source: "s/n", isForJournal: false)
         let text = line.text(.warning, Self.hostile, [("user", .text(Self.hostile)), ("status", .number(503))])
@@ -41,7 +41,7 @@ struct LogLineTests {
         #expect(found.message == "a b [31m \"c\" \\" && found.user == found.message)
     }
 
-    @Test("The journal is told how bad it is", arguments: [(LogLevel.debug, 7), (.info, 6), (.warning, 4), (.error, 3)])
+    @Test("Journal lines start with the priority", arguments: [(LogLevel.debug, 7), (.info, 6), (.warning, 4), (.error, 3)])
     func journal(level: LogLevel, priority: Int) {
         for json in [false, true] {
             let line = LogLine(json: json, source: "s/n", isForJournal: true)

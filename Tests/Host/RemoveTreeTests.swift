@@ -13,15 +13,15 @@ import Testing
         #expect(access("\(folder.path)/tree", F_OK) != 0)
     }
 
-    @Test func whatALinkLeadsToStays() throws {
-        let kept = try TemporaryDirectory()
-        _ = try kept.write("file", "x")
+    @Test func doesNotFollowLinks() throws {
+        let target = try TemporaryDirectory()
+        _ = try target.write("file", "x")
         let folder = try TemporaryDirectory()
         mkdir("\(folder.path)/tree", 0o700)
-        for link in ["link", "tree/link"] { #expect(symlink(kept.path, "\(folder.path)/\(link)") == 0) }
+        for link in ["link", "tree/link"] { #expect(symlink(target.path, "\(folder.path)/\(link)") == 0) }
         removeTree("\(folder.path)/link")
         removeTree("\(folder.path)/tree")
-        #expect(access("\(kept.path)/file", F_OK) == 0)
+        #expect(access("\(target.path)/file", F_OK) == 0)
         #expect(access("\(folder.path)/link", F_OK) != 0 && access("\(folder.path)/tree", F_OK) != 0)
     }
 }
