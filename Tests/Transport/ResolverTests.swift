@@ -8,12 +8,12 @@ import Testing
 @Suite struct ResolverTests {
     /// A name server that answers when it is released.
     private final class NameServer: Sendable {
-        let asked = Locked<[String]>([])
+        let queries = Locked<[String]>([])
         let arrived = DispatchSemaphore(value: 0)
         let release = DispatchSemaphore(value: 0)
 
         @Sendable func lookUp(_ host: String) -> [[UInt8]]? {
-            asked.withLock { $0.append(host) }
+            queries.withLock { $0.append(host) }
             arrived.signal()
             release.wait()
             return [[127, 0, 0, 7]]
@@ -33,13 +33,13 @@ import Testing
         defer { worker.stop() }
         let resolver = Resolver(lookUp: server.lookUp)
         for number in 0..<40 { #expect(await resolve("host\(number % 20)", resolver, worker, milliseconds: 1) == nil) }
-        _ = await onThread { for _ in 0..<Resolver.maximumThreads { server.arrived.wait() } }
-        #expect(server.asked.withLock { $0.count } == Resolver.maximumThreads)
+        _ = await onThread { for _ in 0..<Resolver.maxThreads { server.arrived.wait() } }
+        #expect(server.queries.withLock { $0.count } == Resolver.maxThreads)
         for _ in 0..<40 { server.release.signal() }
         for number in 0..<20 {
             #expect(await resolve("host\(number)", resolver, worker, milliseconds: 60_000) == "127.0.0.7")
         }
-        #expect(server.asked.withLock { $0.count } == 20)
+        #expect(server.queries.withLock { $0.count } == 20)
     }
 
     @Test(.timeLimit(.minutes(1))) func withoutAThreadALookUpFailsAndTheNextOneWorks() async throws {

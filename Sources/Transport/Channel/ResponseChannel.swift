@@ -28,21 +28,21 @@ public final class ResponseChannel: Sendable {
         }
     }
 
-    private enum Phase { case open, whole, broken(TransportError), abandoned }
+    private enum Phase { case open, complete, failed(TransportError), abandoned }
 
     private struct State {
         var phase = Phase.open
         var head: Head?
         /// Bytes that the consumer has not read yet.
-        var held: [UInt8] = []
+        var buffered: [UInt8] = []
         var consumer: OneShotWaiter?
         var producers: [OneShotWaiter] = []
         /// Called once when the consumer abandons the response.
-        var cut: (@Sendable () -> Void)?
+        var onAbandoned: (@Sendable () -> Void)?
     }
 
     /// Buffer size at which a producer must wait.
-    public static let heldBytes = 1 << 20
+    public static let maxBufferedBytes = 1 << 20
     private let state = Locked(State())
 
     public init() {}
@@ -54,7 +54,7 @@ public final class ResponseChannel: Sendable {
         let (isFirst, waiter): (Bool, OneShotWaiter?) = state.withLock {
             guard $0.head == nil, case .open = $0.phase else { return (false, nil) }
             $0.head = head
-            return (true, Self.take(&$0.consumer))
+            return (true, $0.consumer.take())
         }
         waiter?.grant()
         return isFirst
@@ -64,14 +64,14 @@ public final class ResponseChannel: Sendable {
     public func offer(_ bytes: some Collection<UInt8>) -> Bool {
         let (isOpen, waiter): (Bool, OneShotWaiter?) = state.withLock {
             guard case .open = $0.phase else { return (false, nil) }
-            $0.held.append(contentsOf: bytes)
-            return (true, Self.take(&$0.consumer))
+            $0.buffered.append(contentsOf: bytes)
+            return (true, $0.consumer.take())
         }
         waiter?.grant()
         return isOpen
     }
 
-    /// Waits until fewer than `heldBytes` are buffered. Returns false if the channel is closed or the deadline passes.
+    /// Waits until fewer than `maxBufferedBytes` are buffered. Returns false if the channel is closed or the deadline passes.
     ///
     /// - Parameters:
     ///   - producerConnection: the producer's connection; the wait ends if it closes.
@@ -81,15 +81,15 @@ public final class ResponseChannel: Sendable {
             enum Step { case ready(Bool), wait(OneShotWaiter) }
             let step: Step = state.withLock {
                 guard case .open = $0.phase else { return .ready(false) }
-                if $0.held.count < Self.heldBytes { return .ready(true) }
-                let wakeUp = OneShotWaiter()
-                $0.producers.append(wakeUp)
-                return .wait(wakeUp)
+                if $0.buffered.count < Self.maxBufferedBytes { return .ready(true) }
+                let waiter = OneShotWaiter()
+                $0.producers.append(waiter)
+                return .wait(waiter)
             }
             switch step {
             case .ready(let isOpen): return isOpen
-            case .wait(let wakeUp):
-                guard await wakeUp.wait(for: producerConnection, deadline: deadline) == .granted else { return false }
+            case .wait(let waiter):
+                guard await waiter.wait(for: producerConnection, deadline: deadline) == .granted else { return false }
             }
         }
     }
@@ -99,9 +99,9 @@ public final class ResponseChannel: Sendable {
     public func end(_ error: TransportError? = nil) -> Bool {
         let (isFirst, waiter): (Bool, OneShotWaiter?) = state.withLock {
             guard case .open = $0.phase else { return (false, nil) }
-            $0.phase = error.map { .broken($0) } ?? .whole
-            $0.cut = nil
-            return (true, Self.take(&$0.consumer))
+            $0.phase = error.map { .failed($0) } ?? .complete
+            $0.onAbandoned = nil
+            return (true, $0.consumer.take())
         }
         waiter?.grant()
         return isFirst
@@ -119,15 +119,15 @@ public final class ResponseChannel: Sendable {
 
     /// Sets the action to run on the consumer's thread when it abandons the response. Runs immediately if it already has.
     public func onAbandoned(_ action: @escaping @Sendable () -> Void) {
-        let isGone: Bool = state.withLock {
+        let wasAbandoned: Bool = state.withLock {
             switch $0.phase {
             case .abandoned: return true
-            case .open: $0.cut = action
+            case .open: $0.onAbandoned = action
             default: break
             }
             return false
         }
-        if isGone { action() }
+        if wasAbandoned { action() }
     }
 
     public var isAbandoned: Bool {
@@ -143,17 +143,13 @@ public final class ResponseChannel: Sendable {
 
     /// Signals that the consumer no longer wants the response.
     public func abandon() {
-        let (cut, producers): ((@Sendable () -> Void)?, [OneShotWaiter]) = state.withLock { state in
+        let (onAbandoned, producers): ((@Sendable () -> Void)?, [OneShotWaiter]) = state.withLock { state in
             if case .open = state.phase { state.phase = .abandoned }
-            state.held = []
-            let cut = state.cut
-            state.cut = nil
-            let producers = state.producers
-            state.producers = []
-            return (cut, producers)
+            state.buffered = []
+            return (state.onAbandoned.take(), exchange(&state.producers, with: []))
         }
         for producer in producers { producer.grant() }
-        cut?()
+        onAbandoned?()
     }
 
     /// Waits for the head.
@@ -166,18 +162,18 @@ public final class ResponseChannel: Sendable {
             let step: Step = state.withLock {
                 if let head = $0.head { return .head(head) }
                 switch $0.phase {
-                case .broken(let error): return .failed(error)
-                case .whole, .abandoned: return .failed(.connectionLost)
+                case .failed(let error): return .failed(error)
+                case .complete, .abandoned: return .failed(.connectionLost)
                 case .open:
-                    let wakeUp = OneShotWaiter()
-                    $0.consumer = wakeUp
-                    return .wait(wakeUp)
+                    let waiter = OneShotWaiter()
+                    $0.consumer = waiter
+                    return .wait(waiter)
                 }
             }
             switch step {
             case .head(let head): return head
             case .failed(let error): throw error
-            case .wait(let wakeUp): try await Self.wait(wakeUp, client, deadline)
+            case .wait(let waiter): try await Self.wait(waiter, client, deadline)
             }
         }
     }
@@ -193,21 +189,17 @@ public final class ResponseChannel: Sendable {
         while true {
             enum Step { case bytes([UInt8], [OneShotWaiter]), end, failed(TransportError), wait(OneShotWaiter) }
             let step: Step = state.withLock {
-                if !$0.held.isEmpty {
-                    let bytes = $0.held
-                    $0.held = []
-                    let producers = $0.producers
-                    $0.producers = []
-                    return .bytes(bytes, producers)
+                if !$0.buffered.isEmpty {
+                    return .bytes(exchange(&$0.buffered, with: []), exchange(&$0.producers, with: []))
                 }
                 switch $0.phase {
-                case .whole: return .end
-                case .broken(let error): return .failed(error)
+                case .complete: return .end
+                case .failed(let error): return .failed(error)
                 case .abandoned: return .failed(.cancelled)
                 case .open:
-                    let wakeUp = OneShotWaiter()
-                    $0.consumer = wakeUp
-                    return .wait(wakeUp)
+                    let waiter = OneShotWaiter()
+                    $0.consumer = waiter
+                    return .wait(waiter)
                 }
             }
             switch step {
@@ -217,25 +209,21 @@ public final class ResponseChannel: Sendable {
                 return true
             case .end: return false
             case .failed(let error): throw error
-            case .wait(let wakeUp): try await Self.wait(wakeUp, client, deadline)
+            case .wait(let waiter): try await Self.wait(waiter, client, deadline)
             }
         }
     }
 
-    private static func wait(_ wakeUp: OneShotWaiter, _ client: RequestCancellation, _ deadline: UInt64)
+    private static func wait(_ waiter: OneShotWaiter, _ client: RequestCancellation, _ deadline: UInt64)
         async throws(TransportError)
     {
-        switch await wakeUp.wait(for: client, deadline: deadline) {
+        switch await waiter.wait(for: client, deadline: deadline) {
         case .granted: return
         case .timedOut: throw .timedOut
         case .clientGone: throw client.reason ?? .cancelled
         }
     }
 
-    private static func take(_ slot: inout OneShotWaiter?) -> OneShotWaiter? {
-        defer { slot = nil }
-        return slot
-    }
 }
 
 /// Cancels a stream's pending operations from any thread.
@@ -254,10 +242,10 @@ public final class StreamCanceller: @unchecked Sendable {
 
     /// Fails the stream asynchronously.
     public func cut() {
-        Task(executorPreference: loop) { self.cutNow() }
+        Task(executorPreference: loop) { self.failStream() }
     }
 
-    private func cutNow() {
+    private func failStream() {
         loop.assertCurrent()
         stream?.fail(TransportError(.cancelled, "the operation was cancelled"))
     }

@@ -57,7 +57,7 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
         for attempt in attempts { attempt.waiter = wakeUp }
         _ = await wakeUp.wait(for: client, deadline: untried.isEmpty ? deadline : min(deadline, loop.now &+ 250_000_000))
         if let reason = client.reason { throw reason }
-        while let index = attempts.firstIndex(where: \.hasEnded) {
+        while let index = attempts.firstIndex(where: \.isFinished) {
             let attempt = attempts.remove(at: index)
             if let error = connectFailure(attempt.descriptor, attempt.address) {
                 failure = error
@@ -80,7 +80,7 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
 private final class ConnectAttempt: Source {
     let address: SocketAddress
     var waiter: OneShotWaiter?
-    private(set) var hasEnded = false
+    private(set) var isFinished = false
     private let loop: Loop
 
     init(to address: SocketAddress, loop: Loop) throws(TransportError) {
@@ -94,7 +94,7 @@ private final class ConnectAttempt: Source {
     }
 
     override func ready(_ events: UInt32) {
-        hasEnded = true
+        isFinished = true
         waiter?.grant()
     }
 

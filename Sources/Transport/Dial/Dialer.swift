@@ -15,10 +15,10 @@ public final class Dialer {
     func open(
         _ upstream: Upstream, tls: TLSContext?, readsAhead: Bool = true, for client: RequestCancellation?, deadline: UInt64
     ) async throws(TransportError) -> Stream {
-        let stream = try await raw(upstream, for: client, deadline: deadline)
+        let stream = try await connectRaw(upstream, for: client, deadline: deadline)
         guard let tls else { return stream }
         do throws(TransportError) {
-            upstream.handshakes?.note(onRequest: client != nil)
+            upstream.handshakes?.count(onRequest: client != nil)
             try await stream.startTLS(
                 tls, serverName: upstream.serverName, readsAhead: readsAhead, deadline: deadline)
             return stream
@@ -29,7 +29,8 @@ public final class Dialer {
         }
     }
 
-    private func raw(_ upstream: Upstream, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
+    private func connectRaw(_ upstream: Upstream, for client: RequestCancellation?, deadline: UInt64)
+        async throws(TransportError)
         -> Stream
     {
         switch upstream.dialPath {
@@ -99,7 +100,7 @@ extension Dialer {
             let status = try await connection.readHead(
                 switching: true, interimTimeout: interimTimeout, interim: { interim(stream) },
                 deadline: interimTimeout.map { loop.now &+ $0 } ?? deadline)
-            guard status == 101 else { throw try await refusal(status, connection) }
+            guard status == 101 else { throw refusal(status, connection) }
             try await stream.endTLS(deadline: loop.now &+ Self.tlsShutdownNanoseconds)
             return stream
         } catch {
@@ -111,13 +112,13 @@ extension Dialer {
     /// Timeout for both sides to shut down TLS.
     public static let tlsShutdownNanoseconds: UInt64 = 3_000_000_000
 
-    private func refusal(_ status: Int, _ connection: HTTPClientConnection) async throws(TransportError) -> TransportError {
-        let why = connection.head.first(named: "meshnode-refused", in: connection.headBytes).map {
+    private func refusal(_ status: Int, _ connection: HTTPClientConnection) -> TransportError {
+        let reason = connection.head.first(named: "meshnode-refused", in: connection.headBytes).map {
             // Expected to be a short code, but a hostile relay could send anything.
             String(decoding: connection.headBytes[$0].prefix(64), as: UTF8.self)
         }
         return TransportError(
-            .connectionLost, "\(connection.upstream.target) answered \(status)\(why.map { " (\($0))" } ?? "")")
+            .connectionLost, "\(connection.upstream.target) answered \(status)\(reason.map { " (\($0))" } ?? "")")
     }
 }
 
@@ -155,7 +156,7 @@ public final class HandshakeCounters: Sendable {
 
     public init() {}
 
-    func note(onRequest isOnRequest: Bool) {
+    func count(onRequest isOnRequest: Bool) {
         if isOnRequest { onRequest.add(1, ordering: .relaxed) } else { inBackground.add(1, ordering: .relaxed) }
     }
 }

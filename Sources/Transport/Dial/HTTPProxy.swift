@@ -72,8 +72,8 @@ public final class HTTPProxy: Sendable {
         func matches(_ host: String) -> Bool {
             let host = host.lowercased()
             switch self {
-            case .host(let own): return own == host
-            case .domain(let own): return host.hasSuffix(own)
+            case .host(let name): return name == host
+            case .domain(let suffix): return host.hasSuffix(suffix)
             case .block(let bytes, let bits):
                 guard let address = SocketAddress(literal: host, port: 0), address.bytes.count == bytes.count else {
                     return false

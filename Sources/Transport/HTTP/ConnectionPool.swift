@@ -19,7 +19,7 @@ public final class ConnectionPool {
     private var entries: [ObjectIdentifier: UpstreamConnections] = [:]
     private lazy var sweeper = Sweeper(pool: self)
     private var isSweeping = false
-    var pace = HandshakePacer()
+    var pacer = HandshakePacer()
     /// Total number of connections dialed.
     public private(set) var dialCount = 0
 
@@ -44,7 +44,7 @@ public final class ConnectionPool {
         dialCount += 1
         let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
         let stream = try await dialer.open(upstream, tls: security.tls, for: client, deadline: limit)
-        if let session = stream.tls { pace.onHandshake(nanoseconds: session.handshakeNanoseconds) }
+        if let session = stream.tls { pacer.onHandshake(nanoseconds: session.handshakeNanoseconds) }
         let connection = HTTPClientConnection(
             stream: stream, upstream: upstream, generation: security.generation,
             retireAt: loop.now &+ upstream.settings.lifetime
@@ -87,10 +87,10 @@ public final class ConnectionPool {
 
     func entry(of upstream: Upstream) -> UpstreamConnections {
         if let known = entries[ObjectIdentifier(upstream)] { return known }
-        let made = UpstreamConnections(upstream)
-        entries[ObjectIdentifier(upstream)] = made
+        let entry = UpstreamConnections(upstream)
+        entries[ObjectIdentifier(upstream)] = entry
         armSweeper()
-        return made
+        return entry
     }
 
     private func armSweeper() {
@@ -176,15 +176,15 @@ extension ConnectionPool {
                 connection.stream.output.append(body)
                 try await connection.stream.flush()
                 let status = try await connection.readHead(deadline: deadline)
-                var answer: [UInt8] = []
+                var responseBody: [UInt8] = []
                 while let part = try await connection.nextBodyPart(deadline: deadline) {
-                    guard answer.count + part.count <= limit else {
+                    guard responseBody.count + part.count <= limit else {
                         throw TransportError(.limitExceeded, "the response is larger than \(limit) bytes")
                     }
-                    answer.append(contentsOf: part)
+                    responseBody.append(contentsOf: part)
                 }
                 release(connection)
-                return BufferedHTTPResponse(status: status, body: answer)
+                return BufferedHTTPResponse(status: status, body: responseBody)
             } catch {
                 connection.stream.close()
                 guard connection.isReused, !connection.sawFirstByte, !fresh,
@@ -202,7 +202,7 @@ extension ConnectionPool {
         /// Maximum connections kept warm. Up to this limit, the pool keeps as many as the recent peak needed.
         public var maxWarmConnections = 32
         /// A connection with less remaining lifetime than this is replaced early, in nanoseconds.
-        public var ahead: UInt64 = 60_000_000_000
+        public var minRemainingLifetime: UInt64 = 60_000_000_000
 
         public init() {}
     }
@@ -212,17 +212,17 @@ extension ConnectionPool {
     /// - Parameter ping: performs a small request, which also verifies the peer.
     /// - Throws: if no connection could be made ready.
     public func keepWarm(
-        _ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy, deadline: UInt64,
+        _ upstream: Upstream, _ policy: KeepWarmPolicy, deadline: UInt64,
         ping: (HTTPClientConnection) async throws(TransportError) -> Void
     ) async throws(TransportError) {
-        for connection in takeConnectionsToPing(upstream, keepWarmPolicy) {
+        for connection in takeConnectionsToPing(upstream, policy) {
             do throws(TransportError) {
                 connection.begin(isReused: true)
                 try await ping(connection)
                 release(connection)
             } catch { connection.stream.close() }
         }
-        guard !hasReady(upstream, keepWarmPolicy) else { return }
+        guard !hasReadyConnection(upstream, policy) else { return }
         try await awaitTurn(for: upstream, deadline: deadline)
         let connection = try await acquire(upstream, fresh: true, deadline: deadline)
         do throws(TransportError) {
@@ -235,27 +235,24 @@ extension ConnectionPool {
     }
 
     /// Takes the connections to keep warm that have been idle long enough to need a ping.
-    private func takeConnectionsToPing(_ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy) -> [HTTPClientConnection] {
+    private func takeConnectionsToPing(_ upstream: Upstream, _ policy: KeepWarmPolicy) -> [HTTPClientConnection] {
         let entry = entry(of: upstream)
-        let kept = min(max(1, entry.peak(now: loop.now)), keepWarmPolicy.maxWarmConnections)
+        let warmCount = min(max(1, entry.peak(now: loop.now)), policy.maxWarmConnections)
         let generation = upstream.security.generation
-        var taken: [HTTPClientConnection] = []
         // The list is oldest first. Connections beyond the warm count are left to expire.
-        for connection in entry.idle.suffix(kept)
-        where connection.idleSince &+ keepWarmPolicy.pingAfter <= loop.now
-            && connection.canServe(generation: generation, now: loop.now &+ keepWarmPolicy.ahead)
-        {
-            taken.append(connection)
+        let taken = entry.idle.suffix(warmCount).filter {
+            $0.idleSince &+ policy.pingAfter <= loop.now
+                && $0.canServe(generation: generation, now: loop.now &+ policy.minRemainingLifetime)
         }
         entry.idle.removeAll { idle in taken.contains { $0 === idle } }
         return taken
     }
 
     /// Whether there is an idle connection with enough remaining lifetime.
-    private func hasReady(_ upstream: Upstream, _ keepWarmPolicy: KeepWarmPolicy) -> Bool {
+    private func hasReadyConnection(_ upstream: Upstream, _ policy: KeepWarmPolicy) -> Bool {
         let generation = upstream.security.generation
         return entry(of: upstream).idle.contains {
-            $0.canServe(generation: generation, now: loop.now &+ keepWarmPolicy.ahead)
+            $0.canServe(generation: generation, now: loop.now &+ policy.minRemainingLifetime)
         }
     }
 }
@@ -270,7 +267,7 @@ final class UpstreamConnections {
     var openCount = 0
 
     private var recentPeak = 0
-    private var peakBefore = 0
+    private var previousPeak = 0
     private var peakSince: UInt64 = 0
     /// Length of each of the two windows over which the peak is measured.
     private static let peakNanoseconds: UInt64 = 300_000_000_000
@@ -286,12 +283,12 @@ final class UpstreamConnections {
     /// The peak number of connections in use over the last five to ten minutes.
     func peak(now: UInt64) -> Int {
         rotate(now: now)
-        return max(recentPeak, peakBefore)
+        return max(recentPeak, previousPeak)
     }
 
     private func rotate(now: UInt64) {
         guard now &- peakSince >= Self.peakNanoseconds else { return }
-        peakBefore = now &- peakSince < 2 * Self.peakNanoseconds ? recentPeak : 0
+        previousPeak = now &- peakSince < 2 * Self.peakNanoseconds ? recentPeak : 0
         recentPeak = 0
         peakSince = now
     }
@@ -305,24 +302,24 @@ struct HandshakePacer {
     /// Number of handshakes that may start at once after an idle period.
     static let burst: UInt64 = 8
     /// Upper bound on the interval, in nanoseconds, so that a process suspended during a handshake does not stall afterwards.
-    static let longestInterval: UInt64 = 1_000_000_000
+    static let maxInterval: UInt64 = 1_000_000_000
 
     /// Nanoseconds between two handshakes.
     private(set) var interval: UInt64 = 10_000_000
-    private var turns = burst
+    private var tokens = burst
     private var refilledAt: UInt64 = 0
 
     /// - Parameter nanoseconds: the time that the loop spent computing a handshake.
     mutating func onHandshake(nanoseconds: UInt64) {
-        interval = max(1_000_000, (interval + min(nanoseconds &* 8, Self.longestInterval)) / 2)
+        interval = max(1_000_000, (interval + min(nanoseconds &* 8, Self.maxInterval)) / 2)
     }
 
     /// Takes a token if another handshake may start now.
-    mutating func takeTurn(now: UInt64) -> Bool {
-        let earned = (now &- refilledAt) / interval
-        if earned > 0 { (turns, refilledAt) = (min(turns + earned, Self.burst), now) }
-        guard turns > 0 else { return false }
-        turns -= 1
+    mutating func takeToken(now: UInt64) -> Bool {
+        let refill = (now &- refilledAt) / interval
+        if refill > 0 { (tokens, refilledAt) = (min(tokens + refill, Self.burst), now) }
+        guard tokens > 0 else { return false }
+        tokens -= 1
         return true
     }
 }
@@ -330,9 +327,9 @@ struct HandshakePacer {
 extension ConnectionPool {
     /// Waits until background work may acquire a connection: either one is idle or the pacer allows a new one.
     public func awaitTurn(for upstream: Upstream, deadline: UInt64) async throws(TransportError) {
-        while entry(of: upstream).idle.isEmpty, !pace.takeTurn(now: loop.now) {
+        while entry(of: upstream).idle.isEmpty, !pacer.takeToken(now: loop.now) {
             guard loop.now < deadline else { throw TransportError(.timedOut, "this node is busy with other handshakes") }
-            await Alarm(loop: loop).sleep(nanoseconds: min(pace.interval, 100_000_000))
+            await Alarm(loop: loop).sleep(nanoseconds: min(pacer.interval, 100_000_000))
         }
     }
 }

@@ -8,7 +8,7 @@ public protocol BodyForwarder: AnyObject {
     func forward(_ part: UnsafeRawBufferPointer) -> Forwarding
 }
 
-/// What became of bytes that were offered to a receiver without waiting.
+/// The result of offering bytes to a receiver without waiting.
 public enum Forwarding {
     case done
     /// The receiver took the bytes, but the task must wait until it has sent them.
@@ -42,7 +42,7 @@ public final class HTTPClientConnection {
     private var decoder = ChunkDecoder()
     /// Bytes at the front of the input that were returned to the caller. The next call consumes them.
     private var handedOut = 0
-    private var answered = false
+    private var hasFinalHead = false
     private var forwarder: (any BodyForwarder)?
     /// The input range of a chunk that the forwarder declined.
     private var declined: Range<Int>?
@@ -72,7 +72,7 @@ public final class HTTPClientConnection {
         self.isReused = isReused
         stream.hangUpAction = nil
         sawFirstByte = false
-        answered = false
+        hasFinalHead = false
         handedOut = 0
         declined = nil
         head.reset()
@@ -80,7 +80,7 @@ public final class HTTPClientConnection {
 
     /// Whether the response was fully read and the server allows keep-alive.
     var isReusable: Bool {
-        guard answered, head.keepAlive, case .complete = body, stream.input.count == handedOut else { return false }
+        guard hasFinalHead, head.keepAlive, case .complete = body, stream.input.count == handedOut else { return false }
         consumeHandedOut()
         stream.input.releaseBlock()
         return true
@@ -167,7 +167,7 @@ public final class HTTPClientConnection {
     ///
     /// - Returns: the status once the head has arrived and, for a successful event stream, the first body byte too; otherwise nil.
     public func firstByteNow() throws(TransportError) -> Int? {
-        while !answered {
+        while !hasFinalHead {
             if !stream.input.isEmpty, try parse() {
                 _ = try handleHead(false, false, false)
                 continue
@@ -203,7 +203,7 @@ public final class HTTPClientConnection {
     ) throws(TransportError) -> Int? {
         let status = head.status
         if status >= 200 {
-            answered = true
+            hasFinalHead = true
             startBody(toHead: toHead)
             return status
         }

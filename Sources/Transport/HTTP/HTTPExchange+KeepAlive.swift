@@ -1,14 +1,14 @@
 import Glibc
 
 /// Periodically signals to a client that its response is still pending.
-final class InterimTimer: TimerNode {
+final class KeepAliveTimer: TimerNode {
     /// Set only while keep-alives are wanted. A weak reference would slow down every retain and release of the exchange.
     var exchange: HTTPExchange?
     var interval: UInt64 = 0
     /// Response bytes sent as of the previous check.
     var sentBefore = 0
 
-    override func expired() { exchange?.interimIsDue() }
+    override func expired() { exchange?.sendKeepAlive() }
 }
 
 extension HTTPExchange {
@@ -16,8 +16,8 @@ extension HTTPExchange {
     /// §10.1) before the response, or a comment between the events of a stream. Stops when the response ends. Only for clients that accept
     /// interim responses, that is, other nodes.
     public func startKeepAlives(every interval: UInt64) {
-        let timer = interim ?? InterimTimer()
-        interim = timer
+        let timer = keepAliveTimer ?? KeepAliveTimer()
+        keepAliveTimer = timer
         timer.exchange = self
         timer.interval = interval
         timer.sentBefore = bytesSent
@@ -25,26 +25,28 @@ extension HTTPExchange {
     }
 
     func stopKeepAlives() {
-        guard let interim else { return }
-        worker.loop.disarm(interim)
-        interim.exchange = nil
+        guard let keepAliveTimer else { return }
+        worker.loop.disarm(keepAliveTimer)
+        keepAliveTimer.exchange = nil
     }
 
-    func interimIsDue() {
-        guard let interim, answer != .done, stream.isOpen else { return }
+    func sendKeepAlive() {
+        guard let keepAliveTimer, responseState != .done, stream.isOpen else { return }
         // Never interleave with a partial write. A slow reader still has data to read and needs no keep-alive.
-        if !stream.isWriting, stream.isSocketWritable, let keepAliveBytes = keepAliveBytes(sentBefore: interim.sentBefore) {
+        if !stream.isWriting, stream.isSocketWritable,
+            let keepAliveBytes = keepAliveBytes(sentBefore: keepAliveTimer.sentBefore)
+        {
             // Part of it may have been sent, so the stream is unusable.
             guard stream.sendNow(keepAliveBytes) else { return stream.fail(.connectionLost) }
         }
-        interim.sentBefore = bytesSent
-        worker.loop.arm(interim, at: worker.loop.now &+ interim.interval)
+        keepAliveTimer.sentBefore = bytesSent
+        worker.loop.arm(keepAliveTimer, at: worker.loop.now &+ keepAliveTimer.interval)
     }
 
     /// The keep-alive that can be sent now, if any.
     private func keepAliveBytes(sentBefore: Int) -> StaticString? {
         // The response head may be in the output buffer, but none of it has been sent.
-        if answer != .body || (bytesSent == 0 && !stream.output.isEmpty) { return Self.processing }
+        if responseState != .body || (bytesSent == 0 && !stream.output.isEmpty) { return Self.processing }
         guard respondsWithEvents, isChunked, stream.output.isEmpty, bytesSent == sentBefore else { return nil }
         return Self.comment
     }
@@ -54,7 +56,7 @@ extension HTTPExchange {
 
     /// Sends one interim response now.
     public func sendInterim() async throws(TransportError) {
-        precondition(answer == .none, "an interim response must precede the final response")
+        precondition(responseState == .none, "an interim response must precede the final response")
         stream.output.append(Self.processing)
         try await stream.flush()
     }

@@ -13,20 +13,20 @@ public final class HTTPExchange {
 
     // Request body. Offsets are relative to the start of the stream's input.
     var body = BodyProgress()
-    var budgetTaken = 0
+    var reservedBytes = 0
 
     // Response.
-    enum Answer { case none, head, body, done }
-    var answer = Answer.none
+    enum ResponseState { case none, head, body, done }
+    var responseState = ResponseState.none
     var isChunked = false
     var omitsBody = false
-    var lengthLeft = 0
+    var remainingLength = 0
     /// Whether the response is an event stream written in whole events, so that comments can be inserted between them.
     public var respondsWithEvents = false
     /// Per-connection state of a higher layer, preserved across requests.
     public var attachment: AnyObject?
     /// The keep-alive timer; created on first use.
-    var interim: InterimTimer?
+    var keepAliveTimer: KeepAliveTimer?
     /// Whether responses on this connection have a `Date` header. Other nodes do not read it.
     public var sendsDate = true
     /// Whether the connection closes after this response.
@@ -36,7 +36,7 @@ public final class HTTPExchange {
     /// Response body bytes sent.
     public internal(set) var bytesSent = 0
     /// Whether the response head is committed, so that only its body can follow.
-    public var isHeadCommitted: Bool { answer == .body || answer == .done }
+    public var isHeadCommitted: Bool { responseState == .body || responseState == .done }
     /// Monotonic nanoseconds when the head was complete.
     public internal(set) var startedAt: UInt64 = 0
 
@@ -55,10 +55,10 @@ public final class HTTPExchange {
         request.head.reset()
         body = BodyProgress()
         request.detachedHead = nil
-        answer = .none
+        responseState = .none
         isChunked = false
         omitsBody = false
-        lengthLeft = 0
+        remainingLength = 0
         status = 0
         bytesSent = 0
         respondsWithEvents = false
@@ -151,7 +151,7 @@ struct BodyProgress {
     enum Framing { case unknown, length(Int), chunked }
     var framing = Framing.unknown
     /// End of the buffered, decoded bytes, which start right after the head.
-    var heldEnd = 0
+    var decodedEnd = 0
     /// Where bytes not yet decoded begin.
     var rawStart = 0
     var isComplete = false
@@ -167,7 +167,7 @@ extension HTTPExchange {
 
     private func prepareBody() {
         guard case .unknown = body.framing else { return }
-        body.heldEnd = request.head.length
+        body.decodedEnd = request.head.length
         body.rawStart = request.head.length
         if request.head.isChunked {
             body.framing = .chunked
@@ -197,13 +197,13 @@ extension HTTPExchange {
             guard length <= limit else { throw tooLarge(limit) }
             try takeBudget(length)
             guard stream.input.count >= request.head.length + length else { return nil }
-            body.heldEnd = request.head.length + length
-            body.rawStart = body.heldEnd
+            body.decodedEnd = request.head.length + length
+            body.rawStart = body.decodedEnd
             body.isComplete = true
         } else {
-            try decodeHeld(limit: limit)
+            try decodeBuffered(limit: limit)
         }
-        return body.isComplete ? request.head.length..<body.heldEnd : nil
+        return body.isComplete ? request.head.length..<body.decodedEnd : nil
     }
 
     private func decode(_ bytes: UnsafeRawBufferPointer) throws(HTTPSyntaxError) -> ChunkDecoder.Step {
@@ -216,18 +216,18 @@ extension HTTPExchange {
     }
 
     /// Decodes the received chunks and compacts their data right after the head.
-    private func decodeHeld(limit: Int) throws(HTTPSyntaxError) {
+    private func decodeBuffered(limit: Int) throws(HTTPSyntaxError) {
         while !body.isComplete, body.rawStart < stream.input.count {
             let raw = stream.input.readable
             let step = try decode(UnsafeRawBufferPointer(rebasing: raw[body.rawStart...]))
             if !step.data.isEmpty {
-                guard body.heldEnd - request.head.length + step.data.count <= limit else { throw tooLarge(limit) }
-                try takeBudget(body.heldEnd - request.head.length + step.data.count)
+                guard body.decodedEnd - request.head.length + step.data.count <= limit else { throw tooLarge(limit) }
+                try takeBudget(body.decodedEnd - request.head.length + step.data.count)
                 let bytes = stream.input.mutableReadable
                 if let base = bytes.baseAddress {
-                    memmove(base + body.heldEnd, base + body.rawStart + step.data.lowerBound, step.data.count)
+                    memmove(base + body.decodedEnd, base + body.rawStart + step.data.lowerBound, step.data.count)
                 }
-                body.heldEnd += step.data.count
+                body.decodedEnd += step.data.count
             }
             body.rawStart += step.consumed
             body.isComplete = step.finished
@@ -244,7 +244,7 @@ extension HTTPExchange {
             prepareBody()
             request.detachedHead = Array(stream.input.readable[..<request.head.length])
             stream.input.consume(request.head.length)
-            body.heldEnd = 0
+            body.decodedEnd = 0
             body.rawStart = 0
         }
         stream.input.consume(body.rawStart)
@@ -254,11 +254,11 @@ extension HTTPExchange {
             switch body.framing {
             case .length(let left):
                 let taken = min(left, stream.input.count)
-                body.heldEnd += taken
+                body.decodedEnd += taken
                 body.rawStart = taken
                 body.framing = .length(left - taken)
                 body.isComplete = left == taken
-                guard body.heldEnd <= limit else { throw tooLarge(limit) }
+                guard body.decodedEnd <= limit else { throw tooLarge(limit) }
                 return UnsafeRawBufferPointer(rebasing: stream.input.readable[..<taken])
             default:
                 let step = try decode(stream.input.readable)
@@ -268,8 +268,8 @@ extension HTTPExchange {
                     continue
                 }
                 body.rawStart = step.consumed
-                body.heldEnd += step.data.count
-                guard body.heldEnd <= limit else { throw tooLarge(limit) }
+                body.decodedEnd += step.data.count
+                guard body.decodedEnd <= limit else { throw tooLarge(limit) }
                 return UnsafeRawBufferPointer(rebasing: stream.input.readable[step.data])
             }
         }
@@ -279,7 +279,7 @@ extension HTTPExchange {
     /// Reads more from the client, first sending `100 Continue` if the client expects it.
     private func receive(_ wanted: Int, timeout: UInt64? = nil) async throws(HTTPSyntaxError) {
         do throws(TransportError) {
-            if request.head.expectsContinue, !body.sentContinue, answer == .none {
+            if request.head.expectsContinue, !body.sentContinue, responseState == .none {
                 body.sentContinue = true
                 stream.output.append("HTTP/1.1 100 Continue\r\n\r\n")
                 try await stream.flush()
@@ -302,29 +302,29 @@ extension HTTPExchange {
     /// Reserves memory from the body budget. Bodies that fit in the connection's buffer are not counted.
     private func takeBudget(_ length: Int) throws(HTTPSyntaxError) {
         let wanted = length > 65_536 ? (length + 65_535) / 65_536 * 65_536 : 0
-        guard wanted > budgetTaken else { return }
-        guard service.bodyBudget.take(wanted - budgetTaken) else {
+        guard wanted > reservedBytes else { return }
+        guard service.bodyBudget.take(wanted - reservedBytes) else {
             throw HTTPSyntaxError(
                 status: 503, reason: "this node is buffering too many large request bodies; try again soon")
         }
-        budgetTaken = wanted
+        reservedBytes = wanted
     }
 
     func releaseBudget() {
-        guard budgetTaken > 0 else { return }
-        service.bodyBudget.release(budgetTaken)
-        budgetTaken = 0
+        guard reservedBytes > 0 else { return }
+        service.bodyBudget.release(reservedBytes)
+        reservedBytes = 0
     }
 
     /// An unread body up to this size is drained after the response, so that the connection can be reused.
-    private static let drainedBytes = 65_536
+    private static let maxDrainBytes = 65_536
 
     /// Whether the rest of the request body can be drained. If not, the connection must close.
     var canDrain: Bool {
         prepareBody()
         if body.isComplete { return true }
         guard !body.isBroken, request.detachedHead == nil, case .length(let length) = body.framing else { return false }
-        return length <= Self.drainedBytes && (!request.head.expectsContinue || body.sentContinue)
+        return length <= Self.maxDrainBytes && (!request.head.expectsContinue || body.sentContinue)
     }
 
     enum Finish { case next, close, closeLingering }
@@ -334,21 +334,21 @@ extension HTTPExchange {
     func finish() async -> Finish {
         releaseBudget()
         stopKeepAlives()
-        guard stream.isOpen, answer == .done, body.isComplete else { return await finishIncomplete() }
+        guard stream.isOpen, responseState == .done, body.isComplete else { return await finishIncomplete() }
         return skipRequest()
     }
 
     @inline(never)
     private func finishIncomplete() async -> Finish {
         guard stream.isOpen else { return .close }
-        if answer == .none {
+        if responseState == .none {
             closesAfter = true
             await respond(status: 500, contentType: "text/plain", body: "the handler produced no response\n")
         }
-        guard answer == .done else { return .close }
+        guard responseState == .done else { return .close }
         prepareBody()
         if !body.isComplete {
-            guard !closesAfter, canDrain, (try? await readBody(limit: Self.drainedBytes)) != nil else {
+            guard !closesAfter, canDrain, (try? await readBody(limit: Self.maxDrainBytes)) != nil else {
                 return .closeLingering
             }
         }
@@ -370,7 +370,7 @@ extension HTTPExchange {
     /// - Parameter deadline: monotonic nanoseconds.
     /// - Throws: if the client disconnected or did not wait for the response. The connection is then closed.
     public func switchToRaw(deadline: UInt64) async throws(TransportError) -> OwnedSocket {
-        precondition(answer == .none, "an exchange has one response")
+        precondition(responseState == .none, "an exchange has one response")
         do throws(TransportError) {
             guard request.head.contentLength ?? 0 == 0, !request.head.isChunked, stream.input.count == request.head.length
             else {
@@ -378,7 +378,7 @@ extension HTTPExchange {
             }
             stream.input.consume(request.head.length)
             status = 101
-            answer = .done
+            responseState = .done
             closesAfter = true
             stream.output.append("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: meshnode-raw\r\n\r\n")
             try await stream.flush()

@@ -152,9 +152,9 @@ public enum ResponseFraming: Sendable {
 extension HTTPExchange {
     /// Starts a response with the status line and `Date`. Follow with calls to `field`, then `endFields`.
     public func startResponse(_ status: Int) {
-        precondition(answer == .none, "an exchange has one response")
+        precondition(responseState == .none, "an exchange has one response")
         self.status = status
-        answer = .head
+        responseState = .head
         omitsBody = request.head.method == .head
         stream.output.append("HTTP/1.1 ")
         stream.output.append(decimal: status)
@@ -205,23 +205,23 @@ extension HTTPExchange {
 
     /// Discards a response that has not been sent, so that another can replace it.
     public func retractResponse() {
-        precondition(answer == .head, "only a response whose head is open can be retracted")
+        precondition(responseState == .head, "only a response whose head is open can be retracted")
         stream.output.removeAll()
-        answer = .none
+        responseState = .none
         status = 0
     }
 
     /// Ends the head without sending it. The first `write` or `finishResponse` sends it.
     public func endFields(_ framing: ResponseFraming) {
-        precondition(answer == .head, "the response head is not open")
+        precondition(responseState == .head, "the response head is not open")
         let hasNoBody = status == 204 || status == 304 || status < 200
         if !request.head.keepAlive || !canDrain { closesAfter = true }
         switch framing {
         case .length(let length):
-            lengthLeft = length
+            remainingLength = length
             if !hasNoBody { field("Content-Length", length) }
         case .streamed:
-            lengthLeft = -1
+            remainingLength = -1
             if request.head.minorVersion == 0 {
                 closesAfter = true
             } else if !omitsBody, !hasNoBody {
@@ -236,7 +236,7 @@ extension HTTPExchange {
         }
         stream.output.append("\r\n")
         if hasNoBody { omitsBody = true }
-        answer = .body
+        responseState = .body
     }
 
     /// Sends the head and what was written so far.
@@ -246,7 +246,7 @@ extension HTTPExchange {
 
     /// Sends a body chunk immediately. Applies backpressure by returning only once the kernel has accepted it.
     public func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
-        if bytes.count <= Self.copiedBytes || omitsBody {
+        if bytes.count <= Self.maxCopiedBytes || omitsBody {
             append(bytes)
         } else {
             beginPiece(bytes.count)
@@ -257,7 +257,7 @@ extension HTTPExchange {
     }
 
     /// Chunks up to this size are copied to the output buffer; larger ones are sent in place.
-    private static let copiedBytes = 16_384
+    private static let maxCopiedBytes = 16_384
 
     /// Sends a body chunk without waiting.
     ///
@@ -290,14 +290,14 @@ extension HTTPExchange {
     }
 
     private func beginPiece(_ count: Int) {
-        precondition(answer == .body, "the response body is not open")
+        precondition(responseState == .body, "the response body is not open")
         bytesSent += count
         if isChunked {
             stream.output.append(hexadecimal: count)
             stream.output.append("\r\n")
-        } else if lengthLeft >= 0 {
-            precondition(count <= lengthLeft, "more body than announced")
-            lengthLeft -= count
+        } else if remainingLength >= 0 {
+            precondition(count <= remainingLength, "more body than announced")
+            remainingLength -= count
         }
     }
 
@@ -307,19 +307,19 @@ extension HTTPExchange {
 
     /// Ends the body and flushes it. If a body is left unfinished, the connection closes so that the client sees the truncation.
     public func finishResponse() async throws(TransportError) {
-        precondition(answer == .body, "the response body is not open")
+        precondition(responseState == .body, "the response body is not open")
         if isChunked { stream.output.append("0\r\n\r\n") }
         try await stream.flush()
-        if lengthLeft <= 0 || omitsBody { answer = .done }
+        if remainingLength <= 0 || omitsBody { responseState = .done }
     }
 
     public func finishNow(body: UnsafeRawBufferPointer) -> Forwarding {
-        guard body.count <= Self.copiedBytes, body.count == lengthLeft else { return .declined }
+        guard body.count <= Self.maxCopiedBytes, body.count == remainingLength else { return .declined }
         append(body)
         // Reading the next request completes the flush, so that must be what comes next.
         let awaitsRequest = !closesAfter && self.body.isComplete && stream.input.count == self.body.rawStart
         guard awaitsRequest && stream.flushSoon() || flushNow() else { return .blocked }
-        answer = .done
+        responseState = .done
         return .done
     }
 
@@ -350,9 +350,9 @@ extension HTTPExchange {
     ///
     /// - Parameter status: defaults to 200, or 204 for an empty body.
     public func respondTersely(_ body: [UInt8], status: Int? = nil) async {
-        precondition(answer == .none, "an exchange has one response")
+        precondition(responseState == .none, "an exchange has one response")
         self.status = status ?? (body.isEmpty ? 204 : 200)
-        answer = .head
+        responseState = .head
         omitsBody = request.head.method == .head
         stream.output.append("HTTP/1.1 ")
         stream.output.append(decimal: self.status)

@@ -58,36 +58,36 @@ public final class HTTPService: Sendable {
     }
 
     /// An admitted connection's slot in the connection limits.
-    struct Place: Sendable {
+    struct Slot: Sendable {
         /// The source network that the connection counts toward; nil if it is exempt.
         fileprivate var network: UInt64?
     }
 
     /// - Parameter address: nil for a connection that did not arrive through a listener.
     /// - Returns: nil if a limit is reached; the connection is then closed immediately.
-    func admitConnection(from address: SocketAddress? = nil) -> Place? {
+    func admitConnection(from address: SocketAddress? = nil) -> Slot? {
         let maxConnections = maximumConnections.value
         guard connections.add(1, ordering: .relaxed).newValue <= maxConnections else { return refuseConnection() }
-        guard let address, !address.isLoopback, !isShared(address) else { return Place() }
+        guard let address, !address.isLoopback, !isShared(address) else { return Slot() }
         let network = address.network
-        let isWithin = networks.withLock { networks in
+        let isWithinLimit = networks.withLock { networks in
             let count = networks[network, default: 0] + 1
             guard count <= max(1, maxConnections / 4) else { return false }
             networks[network] = count
             return true
         }
-        return isWithin ? Place(network: network) : refuseConnection()
+        return isWithinLimit ? Slot(network: network) : refuseConnection()
     }
 
-    private func refuseConnection() -> Place? {
+    private func refuseConnection() -> Slot? {
         connections.subtract(1, ordering: .relaxed)
         refusedConnections.add(1, ordering: .relaxed)
         return nil
     }
 
-    func connectionEnded(_ place: Place) {
+    func connectionEnded(_ slot: Slot) {
         connections.subtract(1, ordering: .relaxed)
-        guard let network = place.network else { return }
+        guard let network = slot.network else { return }
         networks.withLock { networks in
             let count = networks[network, default: 0] - 1
             networks[network] = count > 0 ? count : nil

@@ -224,11 +224,11 @@ func systemMessage(_ code: Int32 = mesh_errno()) -> String {
 protocol AuthenticatedConnection: AnyObject {
     var peerIdentity: (any Sendable)? { get }
     /// Aborts the connection for all its users, including work done on the peer's behalf.
-    func giveUp(_ error: TransportError)
+    func abort(_ error: TransportError)
 }
 
 extension Stream: AuthenticatedConnection {
-    func giveUp(_ error: TransportError) { fail(error) }
+    func abort(_ error: TransportError) { fail(error) }
 }
 
 extension Loop {
@@ -237,7 +237,7 @@ extension Loop {
         assertCurrent()
         var ended = 0
         for connection in Array(authenticatedConnections.values) where connection.peerIdentity.map(peer) == true {
-            connection.giveUp(error)
+            connection.abort(error)
             ended += 1
         }
         return ended

@@ -7,7 +7,7 @@ public final class OneShotWaiter: Sendable {
     public enum Outcome: Sendable { case granted, timedOut, clientGone }
 
     private enum Phase {
-        case fresh
+        case idle
         case waiting(UnsafeContinuation<Outcome, Never>)
         case ended(Outcome)
     }
@@ -21,7 +21,7 @@ public final class OneShotWaiter: Sendable {
         override func expired() { _ = owner.end(.timedOut) }
     }
 
-    private let phase = Locked(Phase.fresh)
+    private let phase = Locked(Phase.idle)
 
     public init() {}
 
@@ -52,10 +52,10 @@ public final class OneShotWaiter: Sendable {
     }
 
     private func end(_ outcome: Outcome) -> Bool {
-        let (first, waiter): (Bool, UnsafeContinuation<Outcome, Never>?) = phase.withLock {
+        let (isFirst, waiter): (Bool, UnsafeContinuation<Outcome, Never>?) = phase.withLock {
             switch $0 {
             case .ended: return (false, nil)
-            case .fresh:
+            case .idle:
                 $0 = .ended(outcome)
                 return (true, nil)
             case .waiting(let continuation):
@@ -64,6 +64,6 @@ public final class OneShotWaiter: Sendable {
             }
         }
         waiter?.resume(returning: outcome)
-        return first
+        return isFirst
     }
 }

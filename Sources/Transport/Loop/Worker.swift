@@ -26,9 +26,9 @@ public final class WorkerContext {
     public func attachment<Value: AnyObject>(_ type: Value.Type, _ make: () -> Value) -> Value {
         let key = ObjectIdentifier(type)
         for entry in attachments where entry.type == key { return unsafeDowncast(entry.object, to: Value.self) }
-        let made = make()
-        attachments.append((key, made))
-        return made
+        let value = make()
+        attachments.append((key, value))
+        return value
     }
 }
 
@@ -74,9 +74,9 @@ public actor Worker {
     /// Accepts connections from a socket and serves HTTP on each.
     public func serve(_ socket: ListeningSocket, _ service: HTTPService) {
         if draining { return }
-        let own = socket.shared ? fcntl(socket.descriptors[0], F_DUPFD_CLOEXEC, 0) : socket.descriptors[context.index]
-        let acceptor = Acceptor(descriptor: own, isShared: socket.shared, loop: loop) { descriptor in
-            self.assumeIsolated { $0.accepted(descriptor, service) }
+        let descriptor = socket.shared ? fcntl(socket.descriptors[0], F_DUPFD_CLOEXEC, 0) : socket.descriptors[context.index]
+        let acceptor = Acceptor(descriptor: descriptor, isShared: socket.shared, loop: loop) { connection in
+            self.assumeIsolated { $0.accepted(connection, service) }
         }
         acceptors.append(acceptor)
         acceptor.start()
@@ -84,11 +84,11 @@ public actor Worker {
 
     private func accepted(_ descriptor: Int32, _ service: HTTPService) {
         let address = SocketAddress.of(descriptor, remote: true)
-        guard makeRoom(for: descriptor, from: address, service), let place = service.admitConnection(from: address) else {
+        guard makeRoom(for: descriptor, from: address, service), let slot = service.admitConnection(from: address) else {
             Glibc.close(descriptor)
             return
         }
-        Task(executorPreference: loop) { await self.serveConnection(descriptor, place, service) }
+        Task(executorPreference: loop) { await self.serveConnection(descriptor, slot, service) }
     }
 
     /// When descriptors are scarce, closes the longest-idle client connections. If there are none, only loopback clients are admitted.
@@ -103,8 +103,8 @@ public actor Worker {
         return (closed > 0 || address?.isLoopback == true) && Descriptors.allowsIncoming(descriptor)
     }
 
-    private func serveConnection(_ descriptor: Int32, _ place: HTTPService.Place, _ service: HTTPService) async {
-        defer { service.connectionEnded(place) }
+    private func serveConnection(_ descriptor: Int32, _ slot: HTTPService.Slot, _ service: HTTPService) async {
+        defer { service.connectionEnded(slot) }
         guard let stream = Stream(descriptor: descriptor, loop: loop) else { return }
         await serveConnection(over: stream, service)
     }
@@ -115,28 +115,9 @@ public actor Worker {
     }
 
     private func take(_ socket: OwnedSocket, _ service: HTTPService) async {
-        guard let place = service.admitConnection() else { return }
-        defer { service.connectionEnded(place) }
+        guard let slot = service.admitConnection() else { return }
+        defer { service.connectionEnded(slot) }
         guard let stream = socket.stream(on: loop) else { return }
-        await serveConnection(over: stream, service)
-    }
-
-    /// Dials `address` and serves HTTP on that reverse connection, for sites that only allow outbound connections. Returns when it closes.
-    ///
-    /// - Parameter tls: the dialing side's TLS context. Its handshake comes first, so `service` should have no TLS of its own.
-    public func serve(
-        dialling address: SocketAddress, tls: TLSContext? = nil, serverName: String? = nil, deadline: UInt64,
-        _ service: HTTPService
-    ) async throws(TransportError) {
-        let stream = try await connect(loop, to: address, deadline: deadline)
-        if let tls {
-            do throws(TransportError) {
-                try await stream.startTLS(tls, serverName: serverName, deadline: deadline)
-            } catch {
-                stream.close()
-                throw error
-            }
-        }
         await serveConnection(over: stream, service)
     }
 
@@ -154,9 +135,9 @@ public actor Worker {
     @discardableResult
     public func drain() -> Bool {
         draining = true
-        let hadWaiting = acceptors.reduce(false) { $1.close() || $0 }
+        let hadQueued = acceptors.reduce(false) { $1.close() || $0 }
         acceptors.removeAll()
-        return connections.values.reduce(hadWaiting) { $1.drain() || $0 }
+        return connections.values.reduce(hadQueued) { $1.drain() || $0 }
     }
 
     /// Closes every inbound and outbound connection on this loop whose peer is no longer trusted. Pending operations fail immediately with
@@ -182,4 +163,37 @@ public actor Worker {
 
     /// Connections that still serve a request.
     public var openConnections: Int { connections.count }
+}
+
+/// Runs `body` on a new detached thread.
+///
+/// - Returns: false if no thread could be created; `body` does not run then.
+@discardableResult
+public func startThread(name: String, stackBytes: Int = 1 << 20, _ body: @escaping @Sendable () -> Void) -> Bool {
+    final class Box {
+        let body: @Sendable () -> Void
+        init(_ body: @escaping @Sendable () -> Void) { self.body = body }
+    }
+    var attributes = pthread_attr_t()
+    pthread_attr_init(&attributes)
+    pthread_attr_setstacksize(&attributes, stackBytes)
+    pthread_attr_setdetachstate(&attributes, Int32(PTHREAD_CREATE_DETACHED))
+    defer { pthread_attr_destroy(&attributes) }
+    var thread = pthread_t()
+    let box = Unmanaged.passRetained(Box(body))
+    let started = pthread_create(
+        &thread, &attributes,
+        { raw in
+            if let raw { Unmanaged<Box>.fromOpaque(raw).takeRetainedValue().body() }
+            return nil
+        }, box.toOpaque())
+    if started != 0 { box.release() }
+    return started == 0
+}
+
+/// Runs blocking work on its own thread; nil if no thread could be created.
+public func onThread<Value: Sendable>(_ body: @escaping @Sendable () -> Value) async -> Value? {
+    await withCheckedContinuation { continuation in
+        if !startThread(name: "blocking", { continuation.resume(returning: body()) }) { continuation.resume(returning: nil) }
+    }
 }

@@ -134,23 +134,23 @@ final class Acceptor: Source {
         isOpen = false
         if let pause { loop.disarm(pause) }
         loop.remove(self)
-        var waiting: [Int32] = []
+        var queued: [Int32] = []
         if !isShared {
             mesh_drop_incoming(descriptor)
-            while case let connection = mesh_accept4(descriptor), connection >= 0 { waiting.append(connection) }
+            while case let connection = mesh_accept4(descriptor), connection >= 0 { queued.append(connection) }
         }
         Glibc.close(descriptor)
-        for connection in waiting { accepted(connection) }
-        return !waiting.isEmpty
+        for connection in queued { accepted(connection) }
+        return !queued.isEmpty
     }
 
     private final class Pause: TimerNode {
-        let over: () -> Void
-        init(over: @escaping () -> Void) {
-            self.over = over
+        let resume: () -> Void
+        init(resume: @escaping () -> Void) {
+            self.resume = resume
             super.init()
         }
-        override func expired() { over() }
+        override func expired() { resume() }
     }
 }
 
@@ -158,15 +158,15 @@ final class Acceptor: Source {
 ///
 /// The kernel assigns the lowest free number, so a new descriptor's number is a lower bound on how many are open. No counting is needed.
 public enum Descriptors {
-    private static let allowed = Atomic<Int>(Int(Int32.max))
+    private static let maxOpen = Atomic<Int>(Int(Int32.max))
 
     /// Maximum number of open descriptors.
-    public static var limit: Int { allowed.load(ordering: .relaxed) }
+    public static var limit: Int { maxOpen.load(ordering: .relaxed) }
 
     /// Raises the soft limit to the hard limit, up to about a million, and enables the reserve.
     public static func raiseLimit() {
         mesh_raise_descriptor_limit(1 << 20)
-        allowed.store(Int(min(mesh_descriptor_limit(), 1 << 30)), ordering: .relaxed)
+        maxOpen.store(Int(min(mesh_descriptor_limit(), 1 << 30)), ordering: .relaxed)
     }
 
     /// Whether descriptors are so scarce that a new client must evict an idle one.

@@ -15,8 +15,8 @@ public final class Resolver: Sendable {
 
     public static let shared = Resolver(lookUp: systemAddresses)
 
-    static let maximumThreads = 8
-    static let maximumNames = 4096
+    static let maxThreads = 8
+    static let maxNames = 4096
     /// Nanoseconds to wait for fresh addresses when stale ones are available.
     private static let refreshWait: UInt64 = 250_000_000
 
@@ -55,33 +55,33 @@ public final class Resolver: Sendable {
         -> [SocketAddress]
     {
         if let literal = SocketAddress(literal: target.host, port: target.port) { return [literal] }
-        let (host, wakeUp) = (target.host, OneShotWaiter())
+        let (host, waiter) = (target.host, OneShotWaiter())
         var outcome = OneShotWaiter.Outcome.granted
-        if let until = try enqueue(host, wakeUp, now: client.loop.now).get() {
-            outcome = await wakeUp.wait(for: client, deadline: min(until, deadline))
+        if let until = try enqueue(host, waiter, now: client.loop.now).get() {
+            outcome = await waiter.wait(for: client, deadline: min(until, deadline))
         }
         let found = state.withLock { state in
-            state.entries[host]?.waiters[ObjectIdentifier(wakeUp)] = nil
+            state.entries[host]?.waiters[ObjectIdentifier(waiter)] = nil
             return state.entries[host]?.addresses ?? []
         }
         if let reason = client.reason { throw reason }
         guard !found.isEmpty else {
-            let why = outcome == .timedOut ? ": the name server did not answer in time" : ""
-            throw TransportError(.unknownHost, "no address is known for host \(host)\(why)")
+            let detail = outcome == .timedOut ? ": the name server did not answer in time" : ""
+            throw TransportError(.unknownHost, "no address is known for host \(host)\(detail)")
         }
         return found.map { SocketAddress(bytes: $0, port: target.port) }
     }
 
     /// - Returns: the deadline for waiting on the lookup; nil if the cache has the result.
-    private func enqueue(_ host: String, _ wakeUp: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
+    private func enqueue(_ host: String, _ waiter: OneShotWaiter, now: UInt64) -> Result<UInt64?, TransportError> {
         state.withLock { state in
             if let entry = state.entries[host], entry.expires > now { return .success(nil) }
             if state.entries[host]?.requestedAt == nil {
-                if state.entries.count >= Self.maximumNames {
+                if state.entries.count >= Self.maxNames {
                     state.entries = state.entries.filter { $0.value.requestedAt != nil }
                 }
-                if state.threads < Self.maximumThreads, start({ self.work() }) { state.threads += 1 }
-                guard state.threads > 0, state.entries.count < Self.maximumNames else {
+                if state.threads < Self.maxThreads, start({ self.work() }) { state.threads += 1 }
+                guard state.threads > 0, state.entries.count < Self.maxNames else {
                     let isKnown = state.entries[host]?.addresses.isEmpty == false
                     return isKnown
                         ? .success(nil) : .failure(TransportError(.system, "no thread is free to look up \(host)"))
@@ -89,7 +89,7 @@ public final class Resolver: Sendable {
                 state.entries[host, default: Entry()].requestedAt = now
                 state.queue.append(host)
             }
-            state.entries[host]?.waiters[ObjectIdentifier(wakeUp)] = wakeUp
+            state.entries[host]?.waiters[ObjectIdentifier(waiter)] = waiter
             guard let entry = state.entries[host], !entry.addresses.isEmpty else { return .success(.max) }
             return .success((entry.requestedAt ?? now) + Self.refreshWait)
         }

@@ -30,9 +30,9 @@ public struct ChatChunk: Sendable {
 
     /// - Throws: if the data is not a JSON object or a scanned field has the wrong type.
     public static func scan(_ data: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> ChatChunk {
-        var top = Top(bytes: data)
-        try JSONScanner.object(data, visitor: &top)
-        return top.chunk
+        var fields = ChunkFields(bytes: data)
+        try JSONScanner.object(data, visitor: &fields)
+        return fields.chunk
     }
 }
 
@@ -42,11 +42,9 @@ private func isText(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>, _ text
         && bytes[range].elementsEqual(UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
 }
 
-private struct Top: JSONFieldVisitor {
+private struct ChunkFields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var chunk = ChatChunk()
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         if kind == .null { return }
@@ -63,7 +61,7 @@ private struct Top: JSONFieldVisitor {
         case 7:
             if isText(bytes, key, "created") { chunk.created = value }
             if isText(bytes, key, "choices"), kind == .array {
-                var choice = Choice(bytes: bytes, chunk: chunk)
+                var choice = ChoiceFields(bytes: bytes, chunk: chunk)
                 try JSONScanner.array(bytes, in: value) { (range, kind) throws(JSONSyntaxError) in
                     choice.chunk.choices += 1
                     guard kind == .object, choice.chunk.choices == 1 else {
@@ -79,14 +77,9 @@ private struct Top: JSONFieldVisitor {
     }
 }
 
-private struct Choice: JSONFieldVisitor {
+private struct ChoiceFields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var chunk: ChatChunk
-
-    init(bytes: UnsafeRawBufferPointer, chunk: ChatChunk) {
-        self.bytes = bytes
-        self.chunk = chunk
-    }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         if kind == .null { return }
@@ -96,7 +89,7 @@ private struct Choice: JSONFieldVisitor {
             chunk.finishReason = value
         } else if isText(bytes, key, "delta"), kind == .object {
             chunk.delta = value
-            var delta = Delta(bytes: bytes, chunk: chunk)
+            var delta = DeltaFields(bytes: bytes, chunk: chunk)
             try JSONScanner.object(bytes, in: value, visitor: &delta)
             chunk = delta.chunk
         } else if isText(bytes, key, "logprobs") || isText(bytes, key, "text") || isText(bytes, key, "message") {
@@ -105,14 +98,9 @@ private struct Choice: JSONFieldVisitor {
     }
 }
 
-private struct Delta: JSONFieldVisitor {
+private struct DeltaFields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var chunk: ChatChunk
-
-    init(bytes: UnsafeRawBufferPointer, chunk: ChatChunk) {
-        self.bytes = bytes
-        self.chunk = chunk
-    }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         if kind == .null { return }
@@ -129,8 +117,6 @@ private struct Delta: JSONFieldVisitor {
 private struct UsageFields: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var usage = ChatChunk.Usage()
-
-    init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind == .number else { return }

@@ -12,11 +12,11 @@ public struct ChunkDecoder: Sendable {
     }
 
     /// Bytes of chunk extensions allowed in one body.
-    public static let extensionBytesLimit = 16_384
+    public static let maxExtensionBytes = 16_384
     /// Bytes of trailer fields allowed.
-    public static let trailerBytesLimit = 8_192
+    public static let maxTrailerBytes = 8_192
     /// More digits could overflow; fifteen already allow an exabyte.
-    static let sizeDigitsLimit = 15
+    static let maxSizeDigits = 15
 
     enum State: UInt8 {
         case size, extensionStart, extensionText, sizeLF, data, dataCR, dataLF
@@ -63,7 +63,7 @@ public struct ChunkDecoder: Sendable {
         switch state {
         case .size:
             if let digit = ByteClass.hexDigit(byte) {
-                guard digits < Self.sizeDigitsLimit else {
+                guard digits < Self.maxSizeDigits else {
                     throw bad("a chunk size of more than fifteen digits (RFC 9112 §7.1)")
                 }
                 digits &+= 1
@@ -94,7 +94,7 @@ public struct ChunkDecoder: Sendable {
 
     private mutating func extensionByte(_ byte: UInt8) throws(HTTPSyntaxError) {
         extensionBytes &+= 1
-        guard extensionBytes <= Self.extensionBytesLimit else { throw bad("too many bytes of chunk extensions") }
+        guard extensionBytes <= Self.maxExtensionBytes else { throw bad("too many bytes of chunk extensions") }
         if state == .extensionStart {
             // Whitespace may precede the name (RFC 9112 §7.1.1), but the name is required.
             if byte == 32 || byte == 9 { return }
@@ -113,7 +113,7 @@ public struct ChunkDecoder: Sendable {
             return
         }
         trailerBytes &+= 1
-        guard trailerBytes <= Self.trailerBytesLimit else { throw bad("the trailers are too large", status: 431) }
+        guard trailerBytes <= Self.maxTrailerBytes else { throw bad("the trailers are too large", status: 431) }
         switch state {
         case .trailerStart:
             guard ByteClass.isToken(byte) else { throw bad("a trailer that does not begin with a name (RFC 9112 §7.1.2)") }

@@ -1,6 +1,3 @@
-import CLinux
-import Glibc
-
 /// A streaming multipart form parser (RFC 7578) for bodies that are not buffered. Feed it with `add` and read events with `next`.
 public struct FormReader {
     public enum Event: Equatable, Sendable {
@@ -19,7 +16,7 @@ public struct FormReader {
     /// The part delimiter: CRLF followed by the boundary.
     private let delimiter: [UInt8]
     /// Starts with CRLF so that the first boundary can be at the very start of the body.
-    private var held: [UInt8] = [13, 10]
+    private var buffer: [UInt8] = [13, 10]
     private var at = 0
     private var state = ParseState.preamble
     private var parts = 0
@@ -28,9 +25,9 @@ public struct FormReader {
     public init(boundary: String) { delimiter = Array("\r\n--\(boundary)".utf8) }
 
     public mutating func add(_ bytes: UnsafeRawBufferPointer) {
-        held.removeFirst(at)
+        buffer.removeFirst(at)
         at = 0
-        held.append(contentsOf: bytes)
+        buffer.append(contentsOf: bytes)
     }
 
     /// The next event; nil if more input is needed.
@@ -40,66 +37,61 @@ public struct FormReader {
             case .preamble:
                 guard let found = find(delimiter) else {
                     // The preamble before the first boundary is ignored.
-                    at = max(at, held.count - delimiter.count)
+                    at = max(at, buffer.count - delimiter.count)
                     return nil
                 }
                 at = found + delimiter.count
                 state = .afterBoundary
             case .afterBoundary:
-                while at < held.count, held[at] == 32 || held[at] == 9 { at += 1 }
-                guard at + 2 <= held.count else { return nil }
-                if held[at] == 45, held[at + 1] == 45 {
+                while at < buffer.count, buffer[at] == 32 || buffer[at] == 9 { at += 1 }
+                guard at + 2 <= buffer.count else { return nil }
+                if buffer[at] == 45, buffer[at + 1] == 45 {
                     state = .end
                     return .end
                 }
-                guard held[at] == 13, held[at + 1] == 10 else { throw Self.malformed("a boundary is followed by text") }
+                guard buffer[at] == 13, buffer[at + 1] == 10 else { throw Self.malformed("a boundary is followed by text") }
                 parts += 1
-                guard parts <= InferenceBody.partsAllowed else {
-                    throw Self.malformed("a form may have at most \(InferenceBody.partsAllowed) parts")
+                guard parts <= InferenceBody.maxParts else {
+                    throw Self.malformed("a form may have at most \(InferenceBody.maxParts) parts")
                 }
                 state = .head
             case .head:
                 guard let found = find(Array("\r\n\r\n".utf8)) else {
-                    guard held.count - at <= InferenceBody.partHeadBytes else {
+                    guard buffer.count - at <= InferenceBody.maxPartHeadBytes else {
                         throw Self.malformed("a part's head is too long")
                     }
                     return nil
                 }
-                let head = String(decoding: held[at..<found], as: UTF8.self)
+                let head = String(decoding: buffer[at..<found], as: UTF8.self)
                 // If the value is empty, the head's final CRLF may also be the one before the next boundary.
                 at = found + 2
                 state = .value
                 return try Self.part(head)
             case .value:
-                guard held.count - at >= delimiter.count else { return nil }
-                if !held[at...].starts(with: delimiter) { at += 2 }
+                guard buffer.count - at >= delimiter.count else { return nil }
+                if !buffer[at...].starts(with: delimiter) { at += 2 }
                 state = .content
             case .content:
                 if let found = find(delimiter) {
                     if found > at {
                         defer { at = found }
-                        return .content(Array(held[at..<found]))
+                        return .content(Array(buffer[at..<found]))
                     }
                     at = found + delimiter.count
                     state = .afterBoundary
                     return .partEnd
                 }
-                let safeEnd = held.count - delimiter.count + 1
+                let safeEnd = buffer.count - delimiter.count + 1
                 guard safeEnd > at else { return nil }
                 defer { at = safeEnd }
-                return .content(Array(held[at..<safeEnd]))
+                return .content(Array(buffer[at..<safeEnd]))
             case .end: return nil
             }
         }
     }
 
     private func find(_ word: [UInt8]) -> Int? {
-        held.withUnsafeBytes { bytes in
-            guard let base = bytes.baseAddress, at < bytes.count,
-                let found = memmem(base + at, bytes.count - at, word, word.count)
-            else { return nil }
-            return UnsafeRawPointer(found) - base
-        }
+        buffer.withUnsafeBytes { InferenceBody.find(word, in: $0, from: at) }
     }
 
     /// Parses the field name and file name from a part's headers (RFC 7578 §4.2).

@@ -3,8 +3,8 @@ import Glibc
 
 extension InferenceBody {
     /// Maximum number of parts in a form, and maximum size of one part's headers.
-    static let partsAllowed = 256
-    static let partHeadBytes = 8192
+    static let maxParts = 256
+    static let maxPartHeadBytes = 8192
 
     /// Extracts the multipart boundary (RFC 2046 §5.1.1) from a `Content-Type`; nil if the type is not a form or is ambiguous.
     public static func boundary(of contentType: String) -> String? {
@@ -27,16 +27,16 @@ extension InferenceBody {
     public static func scanForm(_ bytes: UnsafeRawBufferPointer, boundary: String) throws(JSONSyntaxError) -> InferenceBody {
         var body = InferenceBody()
         var seen: [String] = []
-        let mark = Array("--\(boundary)".utf8)
+        let dashBoundary = Array("--\(boundary)".utf8)
         // The first boundary may be at the very start or follow a preamble.
-        guard var at = find(mark, in: bytes, from: 0), at == 0 || at >= 2 && bytes[at - 1] == 10 else {
+        guard var at = find(dashBoundary, in: bytes, from: 0), at == 0 || at >= 2 && bytes[at - 1] == 10 else {
             throw JSONSyntaxError(offset: 0, reason: "the form's first boundary is missing")
         }
-        at += mark.count
-        let next = Array("\r\n".utf8) + mark
-        for _ in 0...partsAllowed {
+        at += dashBoundary.count
+        let delimiter = Array("\r\n".utf8) + dashBoundary
+        for _ in 0...maxParts {
             if at + 2 <= bytes.count, bytes[at] == 45, bytes[at + 1] == 45 {
-                guard find(mark, in: bytes, from: at) == nil else {
+                guard find(dashBoundary, in: bytes, from: at) == nil else {
                     throw JSONSyntaxError(offset: at, reason: "the form has data after its closing boundary")
                 }
                 return body
@@ -46,8 +46,8 @@ extension InferenceBody {
                 throw JSONSyntaxError(offset: at, reason: "the form is truncated, or a boundary is followed by text")
             }
             let head = at
-            guard let headEnd = find(Array("\r\n\r\n".utf8), in: bytes, from: at), headEnd - at <= partHeadBytes,
-                let end = find(next, in: bytes, from: headEnd + 2)
+            guard let headEnd = find(Array("\r\n\r\n".utf8), in: bytes, from: at), headEnd - at <= maxPartHeadBytes,
+                let end = find(delimiter, in: bytes, from: headEnd + 2)
             else { throw JSONSyntaxError(offset: at, reason: "the form ends inside a part") }
             let name = try fieldName(String(decoding: bytes[head..<headEnd], as: UTF8.self), at: head)
             if name == "model" || name == "stream" {
@@ -55,14 +55,14 @@ extension InferenceBody {
                     throw JSONSyntaxError(offset: head, reason: "the field `\(name)` appears twice", field: name)
                 }
                 seen.append(name)
-                try body.note(name, min(headEnd + 4, end)..<end, in: bytes)
+                try body.record(name, min(headEnd + 4, end)..<end, in: bytes)
             }
-            at = end + next.count
+            at = end + delimiter.count
         }
-        throw JSONSyntaxError(offset: at, reason: "a form may have at most \(partsAllowed) parts")
+        throw JSONSyntaxError(offset: at, reason: "a form may have at most \(maxParts) parts")
     }
 
-    private mutating func note(
+    private mutating func record(
         _ name: String, _ value: Range<Int>, in bytes: UnsafeRawBufferPointer
     ) throws(JSONSyntaxError) {
         if name == "model" {
@@ -83,7 +83,7 @@ extension InferenceBody {
         }
     }
 
-    private static func find(_ word: [UInt8], in bytes: UnsafeRawBufferPointer, from start: Int) -> Int? {
+    static func find(_ word: [UInt8], in bytes: UnsafeRawBufferPointer, from start: Int) -> Int? {
         guard let base = bytes.baseAddress, start < bytes.count,
             let found = memmem(base + start, bytes.count - start, word, word.count)
         else { return nil }

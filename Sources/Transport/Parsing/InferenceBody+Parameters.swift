@@ -3,9 +3,9 @@ import Glibc
 extension InferenceBody {
     /// Body members that are not generation parameters: they hold the prompt, identify the user or control delivery. `docs/provenance.md` lists
     /// them for anyone who recomputes a record's digest.
-    public static let nonParameterKeys = Set(notParameterWords.map { "\($0)" })
+    public static let nonParameterKeys = Set(nonParameterNames.map { "\($0)" })
 
-    private static let notParameterWords: [StaticString] = [
+    private static let nonParameterNames: [StaticString] = [
         // The prompt, on any route.
         "messages", "prompt", "input", "system", "instructions", "suffix", "prediction", "tools", "functions", "tokens",
         "query", "queries", "documents", "text_1", "text_2", "image", "mask",
@@ -16,12 +16,12 @@ extension InferenceBody {
     ]
 
     /// The same keys, indexed by length.
-    private static let notParametersByLength = (0..<32).map { length in
-        notParameterWords.filter { $0.utf8CodeUnitCount == length }
+    private static let nonParametersByLength = (0..<32).map { length in
+        nonParameterNames.filter { $0.utf8CodeUnitCount == length }
     }
 
     /// Maximum total size of the parameters.
-    static let parameterBytes = 65_536
+    static let maxParameterBytes = 65_536
 
     /// The body's generation parameters as a JSON object, with each member copied verbatim.
     ///
@@ -33,7 +33,7 @@ extension InferenceBody {
         var walker = JSONWalker(pointer: pointer, at: 0, end: body.count)
         var found: [UInt8] = [0x7B]
         do throws(JSONSyntaxError) {
-            var more = try walker.openWholeObject()
+            var more = try walker.openTopLevelObject()
             while more {
                 let key = try walker.key()
                 let start = walker.at
@@ -43,7 +43,7 @@ extension InferenceBody {
                     try walker.value(depth: 1)
                 }
                 if isParameter(walker, key, body) {
-                    guard found.count + key.count + walker.at - start < parameterBytes else { return nil }
+                    guard found.count + key.count + walker.at - start < maxParameterBytes else { return nil }
                     if found.count > 1 { found.append(0x2C) }
                     found.append(contentsOf: UnsafeRawBufferPointer(rebasing: body[(key.lowerBound - 1)...key.upperBound]))
                     found.append(0x3A)
@@ -63,7 +63,7 @@ extension InferenceBody {
         }
         let first = walker.pointer[key.lowerBound]
         return key.count >= 32
-            || !notParametersByLength[key.count].contains { $0.utf8Start[0] == first && walker.isWord(key, $0) }
+            || !nonParametersByLength[key.count].contains { $0.utf8Start[0] == first && walker.isWord(key, $0) }
     }
 }
 
@@ -76,10 +76,10 @@ extension InferenceBody.Field {
     }
 }
 
-/// The places of a body's generation parameters, as a few runs of adjacent members. With them, nothing else of the body is read again.
+/// The positions of a body's generation parameters, as a few runs of adjacent members, so that the body need not be scanned again.
 public struct ParameterRanges: Sendable {
-    /// Longer parameters may exceed `InferenceBody.parameterBytes`, which counts them without white space.
-    private static let maxBytes = InferenceBody.parameterBytes / 2
+    /// Longer parameters may exceed `InferenceBody.maxParameterBytes`, which counts them without white space.
+    private static let maxBytes = InferenceBody.maxParameterBytes / 2
 
     /// The start and end of each run.
     private var bounds = InlineArray<8, UInt32>(repeating: 0)

@@ -49,8 +49,8 @@ public struct InferenceBody: Sendable {
     /// The size at which an embedded file counts in the estimate.
     static let embeddedFileBytes = 4_096
     /// Upper bounds for `max_tokens` and for `n`, for which servers allocate memory up front.
-    public static let largestCount = 1_000_000_000
-    public static let choicesAllowed = 1024
+    public static let maxTokenCount = 1_000_000_000
+    public static let maxChoices = 1024
 
     init() {}
 
@@ -107,7 +107,7 @@ extension InferenceBody {
         var seen: UInt32 = 0
         var promptBytes = 0
         var followsParameter = false
-        var more = try walker.openWholeObject()
+        var more = try walker.openTopLevelObject()
         while more {
             let key = try walker.key()
             let start = walker.at
@@ -134,7 +134,7 @@ extension InferenceBody {
                     walker.sawUser = false
                     walker.userMessageEnd = 0
                 case .streamOptions where kind == .null: body.nullStreamOptions = value
-                default: if kind != .null { try body.note(field, kind, value, walker, bytes) }
+                default: if kind != .null { try body.record(field, kind, value, walker, bytes) }
                 }
             }
             more = try walker.nextMember()
@@ -233,31 +233,31 @@ extension InferenceBody {
     }
 
     /// Records the value of a scanned field. The value is valid JSON and not null.
-    mutating func note(
+    mutating func record(
         _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, _ bytes: UnsafeRawBufferPointer
     ) throws(JSONSyntaxError) {
         let first = walker.pointer[value.lowerBound]
         let inside = kind == .string ? (value.lowerBound &+ 1)..<(value.upperBound &- 1) : value
         switch field {
         case .model:
-            guard kind == .string else { throw wrong(field, value, "a string") }
+            guard kind == .string else { throw typeError(field, value, "a string") }
             model = inside
         case .stream:
-            guard kind == .bool else { throw wrong(field, value, "true or false") }
+            guard kind == .bool else { throw typeError(field, value, "true or false") }
             stream = first == 0x74
         case .streamOptions:
-            guard kind == .object else { throw wrong(field, value, "an object") }
+            guard kind == .object else { throw typeError(field, value, "an object") }
             streamOptions = value
             var options = StreamOptions(walker: walker)
             try JSONScanner.object(bytes, in: value, visitor: &options)
             includeUsage = options.includeUsage
-            includeUsageValue = options.word
+            includeUsageValue = options.includeUsageValue
         case .maxTokens, .maxCompletionTokens, .maxOutputTokens:
             // llama.cpp uses -1 for no limit.
             if walker.isWord(value, "-1") { return }
             // Allow 0: some servers use it to warm their cache without generating.
             maxTokens = max(maxTokens ?? 0, try count(field, kind, value, walker, minimum: 0))
-        case .choices: choices = try count(field, kind, value, walker, maximum: Self.choicesAllowed)
+        case .choices: choices = try count(field, kind, value, walker, maximum: Self.maxChoices)
         case .tools, .functions:
             var after = walker
             after.at = value.lowerBound &+ 1
@@ -265,7 +265,7 @@ extension InferenceBody {
             if kind == .array, walker.pointer[after.at] != 0x5D { hasTools = true }
         case .responseFormat, .text, .outputConfig:
             guard kind == .object else { return }
-            var format = Format(walker: walker, bytes: bytes, within: field != .responseFormat)
+            var format = Format(walker: walker, bytes: bytes, isNested: field != .responseFormat)
             try JSONScanner.object(bytes, in: value, visitor: &format)
             wantsStructuredOutput = wantsStructuredOutput || format.isStructured
         case .logprobs: wantsLogprobs = kind == .number || first == 0x74
@@ -280,14 +280,14 @@ extension InferenceBody {
         }
     }
 
-    private func wrong(_ field: Field, _ value: Range<Int>, _ wanted: String) -> JSONSyntaxError {
+    private func typeError(_ field: Field, _ value: Range<Int>, _ expected: String) -> JSONSyntaxError {
         JSONSyntaxError(
-            offset: value.lowerBound, reason: "the field `\(field.name)` must be \(wanted)", field: "\(field.name)")
+            offset: value.lowerBound, reason: "the field `\(field.name)` must be \(expected)", field: "\(field.name)")
     }
 
     private func count(
         _ field: Field, _ kind: JSONKind, _ value: Range<Int>, _ walker: JSONWalker, minimum: Int = 1,
-        maximum: Int = largestCount
+        maximum: Int = maxTokenCount
     ) throws(JSONSyntaxError) -> Int {
         var number = 0
         var isFraction = false
@@ -306,7 +306,7 @@ extension InferenceBody {
             }
         }
         guard isNumber, number >= minimum, number <= maximum else {
-            throw wrong(field, value, "a whole number from \(minimum) to \(maximum)")
+            throw typeError(field, value, "a whole number from \(minimum) to \(maximum)")
         }
         return number
     }
@@ -316,18 +316,16 @@ extension InferenceBody {
 private struct StreamOptions: JSONFieldVisitor {
     let walker: JSONWalker
     var includeUsage = false
-    var word: Range<Int>?
-
-    init(walker: JSONWalker) { self.walker = walker }
+    var includeUsageValue: Range<Int>?
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard walker.isWord(key, "include_usage") else { return }
-        guard word == nil else {
+        guard includeUsageValue == nil else {
             throw JSONSyntaxError(
                 offset: key.lowerBound, reason: "the field `stream_options.include_usage` appears twice",
                 field: "stream_options")
         }
-        word = value
+        includeUsageValue = value
         guard kind == .bool || kind == .null else {
             throw JSONSyntaxError(
                 offset: value.lowerBound, reason: "the field `stream_options.include_usage` must be true or false",
@@ -342,19 +340,13 @@ private struct Format: JSONFieldVisitor {
     let walker: JSONWalker
     let bytes: UnsafeRawBufferPointer
     /// Whether the format is nested in a `format` member.
-    let within: Bool
+    let isNested: Bool
     var isStructured = false
 
-    init(walker: JSONWalker, bytes: UnsafeRawBufferPointer, within: Bool) {
-        self.walker = walker
-        self.bytes = bytes
-        self.within = within
-    }
-
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        if within {
+        if isNested {
             guard kind == .object, walker.isWord(key, "format") else { return }
-            var inner = Format(walker: walker, bytes: bytes, within: false)
+            var inner = Format(walker: walker, bytes: bytes, isNested: false)
             try JSONScanner.object(bytes, in: value, visitor: &inner)
             isStructured = isStructured || inner.isStructured
         } else if kind == .string, walker.isWord(key, "type"), value.count > 7 {

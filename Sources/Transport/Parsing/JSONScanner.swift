@@ -48,7 +48,7 @@ public enum JSONScanner {
             throw JSONSyntaxError(offset: 0, reason: "empty input: expected a JSON object")
         }
         var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
-        var more = try walker.openWholeObject()
+        var more = try walker.openTopLevelObject()
         while more {
             let key = try walker.key()
             let start = walker.at

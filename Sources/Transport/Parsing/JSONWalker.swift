@@ -17,12 +17,6 @@ struct JSONWalker {
     var sawUser = false
     var userMessageEnd = 0
 
-    init(pointer: UnsafePointer<UInt8>, at: Int, end: Int) {
-        self.pointer = pointer
-        self.at = at
-        self.end = end
-    }
-
     func fail(_ reason: String) -> JSONSyntaxError { JSONSyntaxError(offset: at, reason: reason) }
 
     @inline(__always)
@@ -48,7 +42,7 @@ struct JSONWalker {
     }
 
     /// Enters the top-level object. Returns false if it is empty.
-    mutating func openWholeObject() throws(JSONSyntaxError) -> Bool {
+    mutating func openTopLevelObject() throws(JSONSyntaxError) -> Bool {
         skipSpace()
         guard at < end, pointer[at] == 0x7B else { throw fail("not a JSON object") }
         at &+= 1

@@ -161,7 +161,7 @@ public struct EventBoundaryScanner: Sendable {
     /// The offset up to which the input has been scanned.
     private var scanned = 0
     /// The last boundary found.
-    private var whole = 0
+    private var boundary = 0
 
     public init() {}
 
@@ -169,25 +169,25 @@ public struct EventBoundaryScanner: Sendable {
     /// the next call must pass the same bytes plus any new ones, minus those reported to `consumed`.
     public mutating func wholeEvents(_ bytes: UnsafeRawBufferPointer) -> Int {
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count > scanned else {
-            return whole
+            return boundary
         }
         // Scan backwards: only the last boundary matters, and it is usually the last byte.
         var end = bytes.count
         while let at = Self.lastLineEnd(pointer, scanned, end) {
             if Self.endsBlankLine(pointer, at) {
-                whole = at &+ 1
+                boundary = at &+ 1
                 break
             }
             end = at
         }
         scanned = bytes.count
-        return whole
+        return boundary
     }
 
     /// Call this after removing bytes from the front of the input.
     public mutating func consumed(_ count: Int) {
         scanned = max(0, scanned - count)
-        whole = max(0, whole - count)
+        boundary = max(0, boundary - count)
     }
 
     /// The last LF or CR in a range, eight bytes at a time.

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Synchronization
 
 /// Joins two raw connections and copies bytes both ways without inspecting them. Backpressure and half-close are propagated.
 ///
@@ -11,7 +12,7 @@ public final class Splice {
     private var waiter: UnsafeContinuation<Void, Never>?
     private var isAwake = true
     private var failure: TransportError?
-    private var movedAt: UInt64
+    private var lastTrafficAt: UInt64
     private let idleLimit: UInt64
     private let count: (Int) -> Void
 
@@ -35,7 +36,7 @@ public final class Splice {
         self.second = other
         self.idleLimit = idleLimit
         self.count = count
-        movedAt = loop.now
+        lastTrafficAt = loop.now
         one.splice = self
         other.splice = self
     }
@@ -52,15 +53,15 @@ public final class Splice {
             if let failure { return failure }
             isAwake = false
             let isBusy = move()
-            if first.isBroken || second.isBroken { return .connectionLost }
-            first.shutIfEnded(second)
-            second.shutIfEnded(first)
+            if first.hasFailed || second.hasFailed { return .connectionLost }
+            first.propagateHalfClose(second)
+            second.propagateHalfClose(first)
             if first.isDone, second.isDone { return nil }
             if isBusy {
                 await Task.yield()
                 continue
             }
-            if loop.now &- movedAt >= idleLimit {
+            if loop.now &- lastTrafficAt >= idleLimit {
                 return TransportError(.timedOut, "no traffic for \(idleLimit / 1_000_000_000) s")
             }
             await sleep()
@@ -77,7 +78,7 @@ public final class Splice {
                 guard case .moved(let bytes) = from.pump(to: to) else { continue }
                 isMoving = true
                 chunks += 1
-                movedAt = loop.now
+                lastTrafficAt = loop.now
                 if bytes > 0 { count(bytes) }
             }
         }
@@ -86,7 +87,7 @@ public final class Splice {
 
     private func sleep() async {
         guard !isAwake else { return }
-        loop.arm(first, at: movedAt &+ idleLimit)
+        loop.arm(first, at: lastTrafficAt &+ idleLimit)
         await withUnsafeContinuation { waiter = $0 }
     }
 
@@ -111,10 +112,10 @@ final class SpliceEnd: Source, AuthenticatedConnection {
     /// Bytes read from the other end that this socket has not accepted yet.
     private var pending = ByteBuffer()
     /// Whether the peer has closed its sending direction.
-    private(set) var hasEnded = false
+    private(set) var receivedEOF = false
     /// Whether the connection has failed.
-    private(set) var isBroken = false
-    private var isShut = false
+    private(set) var hasFailed = false
+    private var isWriteShutDown = false
     private let loop: Loop
 
     /// Maximum bytes per read.
@@ -135,7 +136,7 @@ final class SpliceEnd: Source, AuthenticatedConnection {
 
     override func ready(_ events: UInt32) { splice?.wake() }
     override func expired() { splice?.wake() }
-    func giveUp(_ error: TransportError) { splice?.fail(error) }
+    func abort(_ error: TransportError) { splice?.fail(error) }
 
     func close() {
         splice = nil
@@ -160,7 +161,7 @@ final class SpliceEnd: Source, AuthenticatedConnection {
             if other.pending.isEmpty { other.pending.release() }
             return .moved(0)
         }
-        guard !hasEnded, !isBroken, !other.isBroken else { return .idle }
+        guard !receivedEOF, !hasFailed, !other.hasFailed else { return .idle }
         return withUnsafeTemporaryAllocation(byteCount: Self.chunkBytes, alignment: 16) { room in
             while true {
                 let received = recv(descriptor, room.baseAddress, room.count, 0)
@@ -171,14 +172,14 @@ final class SpliceEnd: Source, AuthenticatedConnection {
                     return .moved(received)
                 }
                 if received == 0 {
-                    hasEnded = true
+                    receivedEOF = true
                     return .idle
                 }
                 switch mesh_errno() {
                 case EINTR: continue
                 case EAGAIN: return .idle
                 default:
-                    isBroken = true
+                    hasFailed = true
                     return .idle
                 }
             }
@@ -194,18 +195,51 @@ final class SpliceEnd: Source, AuthenticatedConnection {
             case EINTR: continue
             case EAGAIN: return 0
             default:
-                isBroken = true
+                hasFailed = true
                 return 0
             }
         }
     }
 
     /// Propagates the half-close of `other` once all earlier bytes are sent.
-    func shutIfEnded(_ other: SpliceEnd) {
-        guard other.hasEnded, pending.isEmpty, !isShut else { return }
-        isShut = true
+    func propagateHalfClose(_ other: SpliceEnd) {
+        guard other.receivedEOF, pending.isEmpty, !isWriteShutDown else { return }
+        isWriteShutDown = true
         shutdown(descriptor, Int32(SHUT_WR))
     }
 
-    var isDone: Bool { hasEnded && pending.isEmpty }
+    var isDone: Bool { receivedEOF && pending.isEmpty }
+}
+
+/// An open socket in transit between owners, for example between two loops. It is closed if nobody takes it.
+public final class OwnedSocket: Sendable {
+    private let descriptor: Int32
+    private let isTaken = Atomic<Bool>(false)
+    /// The peer's TLS-verified identity when the socket was released; nil if unknown.
+    public let peer: (any Sendable)?
+
+    init(descriptor: Int32, peer: (any Sendable)?) {
+        self.descriptor = descriptor
+        self.peer = peer
+    }
+
+    deinit { if !isTaken.load(ordering: .relaxed) { close(descriptor) } }
+
+    /// Transfers ownership of the descriptor to the caller; nil if it was already taken.
+    func take() -> Int32? {
+        isTaken.exchange(true, ordering: .sequentiallyConsistent) ? nil : descriptor
+    }
+
+    /// Wraps the socket in a raw stream on `loop`; nil if the loop accepts no more connections.
+    public func stream(on loop: Loop) -> Stream? {
+        take().flatMap { Stream(descriptor: $0, loop: loop) }
+    }
+
+    /// Creates a connected socket pair; nil if file descriptors are exhausted.
+    public static func pair() -> (OwnedSocket, OwnedSocket)? {
+        var ends: [Int32] = [-1, -1]
+        let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
+        guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { return nil }
+        return (OwnedSocket(descriptor: ends[0], peer: nil), OwnedSocket(descriptor: ends[1], peer: nil))
+    }
 }

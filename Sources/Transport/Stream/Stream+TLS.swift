@@ -94,11 +94,11 @@ extension Stream {
     /// - Parameter round: increases whenever the trust data changes.
     public func isStillTrusted(asOf round: UInt64) -> Bool {
         guard let tls, let presented = tls.outcome.presented else { return true }
-        if let last = tls.outcome.lastCheck, last.round == round { return last.isGood }
-        var isGood = true
-        do { try tls.context.reverify(presented) } catch { isGood = false }
-        tls.outcome.lastCheck = (round, isGood)
-        return isGood
+        if let last = tls.outcome.lastCheck, last.round == round { return last.isTrusted }
+        var isTrusted = true
+        do { try tls.context.reverify(presented) } catch { isTrusted = false }
+        tls.outcome.lastCheck = (round, isTrusted)
+        return isTrusted
     }
 
     /// After a failed handshake, the issuer of the peer's certificate if it is not a known one.
@@ -157,8 +157,8 @@ extension Stream {
                 return TransportError(.tls, "the server's certificate is refused: \(String(cString: text))")
             }
         }
-        let isCut = ERR_peek_last_error() == 0 || Self.isUnexpectedEnd
-        return TransportError(isCut ? .handshakeCut : .tls, "TLS handshake failed: \(secureReason())")
+        let isDisconnect = ERR_peek_last_error() == 0 || Self.isUnexpectedEnd
+        return TransportError(isDisconnect ? .handshakeCut : .tls, "TLS handshake failed: \(secureReason())")
     }
 
     /// Whether OpenSSL (3.0 and later) reports an EOF without close_notify.
@@ -178,7 +178,7 @@ extension Stream {
         let before = tls.bytesReceived
         let space = input.room(wanted)
         clearOpenSSLErrors()
-        let received = SSL_read(tls.ssl, space.baseAddress, Int32(min(space.count, Self.readBytes)))
+        let received = SSL_read(tls.ssl, space.baseAddress, Int32(min(space.count, Self.maxReadBytes)))
         if received > 0 {
             input.commit(Int(received))
             // With read-ahead on and an empty buffer, OpenSSL asks the socket for at least one full record. If it got less and has nothing

@@ -21,7 +21,7 @@ public final class Stream: Source {
     /// Whether a `flush` is waiting for the socket, so that part of its data may already be sent.
     var isWriting = false
 
-    /// What has become of the output that `flushSoon` left to the loop.
+    /// The state of the output that `flushSoon` left to the loop.
     private enum DeferredOutput {
         case none
         /// The loop has not tried to send it yet.
@@ -202,7 +202,7 @@ public final class Stream: Source {
 /// Reading and writing.
 extension Stream {
     /// Maximum bytes per read, so that one fast peer cannot monopolize a loop.
-    static let readBytes = 65_536
+    static let maxReadBytes = 65_536
 
     /// Reads available bytes into `input`, waiting if there are none. Returns the number added, or 0 at end of stream.
     ///
@@ -245,7 +245,7 @@ extension Stream {
 
     private func receive(_ wanted: Int) throws(TransportError) -> Int? {
         let space = input.room(wanted)
-        let room = min(space.count, Self.readBytes)
+        let room = min(space.count, Self.maxReadBytes)
         while true {
             let received = recv(descriptor, space.baseAddress, room, 0)
             if received >= 0 {
@@ -285,7 +285,7 @@ extension Stream {
     }
 
     /// Maximum size of output that `flushSoon` takes. An idle socket has room for it.
-    static let deferredBytes = 8192
+    static let maxDeferredBytes = 8192
 
     /// Leaves sending `output` to the loop, which does so for many streams in a row before it waits again. The kernel's code and the program's then
     /// displace each other less often from the processor's caches.
@@ -294,7 +294,7 @@ extension Stream {
     ///
     /// - Returns: false if the caller must `flush` instead.
     public func flushSoon() -> Bool {
-        guard output.count <= Self.deferredBytes, deferred == .none, !peerHungUp, failure == nil else { return false }
+        guard output.count <= Self.maxDeferredBytes, deferred == .none, !peerHungUp, failure == nil else { return false }
         deferred = .due
         loop.sendSoon(self)
         return true

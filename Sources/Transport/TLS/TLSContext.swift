@@ -83,7 +83,7 @@ public final class TLSContext: @unchecked Sendable {
         role = settings.role
         name = settings.name
         var check: (@Sendable (PeerCertificates) throws -> any Sendable)?
-        if case .custom(let given) = settings.verification { check = given }
+        if case .custom(let verify) = settings.verification { check = verify }
         var wire: [UInt8] = []
         for name in settings.applicationProtocols { wire += [UInt8(name.utf8.count)] + Array(name.utf8) }
         verifier = Verifier(check: check, protocols: wire, open: settings.openProtocols.map { Array($0.utf8) })
@@ -172,7 +172,7 @@ final class HandshakeOutcome {
     var peer: (any Sendable)?
     /// The presented certificates, retained for reverification, and the latest result.
     var presented: PeerCertificates?
-    var lastCheck: (round: UInt64, isGood: Bool)?
+    var lastCheck: (round: UInt64, isTrusted: Bool)?
     /// The issuer of a certificate that was rejected because its issuer is unknown.
     var unknownIssuer: String?
 }

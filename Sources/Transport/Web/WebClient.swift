@@ -29,20 +29,20 @@ public final class WebClient: Sendable {
             // The thread stops with this object, so keep it alive until the response arrives.
             withExtendedLifetime(self) {}
         }
-        guard calls.add(1, ordering: .relaxed).newValue <= settings.callsAllowed else {
+        guard calls.add(1, ordering: .relaxed).newValue <= settings.maxCalls else {
             throw WebError(
-                .tooManyCalls, "more than \(settings.callsAllowed) calls to other services at once", mayHaveArrived: false)
+                .tooManyCalls, "more than \(settings.maxCalls) calls to other services at once", mayHaveArrived: false)
         }
-        guard !Task.isCancelled else { throw WebError.givenUp(mayHaveArrived: false) }
+        guard !Task.isCancelled else { throw WebError.cancelled(mayHaveArrived: false) }
         let destination = try WebDestination(request.url)
-        let ticket = WebTicket(deadline: mesh_monotonic_ns() + UInt64(WebLimits.seconds(request.timeoutSeconds) * 1e9))
+        let handle = WebCallHandle(deadline: mesh_monotonic_ns() + UInt64(WebLimits.seconds(request.timeoutSeconds) * 1e9))
         let thread = thread
         let outcome = await withTaskCancellationHandler {
             await withUnsafeContinuation { continuation in
-                thread.add(WebCall(request: request, destination: destination, ticket: ticket, continuation: continuation))
+                thread.add(WebCall(request: request, destination: destination, handle: handle, continuation: continuation))
             }
         } onCancel: {
-            thread.cancel(ticket)
+            thread.cancel(handle)
         }
         return try outcome.get()
     }
@@ -63,7 +63,7 @@ public struct WebClientSettings: Sendable {
     /// Maximum connections to one host.
     public var connectionsPerHost: Int = 8
     /// Maximum queued and in-flight calls. Further calls fail.
-    public var callsAllowed: Int = 1024
+    public var maxCalls: Int = 1024
 
     public init() {}
 }
@@ -74,9 +74,9 @@ enum WebLimits {
     static let timeoutSeconds = 86_400.0
     static func seconds(_ wanted: Double) -> Double { wanted > 0 ? min(wanted, timeoutSeconds) : 0 }
     /// Maximum number of response headers.
-    static let answerFields = 256
+    static let maxResponseFields = 256
     /// Maximum size of a response head, in bytes.
-    static let answerHeadBytes = 64 << 10
+    static let maxResponseHeadBytes = 64 << 10
     /// Maximum connections across all hosts.
     static let connections = 256
     /// Maximum idle connections retained for reuse.
@@ -84,9 +84,9 @@ enum WebLimits {
     /// Idle time after which a connection is not reused.
     static let idleSeconds = 60
     /// The same for connections through a proxy, which closes idle ones.
-    static let idleSecondsByProxy = 45
+    static let proxiedIdleSeconds = 45
     /// Maximum length of libcurl's message in an error.
-    static let reasonCharacters = 200
+    static let maxReasonCharacters = 200
 }
 
 /// A request to an external service, such as Globus Auth, Compute or Groups.

@@ -19,7 +19,7 @@ public struct WebError: Error, Sendable, CustomStringConvertible {
         case broken
         /// The calling task was cancelled.
         case cancelled
-        /// More calls at once than `WebClientSettings.callsAllowed`.
+        /// More calls at once than `WebClientSettings.maxCalls`.
         case tooManyCalls
     }
 
@@ -38,7 +38,7 @@ public struct WebError: Error, Sendable, CustomStringConvertible {
 }
 
 extension WebError {
-    static func givenUp(mayHaveArrived: Bool) -> WebError {
+    static func cancelled(mayHaveArrived: Bool) -> WebError {
         WebError(.cancelled, "the call was cancelled", mayHaveArrived: mayHaveArrived)
     }
 
@@ -52,10 +52,10 @@ extension WebError {
     ///
     /// - Parameters:
     ///   - name: host and port.
-    ///   - begun: whether any byte of the request was sent.
+    ///   - hasSent: whether any byte of the request was sent.
     ///   - reason: libcurl's message. It is only used for failures before the request, when it cannot contain secrets.
     static func of(
-        _ result: CURLcode, _ refusal: WebResponseReader.Refusal?, _ name: String, begun: Bool, reason: String
+        _ result: CURLcode, _ refusal: WebResponseReader.Refusal?, _ name: String, hasSent: Bool, reason: String
     ) -> WebError {
         switch refusal {
         case .tooLarge: return WebError(.tooLarge, "the response from \(name) is longer than allowed", mayHaveArrived: true)
@@ -65,22 +65,22 @@ extension WebError {
         }
         let detail =
             reason.isEmpty
-            ? String(cString: curl_easy_strerror(result)) : printable(reason.utf8, limit: WebLimits.reasonCharacters)
+            ? String(cString: curl_easy_strerror(result)) : printable(reason.utf8, limit: WebLimits.maxReasonCharacters)
         switch result {
         // libcurl also uses these codes for a response that is not HTTP.
-        case CURLE_URL_MALFORMAT where !begun, CURLE_UNSUPPORTED_PROTOCOL where !begun:
+        case CURLE_URL_MALFORMAT where !hasSent, CURLE_UNSUPPORTED_PROTOCOL where !hasSent:
             return WebError(.badURL, "\(name): \(String(cString: curl_easy_strerror(result)))", mayHaveArrived: false)
         case CURLE_COULDNT_RESOLVE_HOST, CURLE_COULDNT_RESOLVE_PROXY, CURLE_COULDNT_CONNECT, CURLE_PROXY:
             return WebError(.unreachable, "cannot connect to \(name): \(detail)", mayHaveArrived: false)
         case CURLE_SSL_CONNECT_ERROR, CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CACERT_BADFILE, CURLE_SSL_CERTPROBLEM,
             CURLE_SSL_CIPHER, CURLE_SSL_ISSUER_ERROR, CURLE_SSL_ENGINE_INITFAILED:
-            return WebError(.tls, "no TLS with \(name): \(detail)", mayHaveArrived: begun)
-        case CURLE_OPERATION_TIMEDOUT where begun:
+            return WebError(.tls, "no TLS with \(name): \(detail)", mayHaveArrived: hasSent)
+        case CURLE_OPERATION_TIMEDOUT where hasSent:
             return WebError(.timedOut, "\(name) sent no data for too long", mayHaveArrived: true)
         case CURLE_OPERATION_TIMEDOUT:
             // The whole call has its own deadline; libcurl's covers only the connection.
             return WebError(.timedOut, "no connection to \(name) in time", mayHaveArrived: false)
-        case CURLE_RECV_ERROR where !begun:
+        case CURLE_RECV_ERROR where !hasSent:
             return WebError(.unreachable, "cannot connect to \(name): \(detail)", mayHaveArrived: false)
         default:
             return WebError(
@@ -90,8 +90,8 @@ extension WebError {
     }
 
     /// Adds the proxy's name and advice to an error that the proxy may have caused.
-    func named(_ proxy: String?, begun: Bool, reason: String) -> WebError {
-        guard let proxy, !begun else { return self }
+    func addingProxy(_ proxy: String?, hasSent: Bool, reason: String) -> WebError {
+        guard let proxy, !hasSent else { return self }
         let hint =
             if reason.contains("response 407") {
                 "it requires credentials: set proxy.userFile and proxy.passwordFile"

@@ -8,7 +8,7 @@ import Synchronization
 final class WebThread: Sendable {
     enum Command: Sendable {
         case add(WebCall)
-        case cancel(WebTicket)
+        case cancel(WebCallHandle)
         case stop
     }
 
@@ -47,12 +47,12 @@ final class WebThread: Sendable {
     func add(_ call: WebCall) {
         guard !start() else { return send(.add(call)) }
         let error = WebError(.unreachable, "no thread or memory is left for libcurl", mayHaveArrived: false)
-        call.continuation.resume(returning: .failure(error))
+        call.finish(.failure(error))
     }
 
-    func cancel(_ ticket: WebTicket) {
-        ticket.cancel()
-        send(.cancel(ticket))
+    func cancel(_ handle: WebCallHandle) {
+        handle.cancel()
+        send(.cancel(handle))
     }
 
     private func send(_ command: Command) {
@@ -72,7 +72,7 @@ final class WebThread: Sendable {
             for command in inbox.withLock({ exchange(&$0, with: []) }) {
                 switch command {
                 case .add(let call): transfers.add(call)
-                case .cancel(let ticket): transfers.cancel(ticket)
+                case .cancel(let handle): transfers.cancel(handle)
                 case .stop: return transfers.end()
                 }
             }
@@ -90,7 +90,7 @@ final class WebTransfers {
     /// A lower bound on the earliest deadline of all calls, in monotonic nanoseconds.
     private var firstDeadline = UInt64.max
     /// Maximum idle sleep in milliseconds. New work wakes the thread earlier.
-    private static let longestWait: UInt64 = 60_000
+    private static let maxWaitMilliseconds: UInt64 = 60_000
 
     init(_ multi: UnsafeMutableRawPointer, _ settings: WebClientSettings) {
         self.multi = multi
@@ -98,17 +98,17 @@ final class WebTransfers {
     }
 
     func add(_ call: WebCall) {
-        guard !call.ticket.isCancelled else { return call.finish(.failure(.givenUp(mayHaveArrived: false))) }
+        guard !call.handle.isCancelled else { return call.finish(.failure(.cancelled(mayHaveArrived: false))) }
         guard let transfer = WebTransfer(call) else { return call.finish(.failure(.noMemory)) }
         if let error = transfer.prepare(settings) { return call.finish(.failure(error)) }
         guard curl_multi_add_handle(multi, transfer.easy) == CURLM_OK else { return call.finish(.failure(.noMemory)) }
         active[transfer.easy] = transfer
-        firstDeadline = min(firstDeadline, call.ticket.deadline)
+        firstDeadline = min(firstDeadline, call.handle.deadline)
     }
 
-    func cancel(_ ticket: WebTicket) {
-        guard let transfer = active.values.first(where: { $0.call.ticket === ticket }) else { return }
-        finish(transfer, .failure(.givenUp(mayHaveArrived: transfer.requestHasBegun)))
+    func cancel(_ handle: WebCallHandle) {
+        guard let transfer = active.values.first(where: { $0.call.handle === handle }) else { return }
+        finish(transfer, .failure(.cancelled(mayHaveArrived: transfer.hasStartedSending)))
     }
 
     /// Performs pending I/O and finishes completed or expired calls.
@@ -130,23 +130,23 @@ final class WebTransfers {
         let now = mesh_monotonic_ns()
         guard firstDeadline > now else { return 0 }
         // Round up, since waking early would only cause another wait.
-        return Int32(min(Self.longestWait, (firstDeadline - now) / 1_000_000 + 1))
+        return Int32(min(Self.maxWaitMilliseconds, (firstDeadline - now) / 1_000_000 + 1))
     }
 
     func end() {
         for transfer in active.values {
-            finish(transfer, .failure(.givenUp(mayHaveArrived: transfer.requestHasBegun)))
+            finish(transfer, .failure(.cancelled(mayHaveArrived: transfer.hasStartedSending)))
         }
     }
 
     /// Enforces deadlines. libcurl's own timeout does not run while a call waits for a connection.
     private func expire(_ now: UInt64) {
-        for transfer in active.values where transfer.call.ticket.deadline <= now {
+        for transfer in active.values where transfer.call.handle.deadline <= now {
             let message =
                 "\(transfer.call.destination.name) did not send a complete response within \(transfer.call.request.timeoutSeconds) s"
-            finish(transfer, .failure(WebError(.timedOut, message, mayHaveArrived: transfer.requestHasBegun)))
+            finish(transfer, .failure(WebError(.timedOut, message, mayHaveArrived: transfer.hasStartedSending)))
         }
-        firstDeadline = active.values.reduce(UInt64.max) { min($0, $1.call.ticket.deadline) }
+        firstDeadline = active.values.reduce(UInt64.max) { min($0, $1.call.handle.deadline) }
     }
 
     private func finish(_ transfer: WebTransfer, _ outcome: WebOutcome) {
@@ -156,14 +156,10 @@ final class WebTransfers {
     }
 }
 
-extension WebCall {
-    func finish(_ outcome: WebOutcome) { continuation.resume(returning: outcome) }
-}
-
 typealias WebOutcome = Result<WebResponse, WebError>
 
 /// The state of a call that the waiting task and the web thread share.
-final class WebTicket: Sendable {
+final class WebCallHandle: Sendable {
     /// Monotonic nanoseconds.
     let deadline: UInt64
     private let cancelled = Atomic<Bool>(false)
@@ -178,7 +174,9 @@ final class WebTicket: Sendable {
 struct WebCall: Sendable {
     let request: WebRequest
     let destination: WebDestination
-    let ticket: WebTicket
+    let handle: WebCallHandle
     /// Resumed once, by the thread.
     let continuation: UnsafeContinuation<WebOutcome, Never>
+
+    func finish(_ outcome: WebOutcome) { continuation.resume(returning: outcome) }
 }

@@ -4,9 +4,9 @@ import CCurl
 final class WebTransfer {
     let call: WebCall
     private let handle: EasyHandle
-    private var list = FieldList()
+    private var fieldList = FieldList()
     private var sent = 0
-    private var answer = WebResponseReader()
+    private var response = WebResponseReader()
     /// Whether the request's sink accepts the body; nil until it is asked.
     private var isForSink: Bool?
     /// The proxy in use, for error messages.
@@ -21,7 +21,7 @@ final class WebTransfer {
         self.call = call
         handle = created
         reason.initialize(repeating: 0, count: Int(CURL_ERROR_SIZE))
-        answer.limit = call.request.answerBytes
+        response.limit = call.request.answerBytes
     }
 
     deinit {
@@ -38,11 +38,11 @@ final class WebTransfer {
     }
 
     private func setConnection(_ settings: WebClientSettings) -> Bool {
-        var isDone = mesh_easy_only_http(easy) == CURLE_OK && mesh_easy_close_on_exec(easy) == CURLE_OK
+        var isOK = mesh_easy_only_http(easy) == CURLE_OK && mesh_easy_close_on_exec(easy) == CURLE_OK
         mesh_easy_quick_exit(easy)
-        func set(_ option: CURLoption, _ value: Int) { isDone = isDone && mesh_easy_long(easy, option, value) == CURLE_OK }
+        func set(_ option: CURLoption, _ value: Int) { isOK = isOK && mesh_easy_long(easy, option, value) == CURLE_OK }
         func set(_ option: CURLoption, _ value: String?) {
-            isDone = isDone && mesh_easy_string(easy, option, value) == CURLE_OK
+            isOK = isOK && mesh_easy_string(easy, option, value) == CURLE_OK
         }
         set(CURLOPT_NOSIGNAL, 1)
         set(CURLOPT_FOLLOWLOCATION, 0)
@@ -75,9 +75,9 @@ final class WebTransfer {
         set(CURLOPT_HTTPPROXYTUNNEL, 1)
         set(CURLOPT_SUPPRESS_CONNECT_HEADERS, 1)
         set(CURLOPT_CONNECTTIMEOUT_MS, Int(max(1, WebLimits.seconds(settings.connectSeconds) * 1000)))
-        set(CURLOPT_MAXAGE_CONN, nodeProxy == nil ? WebLimits.idleSeconds : WebLimits.idleSecondsByProxy)
+        set(CURLOPT_MAXAGE_CONN, nodeProxy == nil ? WebLimits.idleSeconds : WebLimits.proxiedIdleSeconds)
         set(CURLOPT_URL, call.destination.url)
-        return isDone
+        return isOK
     }
 
     /// The node-wide proxy, if this call uses it.
@@ -89,55 +89,52 @@ final class WebTransfer {
 
     private func setRequest() -> Bool {
         let request = call.request
-        var isDone = mesh_easy_string(easy, CURLOPT_CUSTOMREQUEST, request.method) == CURLE_OK
+        var isOK = mesh_easy_string(easy, CURLOPT_CUSTOMREQUEST, request.method) == CURLE_OK
+        func set(_ option: CURLoption, _ value: Int) { isOK = isOK && mesh_easy_long(easy, option, value) == CURLE_OK }
+        func post(bytes: Int) {
+            set(CURLOPT_POST, 1)
+            isOK = isOK && mesh_easy_offset(easy, CURLOPT_POSTFIELDSIZE_LARGE, numericCast(bytes)) == CURLE_OK
+        }
         if let seconds = request.stallSeconds {
-            isDone = isDone && mesh_easy_long(easy, CURLOPT_LOW_SPEED_LIMIT, 1) == CURLE_OK
-            isDone = isDone && mesh_easy_long(easy, CURLOPT_LOW_SPEED_TIME, seconds) == CURLE_OK
+            set(CURLOPT_LOW_SPEED_LIMIT, 1)
+            set(CURLOPT_LOW_SPEED_TIME, seconds)
         }
         if let source = request.source {
-            isDone = isDone && mesh_easy_long(easy, CURLOPT_POST, 1) == CURLE_OK
-            isDone =
-                isDone
-                && mesh_easy_offset(easy, CURLOPT_POSTFIELDSIZE_LARGE, numericCast(source.byteCount ?? -1)) == CURLE_OK
+            post(bytes: source.byteCount ?? -1)
         } else if request.body != nil || request.method == "POST" {
-            isDone = isDone && mesh_easy_long(easy, CURLOPT_POST, 1) == CURLE_OK
-            isDone =
-                isDone
-                && mesh_easy_offset(easy, CURLOPT_POSTFIELDSIZE_LARGE, numericCast(request.body?.count ?? 0)) == CURLE_OK
+            post(bytes: request.body?.count ?? 0)
             // libcurl retries on a new connection if a reused one breaks before the response. It cannot retry a body that comes from a
             // non-rewindable callback; a request with an empty body needs a fresh connection to prevent the retry.
-            if request.body?.isEmpty ?? true {
-                isDone = isDone && mesh_easy_long(easy, CURLOPT_FRESH_CONNECT, 1) == CURLE_OK
-            }
+            if request.body?.isEmpty ?? true { set(CURLOPT_FRESH_CONNECT, 1) }
         } else if request.method == "HEAD" {
-            isDone = isDone && mesh_easy_long(easy, CURLOPT_NOBODY, 1) == CURLE_OK
+            set(CURLOPT_NOBODY, 1)
         }
-        return isDone
+        return isOK
     }
 
     private func setCallbacks() -> Bool {
-        let own = Unmanaged.passUnretained(self).toOpaque()
-        let isDone = [CURLOPT_WRITEDATA, CURLOPT_HEADERDATA, CURLOPT_READDATA].allSatisfy {
-            mesh_easy_pointer(easy, $0, own) == CURLE_OK
+        let context = Unmanaged.passUnretained(self).toOpaque()
+        let isOK = [CURLOPT_WRITEDATA, CURLOPT_HEADERDATA, CURLOPT_READDATA].allSatisfy {
+            mesh_easy_pointer(easy, $0, context) == CURLE_OK
         }
-        return isDone
-            && mesh_easy_callback(easy, CURLOPT_WRITEFUNCTION) { bytes, size, count, own in
-                WebTransfer.of(own)?.take(UnsafeRawBufferPointer(start: bytes, count: size * count)) == true
+        return isOK
+            && mesh_easy_callback(easy, CURLOPT_WRITEFUNCTION) { bytes, size, count, context in
+                WebTransfer.of(context)?.take(UnsafeRawBufferPointer(start: bytes, count: size * count)) == true
                     ? size * count : 0
             } == CURLE_OK
-            && mesh_easy_callback(easy, CURLOPT_HEADERFUNCTION) { bytes, size, count, own in
-                WebTransfer.of(own)?.answer.line(UnsafeRawBufferPointer(start: bytes, count: size * count)) == true
+            && mesh_easy_callback(easy, CURLOPT_HEADERFUNCTION) { bytes, size, count, context in
+                WebTransfer.of(context)?.response.line(UnsafeRawBufferPointer(start: bytes, count: size * count)) == true
                     ? size * count : 0
             } == CURLE_OK
-            && mesh_easy_callback(easy, CURLOPT_READFUNCTION) { room, size, count, own in
-                WebTransfer.of(own)?.send(UnsafeMutableRawBufferPointer(start: room, count: size * count)) ?? 0
+            && mesh_easy_callback(easy, CURLOPT_READFUNCTION) { room, size, count, context in
+                WebTransfer.of(context)?.send(UnsafeMutableRawBufferPointer(start: room, count: size * count)) ?? 0
             } == CURLE_OK
             && mesh_easy_pointer(easy, CURLOPT_ERRORBUFFER, reason) == CURLE_OK
     }
 
     private func setFields(_ settings: WebClientSettings) -> WebError? {
-        if let error = list.fill(call.request.fields, settings) { return error }
-        return mesh_easy_list(easy, CURLOPT_HTTPHEADER, list.head) == CURLE_OK ? nil : .noMemory
+        if let error = fieldList.fill(call.request.fields, settings) { return error }
+        return mesh_easy_list(easy, CURLOPT_HTTPHEADER, fieldList.head) == CURLE_OK ? nil : .noMemory
     }
 
     /// Recovers the transfer from a callback's context pointer. It is alive while its handle is in the multi handle.
@@ -147,13 +144,13 @@ final class WebTransfer {
 
     /// Processes a response body chunk. Returns false to abort the call.
     private func take(_ piece: UnsafeRawBufferPointer) -> Bool {
-        guard let sink = call.request.sink else { return answer.body(piece) }
+        guard let sink = call.request.sink else { return response.body(piece) }
         if isForSink == nil {
             var status = 0
             _ = mesh_easy_info_long(easy, CURLINFO_RESPONSE_CODE, &status)
-            isForSink = sink.accepts(WebResponse(status: status, fields: answer.fields, body: []))
+            isForSink = sink.accepts(WebResponse(status: status, fields: response.fields, body: []))
         }
-        return isForSink == true ? sink.take(piece) : answer.body(piece)
+        return isForSink == true ? sink.take(piece) : response.body(piece)
     }
 
     private func send(_ room: UnsafeMutableRawBufferPointer) -> Int {
@@ -170,7 +167,7 @@ final class WebTransfer {
 
 extension WebTransfer {
     /// False before the first byte of the request was written: while names are resolved, and connections, proxies and TLS set up.
-    var requestHasBegun: Bool {
+    var hasStartedSending: Bool {
         var microseconds: curl_off_t = 0
         // If libcurl cannot tell, assume that it has begun.
         guard mesh_easy_info_offset(easy, CURLINFO_PRETRANSFER_TIME_T, &microseconds) == CURLE_OK else { return true }
@@ -181,12 +178,12 @@ extension WebTransfer {
         var status = 0
         _ = mesh_easy_info_long(easy, CURLINFO_RESPONSE_CODE, &status)
         if result == CURLE_OK, status > 0 {
-            return .success(WebResponse(status: status, fields: answer.fields, body: answer.bytes))
+            return .success(WebResponse(status: status, fields: response.fields, body: response.bytes))
         }
         return .failure(
             WebError.of(
-                result, answer.refusal, call.destination.name, begun: requestHasBegun, reason: String(cString: reason)
-            ).named(proxyName, begun: requestHasBegun, reason: String(cString: reason)))
+                result, response.refusal, call.destination.name, hasSent: hasStartedSending, reason: String(cString: reason)
+            ).addingProxy(proxyName, hasSent: hasStartedSending, reason: String(cString: reason)))
     }
 }
 
@@ -220,7 +217,7 @@ struct WebResponseReader {
         // Ignore trailers.
         guard !hasBody else { return true }
         headBytes += line.count
-        guard headBytes <= WebLimits.answerHeadBytes, fields.count < WebLimits.answerFields else {
+        guard headBytes <= WebLimits.maxResponseHeadBytes, fields.count < WebLimits.maxResponseFields else {
             refusal = .headTooLarge
             return false
         }
@@ -252,19 +249,11 @@ struct WebResponseReader {
 /// Validates header names and values (RFC 9110 §5).
 enum WebFields {
     static func isToken(_ text: String) -> Bool {
-        !text.isEmpty
-            && text.utf8.allSatisfy { byte in
-                switch byte {
-                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                    UInt8(ascii: "0")...UInt8(ascii: "9"):
-                    true
-                default: "!#$%&'*+-.^_`|~".utf8.contains(byte)
-                }
-            }
+        !text.isEmpty && text.utf8.allSatisfy(ByteClass.isToken)
     }
 
     /// Whether the value is free of control bytes that could end the header.
-    static func isValue(_ text: String) -> Bool { text.utf8.allSatisfy { $0 >= 32 && $0 != 127 || $0 == 9 } }
+    static func isValue(_ text: String) -> Bool { !text.utf8.contains(where: ByteClass.isForbiddenInValue) }
 
     static func equal(_ a: String, _ b: String) -> Bool { a.utf8.count == b.utf8.count && a.lowercased() == b.lowercased() }
 }

@@ -4,7 +4,7 @@ import Testing
 @testable import Transport
 
 @Suite struct ClientTests {
-    @Test func connectionsAreKeptAndEachRequestStaysOnItsLoop() async throws {
+    @Test func connectionsAreReusedAndEachRequestStaysOnItsLoop() async throws {
         let servers = try await Servers.start { exchange in
             let before = exchange.worker.loop.isCurrent
             let alarm = Alarm(loop: exchange.worker.loop)
@@ -14,17 +14,17 @@ import Testing
         }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let (answers, dialCount) = await servers.client.run { context in
-            var answers: Set<String> = []
-            for _ in 0..<20 { answers.insert(await ask(context, upstream)) }
-            return (answers, context.pool.dialCount)
+        let (responses, dialCount) = await servers.client.run { context in
+            var responses: Set<String> = []
+            for _ in 0..<20 { responses.insert(await fetch(context, upstream)) }
+            return (responses, context.pool.dialCount)
         }
-        #expect(answers == ["200 true"])
+        #expect(responses == ["200 true"])
         #expect(dialCount == 1)
     }
 
     /// The loop still holds the pool's timer then: it must find nothing to do.
-    @Test func aPoolMayGoBeforeItsLoop() async throws {
+    @Test func aPoolMayBeFreedBeforeItsLoop() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream()
@@ -37,51 +37,51 @@ import Testing
             // Its timer is due after a second.
             await Alarm(loop: context.loop).sleep(nanoseconds: 1_200_000_000)
         }
-        #expect(await servers.client.run { await ask($0, upstream) } == "200 ok")
+        #expect(await servers.client.run { await fetch($0, upstream) } == "200 ok")
     }
 
-    /// vLLM's way: the server ends kept connections; whoever asks next must not notice.
+    /// vLLM closes keep-alive connections without notice. The next request must still succeed.
     @Test func aStaleConnectionIsReplacedOnce() async throws {
-        let seen = Counter()
+        let requests = Counter()
         let servers = try await Servers.start { exchange in
-            seen.raise()
-            // The answer does not say so, but the connection ends with it.
+            requests.increment()
+            // Close the connection without announcing it in the response.
             await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
             exchange.stream.fail(.cancelled)
         }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let answers = await servers.client.run { context in
-            var answers: [String] = []
-            for _ in 0..<10 { answers.append(await ask(context, upstream)) }
-            return answers
+        let responses = await servers.client.run { context in
+            var responses: [String] = []
+            for _ in 0..<10 { responses.append(await fetch(context, upstream)) }
+            return responses
         }
-        #expect(answers == Array(repeating: "200 ok", count: 10))
-        #expect(seen.count == 10)
+        #expect(responses == Array(repeating: "200 ok", count: 10))
+        #expect(requests.count == 10)
     }
 
     @Test func aFreshConnectionThatClosesIsNotTriedAgain() async throws {
-        let seen = Counter()
+        let requests = Counter()
         let servers = try await Servers.start { exchange in
-            seen.raise()
+            requests.increment()
             exchange.stream.close()
         }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let answer = await servers.client.run { await ask($0, upstream) }
-        #expect(answer == "endOfStream" || answer == "connectionLost")
-        #expect(seen.count == 1)
+        let response = await servers.client.run { await fetch($0, upstream) }
+        #expect(response == "endOfStream" || response == "connectionLost")
+        #expect(requests.count == 1)
     }
 
     @Test func aDeadlineEndsTheWait() async throws {
         let servers = try await Servers.start { exchange in
-            let parking = OneShotWaiter()
-            _ = await parking.wait(for: exchange.cancellation, deadline: .max)
+            let waiter = OneShotWaiter()
+            _ = await waiter.wait(for: exchange.cancellation, deadline: .max)
         }
         defer { servers.stop() }
         let upstream = servers.upstream()
-        let answer = await servers.client.run { await ask($0, upstream, deadline: $0.loop.now + 50_000_000) }
-        #expect(answer == "timedOut")
+        let response = await servers.client.run { await fetch($0, upstream, deadline: $0.loop.now + 50_000_000) }
+        #expect(response == "timedOut")
     }
 
     @Test func errorsHaveTheirCodes() async throws {
@@ -92,15 +92,15 @@ import Testing
         defer { withExtendedLifetime(closed) {} }
         let refused = Upstream(target: HostPort(host: "127.0.0.1", port: closed.number), tls: nil)
         let unknown = Upstream(target: HostPort(host: "no-such-host.invalid", port: 80), tls: nil)
-        #expect(await worker.run { await ask($0, refused) } == "connectionLost")
-        #expect(await worker.run { await ask($0, unknown) } == "unknownHost")
+        #expect(await worker.run { await fetch($0, refused) } == "connectionLost")
+        #expect(await worker.run { await fetch($0, unknown) } == "unknownHost")
     }
 
     @Test func namesAreResolved() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = Upstream(target: HostPort(host: "localhost", port: servers.address.port), tls: nil)
-        #expect(await servers.client.run { await ask($0, upstream) } == "200 ok")
+        #expect(await servers.client.run { await fetch($0, upstream) } == "200 ok")
     }
 
     @Test(arguments: [(100, true), (100, false), (300_000, true), (300_000, false)])
@@ -124,8 +124,8 @@ import Testing
         defer { servers.stop() }
         let upstream = servers.upstream()
         let body = String(repeating: "y", count: bytes)
-        let answer = await servers.client.run { await ask($0, upstream, method: "POST", body: body) }
-        #expect(answer == "200 " + String(repeating: "x", count: bytes))
+        let response = await servers.client.run { await fetch($0, upstream, method: "POST", body: body) }
+        #expect(response == "200 " + String(repeating: "x", count: bytes))
     }
 
     /// New certificates, or a new authority: what was dialled before takes no new request.
@@ -134,20 +134,20 @@ import Testing
         defer { servers.stop() }
         let upstream = servers.upstream()
         let dialCount = await servers.client.run { context in
-            _ = await ask(context, upstream)
+            _ = await fetch(context, upstream)
             upstream.secured.replace(with: nil)
-            _ = await ask(context, upstream)
+            _ = await fetch(context, upstream)
             return context.pool.dialCount
         }
         #expect(dialCount == 2)
     }
 
-    @Test func aConnectionRetiresAfterItsLife() async throws {
+    @Test func aConnectionRetiresAfterItsLifetime() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.lifetime = 0 }
         let dialCount = await servers.client.run { context in
-            for _ in 0..<3 { _ = await ask(context, upstream) }
+            for _ in 0..<3 { _ = await fetch(context, upstream) }
             return context.pool.dialCount
         }
         #expect(dialCount == 3)

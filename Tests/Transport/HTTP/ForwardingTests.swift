@@ -41,10 +41,10 @@ private final class Collector: BodyForwarder {
         defer { servers.stop() }
         let upstream = servers.upstream()
         return await servers.client.run { context in
-            let collector = Collector(deadline: soon(context))
+            let collector = Collector(deadline: generousDeadline(context))
             collector.onPiece = { [unowned collector] in
                 collector.nextDeadline = context.loop.now + waitNanoseconds
-                taken.raise()
+                taken.increment()
             }
             do throws(TransportError) {
                 let connection = try await context.pool.acquire(upstream)
@@ -52,9 +52,9 @@ private final class Collector: BodyForwarder {
                 connection.startRequest("GET", "/")
                 connection.endFields()
                 try await connection.stream.flush()
-                _ = try await connection.readHead(deadline: soon(context))
+                _ = try await connection.readHead(deadline: generousDeadline(context))
                 await connection.forward(to: collector)
-                let part = try await connection.nextBodyPart(deadline: soon(context))
+                let part = try await connection.nextBodyPart(deadline: generousDeadline(context))
                 return "\(collector.taken) \(part.map { String(decoding: $0, as: UTF8.self) } ?? "end")"
             } catch { return "\(collector.taken) \(error.code)" }
         }
@@ -69,11 +69,11 @@ private final class Collector: BodyForwarder {
         (["1\r\na\r\n", ""], "[a] connectionLost"),
         (["1\r\na\r\n1\r\nbz"], "[a] protocolViolation"),
     ])
-    func theTaskGoesOnWhereTheForwarderStops(writes: [String], expected: String) async throws {
+    func theTaskContinuesWhereTheForwarderStops(writes: [String], expected: String) async throws {
         #expect(try await receive(writes) == expected)
     }
 
-    @Test func aLatePieceIsATimeOut() async throws {
+    @Test func aLateChunkTimesOut() async throws {
         #expect(try await receive(["1\r\na\r\n"], waitNanoseconds: 0) == "[a] timedOut")
     }
 
@@ -82,7 +82,7 @@ private final class Collector: BodyForwarder {
         defer { servers.stop() }
         let upstreams = (0..<20).map { _ in servers.upstream() }
         let (idle, blocks) = await servers.client.run { context in
-            for upstream in upstreams { _ = await ask(context, upstream) }
+            for upstream in upstreams { _ = await fetch(context, upstream) }
             return (context.pool.idleCount, BlockCache.count)
         }
         // All connections have used the same block in turn.

@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Synchronization
 import Testing
 
@@ -7,22 +8,23 @@ import Testing
 /// What a test's server does with a request.
 struct Handler: HTTPHandler {
     let body: @Sendable (HTTPExchange) async -> Void
-    var refusals = Refusals()
+    var refusals = Recorder()
 
     func handle(_ exchange: HTTPExchange) async { await body(exchange) }
     func refused(_ error: TransportError, from address: SocketAddress?) { refusals.add(error.message) }
 }
 
-final class Refusals: Sendable {
+/// Collects strings from any thread.
+final class Recorder: Sendable {
     private let texts = Locked<[String]>([])
     func add(_ text: String) { texts.withLock { $0.append(text) } }
     var all: [String] { texts.withLock { $0 } }
 }
 
-/// A count that any thread may raise.
+/// A thread-safe counter.
 final class Counter: Sendable {
     private let value = Atomic<Int>(0)
-    @discardableResult func raise() -> Int { value.add(1, ordering: .sequentiallyConsistent).newValue }
+    @discardableResult func increment() -> Int { value.add(1, ordering: .sequentiallyConsistent).newValue }
     var count: Int { value.load(ordering: .sequentiallyConsistent) }
 }
 
@@ -34,7 +36,7 @@ struct Servers {
     let service: HTTPService
 
     static func start(
-        tls: TLSContext? = nil, timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), refusals: Refusals = Refusals(),
+        tls: TLSContext? = nil, timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), refusals: Recorder = Recorder(),
         _ body: @escaping @Sendable (HTTPExchange) async -> Void
     ) async throws -> Servers {
         let workers = [try Worker(index: 0), try Worker(index: 1)]
@@ -64,18 +66,35 @@ struct Servers {
     }
 }
 
-/// Only ends a hang.
-func soon(_ context: WorkerContext) -> UInt64 { context.loop.now + 30_000_000_000 }
+/// A deadline that only a hanging test reaches.
+func generousDeadline(_ context: WorkerContext) -> UInt64 { context.loop.now + 30_000_000_000 }
 
-/// The text of an answer, or the error's code.
-func ask(
+/// The status and body of a response, or the error's code.
+func fetch(
     _ context: WorkerContext, _ upstream: Upstream, method: StaticString = "GET", _ target: String = "/", body: String = "",
     deadline: UInt64? = nil
 ) async -> String {
     do throws(TransportError) {
-        let answer = try await context.pool.request(
+        let response = try await context.pool.request(
             upstream, method: method, target: target, body: Array(body.utf8), limit: 1 << 24,
-            deadline: deadline ?? soon(context))
-        return "\(answer.status) \(String(decoding: answer.body, as: UTF8.self))"
+            deadline: deadline ?? generousDeadline(context))
+        return "\(response.status) \(String(decoding: response.body, as: UTF8.self))"
     } catch { return "\(error.code)" }
+}
+
+/// A bound port that nobody listens on. No other test can get it while this object lives.
+final class ClosedPort {
+    private let descriptor: Int32
+    let number: UInt16
+
+    init() throws {
+        let descriptor = openSocket(AF_INET)
+        try #require(descriptor >= 0)
+        self.descriptor = descriptor
+        let isBound = SocketAddress(bytes: [127, 0, 0, 1], port: 0).withSockaddr { Glibc.bind(descriptor, $0, $1) } == 0
+        number = SocketAddress.of(descriptor, remote: false)?.port ?? 0
+        try #require(isBound && number > 0)
+    }
+
+    deinit { close(descriptor) }
 }

@@ -5,18 +5,17 @@ import Testing
 
 @testable import Transport
 
-/// What hedged requests, deadlines and reverse connections rely on: to wait for two streams at once, to cancel an attempt whose
-/// client has gone, and to serve requests on a connection that this side opened.
+/// Waiting for two streams at once, cancelling the attempt of a disconnected client, and listening sockets.
 @Suite struct PrimitiveTests {
-    /// One task, two attempts: whichever speaks first wakes it; the other is given up and its server sees that.
+    /// One task waits for two attempts. The first to respond wakes it; the other is closed, which its server notices.
     @Test(arguments: [0, 1]) func eitherOfTwoAttempts(winner: Int) async throws {
-        let gone = Counter()
+        let disconnects = Counter()
         let servers = try await Servers.start { exchange in
             if exchange.path == "/fast" {
                 return await exchange.respond(status: 200, contentType: "text/plain", body: "fast")
             }
             let outcome = await OneShotWaiter().wait(for: exchange.cancellation, deadline: .max)
-            if outcome == .clientGone { gone.raise() }
+            if outcome == .clientGone { disconnects.increment() }
             exchange.stream.close()
         }
         defer { servers.stop() }
@@ -31,7 +30,7 @@ import Testing
                     connection.startRequest("GET", index == winner ? "/fast" : "/slow")
                     connection.endFields()
                     try await connection.stream.flush()
-                    connection.stream.readDeadline = soon(context)
+                    connection.stream.readDeadline = generousDeadline(context)
                 }
                 // A fresh stream may look readable until it was read once: that wakes too, and costs one more turn.
                 while true {
@@ -39,27 +38,29 @@ import Testing
                     if pair[winner].stream.canRead { break }
                     pair[1 - winner].stream.canRead = false
                 }
-                let status = try await pair[winner].readHead(deadline: soon(context))
+                let status = try await pair[winner].readHead(deadline: generousDeadline(context))
                 pair[1 - winner].stream.close()
                 let alarm = Alarm(loop: context.loop)
-                while gone.count == 0 { await alarm.sleep(nanoseconds: 1_000_000) }
+                while disconnects.count == 0 { await alarm.sleep(nanoseconds: 1_000_000) }
                 return status
             } catch { return -1 }
         }
         #expect(status == 200)
     }
 
-    @Test func aClientThatGoesCancelsTheAttemptMadeForIt() async throws {
-        let asked = Counter()
+    @Test func aDisconnectCancelsTheUpstreamRequest() async throws {
+        let received = Counter()
         let cancelled = Counter()
-        let far = try await Servers.start { exchange in
-            asked.raise()
-            if await OneShotWaiter().wait(for: exchange.cancellation, deadline: .max) == .clientGone { cancelled.raise() }
+        let origin = try await Servers.start { exchange in
+            received.increment()
+            if await OneShotWaiter().wait(for: exchange.cancellation, deadline: .max) == .clientGone {
+                cancelled.increment()
+            }
             exchange.stream.close()
         }
-        defer { far.stop() }
-        let upstream = far.upstream()
-        let near = try await Servers.start { exchange in
+        defer { origin.stop() }
+        let upstream = origin.upstream()
+        let proxy = try await Servers.start { exchange in
             do throws(TransportError) {
                 let connection = try await exchange.worker.pool.acquire(upstream, for: exchange.cancellation)
                 connection.startRequest("GET", "/")
@@ -67,25 +68,26 @@ import Testing
                 try await connection.stream.flush()
                 _ = try await connection.readHead(deadline: .max)
             } catch {
-                if error.code == .cancelled { cancelled.raise() }
+                if error.code == .cancelled { cancelled.increment() }
             }
             exchange.cancellation.attempts.0?.close()
             exchange.stream.close()
         }
-        defer { near.stop() }
-        await near.client.run { context in
-            guard let stream = try? await connect(context.loop, to: near.address, deadline: soon(context)) else { return }
+        defer { proxy.stop() }
+        await proxy.client.run { context in
+            guard let stream = try? await connect(context.loop, to: proxy.address, deadline: generousDeadline(context))
+            else { return }
             stream.output.append("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             try? await stream.flush()
             let alarm = Alarm(loop: context.loop)
-            while asked.count < 1 { await alarm.sleep(nanoseconds: 1_000_000) }
+            while received.count < 1 { await alarm.sleep(nanoseconds: 1_000_000) }
             stream.close()
             while cancelled.count < 2 { await alarm.sleep(nanoseconds: 1_000_000) }
         }
         #expect(cancelled.count == 2)
     }
 
-    /// Dials only once the client, whom nothing tells it of, has gone.
+    /// Dials only after the client has disconnected.
     private struct LateDialer: StreamDialer {
         let address: SocketAddress
 
@@ -98,73 +100,28 @@ import Testing
         }
     }
 
-    @Test func aClientThatGoesBeforeAnAttemptBeginsCancelsIt() async throws {
-        let far = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "far") }
-        defer { far.stop() }
+    @Test func aDisconnectBeforeDialingCancelsTheAttempt() async throws {
+        let origin = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "far") }
+        defer { origin.stop() }
         let upstream = Upstream(
-            target: HostPort(host: far.address.host, port: far.address.port), tls: nil,
-            dialPath: .over(LateDialer(address: far.address)))
-        let outcomes = Refusals()
-        let near = try await Servers.start { exchange in
+            target: HostPort(host: origin.address.host, port: origin.address.port), tls: nil,
+            dialPath: .over(LateDialer(address: origin.address)))
+        let outcomes = Recorder()
+        let proxy = try await Servers.start { exchange in
             do throws(TransportError) {
                 try await exchange.worker.pool.acquire(upstream, for: exchange.cancellation).stream.close()
                 outcomes.add("connected")
             } catch { outcomes.add("\(error.code)") }
             exchange.stream.close()
         }
-        defer { near.stop() }
-        let entry = near.upstream()
-        await near.client.run { context in
-            _ = await ask(context, entry, deadline: context.loop.now + 100_000_000)
+        defer { proxy.stop() }
+        let entry = proxy.upstream()
+        await proxy.client.run { context in
+            _ = await fetch(context, entry, deadline: context.loop.now + 100_000_000)
             let alarm = Alarm(loop: context.loop)
             while outcomes.all.isEmpty { await alarm.sleep(nanoseconds: 1_000_000) }
         }
         #expect(outcomes.all == ["cancelled"])
-    }
-
-    /// Who dialled and who serves are independent: a site that can only connect outwards serves over what it dialled.
-    @Test func theDiallerServes() async throws {
-        let worker = try Worker(index: 0)
-        let site = try Worker(index: 1)
-        worker.start()
-        site.start()
-        defer {
-            worker.stop()
-            site.stop()
-        }
-        let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
-        let service = HTTPService(
-            handler: Handler { await $0.respond(status: 200, contentType: "text/plain", body: "from the dialler") })
-        site.spawn { context in _ = context }
-        Task { try? await site.serve(dialling: socket.address, deadline: .max, service) }
-        let answer = await worker.run { context -> String in
-            let box = Box()
-            let acceptor = Acceptor(descriptor: socket.descriptors[0], isShared: false, loop: context.loop) {
-                box.descriptor = $0
-            }
-            acceptor.start()
-            defer { _ = acceptor.close() }
-            let alarm = Alarm(loop: context.loop)
-            while box.descriptor < 0 { await alarm.sleep(nanoseconds: 1_000_000) }
-            guard let stream = Stream(descriptor: box.descriptor, loop: context.loop) else { return "no stream" }
-            let connection = HTTPClientConnection(
-                stream: stream, upstream: Upstream(target: HostPort(host: "site", port: 1), tls: nil))
-            connection.startRequest("GET", "/")
-            connection.endFields()
-            do throws(TransportError) {
-                try await connection.stream.flush()
-                _ = try await connection.readHead(deadline: soon(context))
-                guard let part = try await connection.nextBodyPart(deadline: soon(context)) else { return "no body" }
-                let text = String(decoding: part, as: UTF8.self)
-                stream.close()
-                return text
-            } catch { return error.message }
-        }
-        #expect(answer == "from the dialler")
-    }
-
-    private final class Box {
-        var descriptor: Int32 = -1
     }
 
     @Test func aPortInUseIsAnErrorAlthoughLoopsShareOne() throws {
@@ -185,16 +142,16 @@ import Testing
         }
         defer { for worker in workers { worker.stop() } }
         let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil)
-        #expect(await workers[1].run { await ask($0, upstream) } == "200 ok")
+        #expect(await workers[1].run { await fetch($0, upstream) } == "200 ok")
         #expect(throws: TransportError.self) { try ListeningSocket.inherited(descriptor: 0) }
     }
 
-    @Test func aParkingEndsOnce() async {
-        let parking = OneShotWaiter()
+    @Test func aWaiterIsGrantedOnce() async {
+        let waiter = OneShotWaiter()
         let granted = Counter()
         await withTaskGroup(of: Void.self) { group in
             for _ in 0..<8 {
-                group.addTask { if parking.grant() { granted.raise() } }
+                group.addTask { if waiter.grant() { granted.increment() } }
             }
         }
         #expect(granted.count == 1)

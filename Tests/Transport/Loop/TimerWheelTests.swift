@@ -34,7 +34,7 @@ private let tick = TimerWheel.tick
         #expect(wheel.count == 0)
     }
 
-    @Test func puttingOffFiresAtTheLaterTime() {
+    @Test func postponingFiresAtTheLaterTime() {
         var wheel = TimerWheel(now: 0)
         let node = Node(1)
         wheel.arm(node, at: 10 * tick)
@@ -81,7 +81,7 @@ private let tick = TimerWheel.tick
         #expect(fired == nodes.count)
     }
 
-    @Test func waitTellsWhenTheNextSlotComes() {
+    @Test func waitIsTheTimeUntilTheNextOccupiedSlot() {
         var wheel = TimerWheel(now: 0)
         #expect(wheel.wait(now: 0) == nil)
         wheel.arm(Node(1), at: 20 * tick)

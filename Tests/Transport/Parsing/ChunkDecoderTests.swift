@@ -93,11 +93,11 @@ func decodeChunks(_ pieces: [ArraySlice<UInt8>]) -> (payload: [UInt8], used: Int
     }
 
     @Test func bounded() {
-        let extensions = "5;" + String(repeating: "a", count: ChunkDecoder.extensionBytesLimit) + "\r\n"
+        let extensions = "5;" + String(repeating: "a", count: ChunkDecoder.maxExtensionBytes) + "\r\n"
         #expect(decodeChunks([bytes(extensions)[...]]) == nil)
-        let some = String(repeating: "1;abcdefgh\r\nx\r\n", count: ChunkDecoder.extensionBytesLimit / 8)
+        let some = String(repeating: "1;abcdefgh\r\nx\r\n", count: ChunkDecoder.maxExtensionBytes / 8)
         #expect(decodeChunks([bytes(some)[...]]) == nil)
-        let trailers = "0\r\n" + String(repeating: "X: y\r\n", count: ChunkDecoder.trailerBytesLimit / 5)
+        let trailers = "0\r\n" + String(repeating: "X: y\r\n", count: ChunkDecoder.maxTrailerBytes / 5)
         #expect(decodeChunks([bytes(trailers)[...]]) == nil)
         #expect(decodeChunks([bytes("fffffffffffffff\r\n")[...]])?.finished == false)
     }

@@ -2,12 +2,12 @@ import Testing
 
 @testable import Transport
 
-private func events(_ text: String, pieces: Int) throws -> [FormReader.Event] {
+private func events(_ text: String, chunkBytes: Int) throws -> [FormReader.Event] {
     var reader = FormReader(boundary: "b")
     var found: [FormReader.Event] = []
     let bytes = Array(text.utf8)
-    for start in stride(from: 0, to: bytes.count, by: pieces) {
-        bytes[start..<min(start + pieces, bytes.count)].withUnsafeBytes { reader.add($0) }
+    for start in stride(from: 0, to: bytes.count, by: chunkBytes) {
+        bytes[start..<min(start + chunkBytes, bytes.count)].withUnsafeBytes { reader.add($0) }
         while let event = try reader.next() {
             if case .content(let more) = event, case .content(let before)? = found.last {
                 found[found.count - 1] = .content(before + more)
@@ -25,11 +25,10 @@ private func events(_ text: String, pieces: Int) throws -> [FormReader.Event] {
         + "Content-Disposition: form-data; name=\"file\"; filename=\"a;\\\"b%22.jsonl\"\r\nContent-Type: x/y\r\n\r\n"
         + "one\r\n--other\r\n\r\n--b\r\ncontent-disposition: form-data; name=empty\r\n\r\n\r\n--b--\r\n"
 
-    /// However it comes.
     @Test(arguments: [1, 2, 3, 5, 17, 1000])
-    func aForm(_ pieces: Int) throws {
+    func parsesAFormInChunksOfAnySize(_ chunkBytes: Int) throws {
         #expect(
-            try events(Self.form, pieces: pieces) == [
+            try events(Self.form, chunkBytes: chunkBytes) == [
                 .part(name: "purpose", fileName: nil), .content(Array("batch".utf8)), .partEnd,
                 .part(name: "file", fileName: "a;\"b\".jsonl"), .content(Array("one\r\n--other\r\n".utf8)), .partEnd,
                 .part(name: "empty", fileName: nil), .partEnd, .end,
@@ -41,9 +40,11 @@ private func events(_ text: String, pieces: Int) throws -> [FormReader.Event] {
         "--b\r\n" + String(repeating: "x", count: 9000),
         String(repeating: "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n\r\n", count: 300),
     ])
-    func whatIsNone(_ text: String) { #expect(throws: HTTPSyntaxError.self) { try events(text, pieces: 4096) } }
+    func rejectsMalformedForms(_ text: String) {
+        #expect(throws: HTTPSyntaxError.self) { try events(text, chunkBytes: 4096) }
+    }
 
-    @Test func oneThatIsCutHasNoEnd() throws {
-        #expect(try events(String(Self.form.dropLast(10)), pieces: 50).last != .end)
+    @Test func aTruncatedFormHasNoEnd() throws {
+        #expect(try events(String(Self.form.dropLast(10)), chunkBytes: 50).last != .end)
     }
 }

@@ -16,9 +16,9 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
     "--b\r\nContent-Disposition: form-data; name=\"\(name)\"\(more)\r\n\r\n\(value)\r\n"
 }
 
-/// Forms (RFC 7578), of which one field is routed by.
+/// Multipart forms (RFC 7578), which are routed by their `model` field.
 @Suite struct FormTests {
-    static let taken: [(String, String, Bool)] = [
+    static let accepted: [(String, String, Bool)] = [
         (part("model", "whisper"), "whisper", false),
         (
             part("file", "RIFF\u{0}\r\n\r\n--a--b", "; filename=\"a;b.wav\"") + part("model", "org/m@site"), "org/m@site",
@@ -30,7 +30,7 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
         ("--b \t\r\ncontent-disposition:form-data;NAME=model\r\nX: y\r\n\r\nm\r\n", "m", false),
         (part("prompt", "", "") + part("model", "m"), "m", false),
     ]
-    @Test(arguments: taken) func model(_ form: String, _ model: String, _ stream: Bool) throws {
+    @Test(arguments: accepted) func model(_ form: String, _ model: String, _ stream: Bool) throws {
         let text = form + "--b--\r\n"
         let body = try scan(text)
         #expect(String(decoding: bytes(text)[try #require(body.model)], as: UTF8.self) == model)
@@ -76,9 +76,9 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
     }
 
     @Test func partsHaveALimit() throws {
-        let most = (1..<256).map { part("p\($0)", "x") }.joined() + part("model", "m")
-        #expect(try scan(most + "--b--").model != nil)
-        #expect(throws: JSONSyntaxError.self) { try scan(most + part("one more", "x") + "--b--") }
+        let maxParts = (1..<256).map { part("p\($0)", "x") }.joined() + part("model", "m")
+        #expect(try scan(maxParts + "--b--").model != nil)
+        #expect(throws: JSONSyntaxError.self) { try scan(maxParts + part("one more", "x") + "--b--") }
     }
 
     static let boundaries: [(String, String?)] = [

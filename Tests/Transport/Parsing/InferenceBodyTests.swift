@@ -30,7 +30,7 @@ private func scan(_ text: String) throws(JSONSyntaxError) -> InferenceBody {
         ("1", false),
         (#"{"flex":1}"#, false), (#""""#, false),
     ])
-    func whoMayWaitForOthers(_ tier: String, _ isFlexible: Bool) throws {
+    func onlyTheFlexTierIsFlexible(_ tier: String, _ isFlexible: Bool) throws {
         #expect(try scan(#"{"model":"m","service_tier":\#(tier)}"#).isFlexible == isFlexible)
         #expect(throws: JSONSyntaxError.self) { try scan(#"{"service_tier":"auto","service_tier":\#(tier)}"#) }
     }
@@ -106,9 +106,9 @@ private func scan(_ text: String) throws(JSONSyntaxError) -> InferenceBody {
     }
 
     @Test(arguments: [("1", 1), ("1.0", 1), ("12.000", 12), ("1024", 1024)])
-    func howManyAnswers(_ text: String, _ count: Int) throws { #expect(try scan(#"{"n":\#(text)}"#).choices == count) }
+    func numberOfChoices(_ text: String, _ count: Int) throws { #expect(try scan(#"{"n":\#(text)}"#).choices == count) }
 
-    @Test func othersMayBeWrittenAnyway() throws {
+    @Test func otherKeysMayHaveAnySpelling() throws {
         _ = try scan(#"{"X\u0065":1,"Temperature":1,"Temperature":2,"größe":3,"models":1}"#)
     }
 }

@@ -36,6 +36,6 @@ struct ParameterRangesTests {
     func largeParametersHaveTheSameLimit(bytes: Int) throws {
         let (scanned, second) = try parameters(#"{"model":"m","grammar":"\#(String(repeating: "g", count: bytes))"}"#)
         #expect(scanned == second)
-        #expect((scanned == nil) == (bytes > InferenceBody.parameterBytes))
+        #expect((scanned == nil) == (bytes > InferenceBody.maxParameterBytes))
     }
 }

@@ -1,7 +1,7 @@
 import Testing
 import Transport
 
-/// Mutated input: nothing crashes, and what comes in pieces is read as what comes whole.
+/// Mutated input never crashes a parser, and gives the same result in pieces as in one.
 @Suite struct ParsingMutationTests {
     static let seed = UInt64.random(in: 0...UInt64.max)
     static let rounds = 4_000
@@ -53,7 +53,7 @@ import Transport
         print("seed of ParsingMutationTests.forms: \(Self.seed)")
         var generator = SeededGenerator(state: Self.seed)
         for _ in 0..<Self.rounds {
-            guard let form = FormTests.taken.randomElement(using: &generator) else { return }
+            guard let form = FormTests.accepted.randomElement(using: &generator) else { return }
             let input = Self.mutate(bytes(form.0 + "--b--\r\n"), &generator)
             let body = input.withUnsafeBytes { try? InferenceBody.scanForm($0, boundary: "b") }
             // What is taken for the model's name is the whole of a part, so that it can be replaced.

@@ -1,7 +1,7 @@
 import Testing
 import Transport
 
-/// What became of parsing one head, in a form that can be compared.
+/// The result of parsing one head, in a comparable form.
 enum HeadOutcome: Equatable, CustomStringConvertible {
     case complete(length: Int, fields: [String], body: String)
     case incomplete

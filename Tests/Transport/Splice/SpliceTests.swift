@@ -5,7 +5,7 @@ import Testing
 @testable import Transport
 
 /// Two connected sockets of this machine: ours on a loop, and the other for the test to use as it likes.
-private func pair() throws -> (own: OwnedSocket, other: Int32) {
+private func pair() throws -> (socket: OwnedSocket, other: Int32) {
     var ends: [Int32] = [0, 0]
     guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue), 0, &ends) == 0 else {
         throw TransportError(.system, "no sockets")
@@ -72,47 +72,47 @@ private func areEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool { a.count == b.count &
         defer { worker.stop() }
         let (left, farLeft) = try pair()
         let (right, farRight) = try pair()
-        let there = pattern(step: 7, count: 3_000_000)
-        let back = pattern(step: 13, count: 2_000_000)
-        let counted = Counter64()
+        let forward = pattern(step: 7, count: 3_000_000)
+        let backward = pattern(step: 13, count: 2_000_000)
+        let counted = ByteCounter()
         async let ended = runSplice(left, right, on: worker) { counted.add($0) }
         async let written: [UInt8] = onThread {
-            write(farLeft, there)
+            write(farLeft, forward)
             shutdown(farLeft, Int32(SHUT_WR))
             return []
         }
         async let atLeft = onThread { readAll(farLeft) }
         async let atRight = onThread {
-            // All of this side's words first: what comes meanwhile must wait without hindering them.
-            write(farRight, back)
+            // Write everything first: data that arrives meanwhile must wait without blocking this direction.
+            write(farRight, backward)
             shutdown(farRight, Int32(SHUT_WR))
             return readAll(farRight)
         }
         _ = await written
-        #expect(areEqual(await atRight, there))
-        #expect(areEqual(await atLeft, back))
+        #expect(areEqual(await atRight, forward))
+        #expect(areEqual(await atLeft, backward))
         #expect(await ended == nil)
-        #expect(counted.sum == there.count + back.count)
+        #expect(counted.sum == forward.count + backward.count)
         close(farLeft)
         close(farRight)
     }
 
-    @Test func silenceEndsIt() async throws {
+    @Test func theIdleLimitEndsTheSplice() async throws {
         let worker = try Worker(index: 0)
         worker.start()
         defer { worker.stop() }
         let (left, farLeft) = try pair()
         let (right, farRight) = try pair()
-        let why = await runSplice(left, right, on: worker, idleLimit: 50_000_000)
-        #expect(why?.code == .timedOut)
+        let failure = await runSplice(left, right, on: worker, idleLimit: 50_000_000)
+        #expect(failure?.code == .timedOut)
         #expect(readAll(farLeft).isEmpty)
         #expect(readAll(farRight).isEmpty)
         close(farLeft)
         close(farRight)
     }
 
-    /// A peer that is no longer trusted: what is carried for it ends as its own connections do.
-    @Test func aRevokedPeerEndsIt() async throws {
+    /// Connections relayed for a peer that is no longer trusted end like its direct ones.
+    @Test func aRevokedPeerEndsTheSplice() async throws {
         let worker = try Worker(index: 0)
         worker.start()
         defer { worker.stop() }
@@ -123,22 +123,22 @@ private func areEqual(_ a: [UInt8], _ b: [UInt8]) -> Bool { a.count == b.count &
         async let ended = runSplice(left, right, on: worker)
         let error = TransportError(.revoked, "no longer trusted")
         while await worker.endConnections(error, where: { $0 as? String == "mallory" }) == 0 { await Task.yield() }
-        let why = await ended
-        #expect(why?.code == .revoked)
+        let failure = await ended
+        #expect(failure?.code == .revoked)
         close(farLeft)
         close(ends[1])
     }
 
     @Test func aSocketHasOneOwner() throws {
-        let (own, other) = try pair()
-        let taken = try #require(own.take())
-        #expect(own.take() == nil)
+        let (socket, other) = try pair()
+        let taken = try #require(socket.take())
+        #expect(socket.take() == nil)
         close(taken)
         close(other)
     }
 }
 
-private final class Counter64: Sendable {
+private final class ByteCounter: Sendable {
     private let value = Atomic<Int>(0)
     func add(_ count: Int) { value.add(count, ordering: .relaxed) }
     var sum: Int { value.load(ordering: .sequentiallyConsistent) }

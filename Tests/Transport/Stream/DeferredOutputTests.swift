@@ -113,8 +113,8 @@ private func nextIteration(_ loop: Loop) async { await Alarm(loop: loop).sleep(n
     @Test func largeOutputIsNotDeferred() async throws {
         try await onLoop { loop in
             let (fitting, larger) = (try Ends(loop), try Ends(loop))
-            #expect(fitting.sendSoon(String(repeating: "x", count: Stream.deferredBytes)))
-            #expect(!larger.sendSoon(String(repeating: "x", count: Stream.deferredBytes + 1)))
+            #expect(fitting.sendSoon(String(repeating: "x", count: Stream.maxDeferredBytes)))
+            #expect(!larger.sendSoon(String(repeating: "x", count: Stream.maxDeferredBytes + 1)))
         }
     }
 

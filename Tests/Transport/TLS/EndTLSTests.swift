@@ -4,8 +4,7 @@ import Trust
 @testable import Transport
 
 @Suite struct EndTLSTests {
-    /// TLS ends in order and the same connection goes on raw, then with TLS anew and the roles turned round; no byte is lost though the
-    /// server speaks at once.
+    /// After a clean TLS shutdown the connection continues raw, then with TLS in swapped roles. No byte is lost, although the server sends at once.
     @Test(arguments: 0..<20)
     func aConnectionOutlivesItsTLS(_ round: Int) async throws {
         let files = try Certificates()
@@ -24,7 +23,7 @@ import Trust
             stream.readDeadline = stream.now + 10_000_000_000
             while stream.input.count < 2, (try? await stream.fill()) ?? 0 > 0 {}
             stream.input.removeAll()
-            // Who took the call is the client now.
+            // The accepting side is the TLS client now.
             try? await stream.startTLS(client, deadline: stream.now + 10_000_000_000)
             stream.output.append("secret words")
             try? await stream.flush()
@@ -32,39 +31,39 @@ import Trust
         }
         defer { servers.stop() }
         let upstream = servers.upstream(tls: client)
-        let heard = await servers.client.run { context in
-            var heard: [String] = []
+        let events = await servers.client.run { context in
+            var events: [String] = []
             do throws(TransportError) {
                 let stream = try await context.pool.dialer.switched(
-                    over: upstream, target: "/", deadline: soon(context),
-                    checkPeer: { heard.append("\($0.peerIdentity as? String ?? "nobody")") })
-                heard.append("\(stream.peerIdentity as? String ?? "nobody") \(stream.isSecure)")
-                stream.readDeadline = soon(context)
+                    over: upstream, target: "/", deadline: generousDeadline(context),
+                    checkPeer: { events.append("\($0.peerIdentity as? String ?? "nobody")") })
+                events.append("\(stream.peerIdentity as? String ?? "nobody") \(stream.isSecure)")
+                stream.readDeadline = generousDeadline(context)
                 while stream.input.count < 22 { _ = try await stream.fill(1) }
-                heard.append(String(decoding: stream.input.readable[..<22], as: UTF8.self))
+                events.append(String(decoding: stream.input.readable[..<22], as: UTF8.self))
                 stream.input.consume(22)
                 stream.output.append("go")
                 try await stream.flush()
-                try await stream.startTLS(server, deadline: soon(context))
-                stream.readDeadline = soon(context)
+                try await stream.startTLS(server, deadline: generousDeadline(context))
+                stream.readDeadline = generousDeadline(context)
                 while try await stream.fill() > 0 {}
-                heard.append("tls")
-                heard.append(String(decoding: stream.input.readable, as: UTF8.self))
+                events.append("tls")
+                events.append(String(decoding: stream.input.readable, as: UTF8.self))
                 stream.close()
-            } catch { heard.append(error.message) }
-            return heard
+            } catch { events.append(error.message) }
+            return events
         }
-        #expect(heard == ["somebody", "somebody false", "raw words sent at once", "tls", "secret words"])
+        #expect(events == ["somebody", "somebody false", "raw words sent at once", "tls", "secret words"])
     }
 
-    /// Who does not wait for the end loses the connection: what came early could be taken for something else.
+    /// A client that does not wait for the shutdown loses the connection, because its early bytes could be misinterpreted.
     @Test func bytesBeforeTheEndAreRefused() async throws {
         let files = try Certificates()
         defer { files.remove() }
         let server = try files.context(.server, "a", .none)
-        let outcome = Refusals()
+        let outcome = Recorder()
         let servers = try await Servers.start(tls: server) { exchange in
-            // The next request lies behind the first already.
+            // Wait until the next request is buffered behind the first.
             while exchange.stream.input.count <= exchange.request.head.length {
                 if (try? await exchange.stream.fill()) ?? 0 == 0 { break }
             }
@@ -76,19 +75,21 @@ import Trust
         defer { servers.stop() }
         let client = servers.upstream(tls: try files.context(.client, nil, .authorities(file: files.authority)))
         await servers.client.run { context in
-            guard let connection = try? await context.pool.acquire(client, deadline: soon(context)) else { return }
+            guard let connection = try? await context.pool.acquire(client, deadline: generousDeadline(context)) else {
+                return
+            }
             connection.stream.output.append("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\nPOST / HTTP/1.1\r\n")
             try? await connection.stream.flush()
-            _ = try? await connection.readHead(deadline: soon(context))
+            _ = try? await connection.readHead(deadline: generousDeadline(context))
             connection.stream.close()
-            // The server ends the connection before it tells why.
+            // The server closes the connection before it records the error.
             let alarm = Alarm(loop: context.loop)
             while outcome.all.isEmpty { await alarm.sleep(nanoseconds: 1_000_000) }
         }
         #expect(outcome.all == ["protocolViolation"])
     }
 
-    @Test func aSwitchNobodyAskedForIsAnError() async throws {
+    @Test func anUnrequestedUpgradeIsAnError() async throws {
         let raw = try RawServer { connection in
             _ = connection.readRequest()
             connection.write("HTTP/1.1 101 Switching Protocols\r\n\r\n")
@@ -99,6 +100,6 @@ import Trust
         worker.start()
         defer { worker.stop() }
         let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: raw.port), tls: nil)
-        #expect(await worker.run { await ask($0, upstream) } == "protocolViolation")
+        #expect(await worker.run { await fetch($0, upstream) } == "protocolViolation")
     }
 }

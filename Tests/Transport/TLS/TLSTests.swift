@@ -14,8 +14,8 @@ struct Certificates {
 
     init() throws {
         var template = Array("/tmp/meshnode-tls-XXXXXX".utf8CString)
-        let made = try #require(mkdtemp(&template))
-        directory = String(cString: made)
+        let path = try #require(mkdtemp(&template))
+        directory = String(cString: path)
         let authority = try FederationAuthority.create(federation: "test", directory: directory, validDays: 1)
         for node in ["a", "b"] {
             let key = try PrivateKey.generate()
@@ -51,7 +51,7 @@ private func echo(_ exchange: HTTPExchange) async {
 }
 
 @Suite struct TLSTests {
-    @Test func aServerIsKnownByAuthorityAndName() async throws {
+    @Test func aServerIsVerifiedByAuthorityAndName() async throws {
         let files = try Certificates()
         defer { files.remove() }
         let servers = try await Servers.start(tls: try files.context(.server, "a", .none), echo)
@@ -60,25 +60,24 @@ private func echo(_ exchange: HTTPExchange) async {
         let named = servers.upstream(
             tls: try files.context(.client, nil, .authorities(file: files.authority)), name: "elsewhere.example")
         let unknown = servers.upstream(tls: try files.context(.client, nil, .authorities(file: nil)))
-        #expect(await servers.client.run { await ask($0, good) } == "200 nobody ")
-        #expect(await servers.client.run { await ask($0, named) } == "tls")
-        #expect(await servers.client.run { await ask($0, unknown) } == "tls")
+        #expect(await servers.client.run { await fetch($0, good) } == "200 nobody ")
+        #expect(await servers.client.run { await fetch($0, named) } == "tls")
+        #expect(await servers.client.run { await fetch($0, unknown) } == "tls")
     }
 
     /// As when the process at the other end is killed: the connection was lost, and what was wrong is not TLS.
-    @Test func aCutIsTakenForOne() async throws {
+    @Test func anAbruptCloseIsALostConnection() async throws {
         let files = try Certificates()
         defer { files.remove() }
         let servers = try await Servers.start(tls: try files.context(.server, "a", .none)) { exchange in
-            // The socket goes without a word of TLS.
-            exchange.stream.cutWithoutWords()
+            exchange.stream.closeWithoutCloseNotify()
         }
         defer { servers.stop() }
         let client = servers.upstream(tls: try files.context(.client, nil, .authorities(file: files.authority)))
-        #expect(await servers.client.run { await ask($0, client) } == "connectionLost")
+        #expect(await servers.client.run { await fetch($0, client) } == "connectionLost")
     }
 
-    @Test func bothSidesAreKnownByACheckOfOurs() async throws {
+    @Test func bothSidesUseACustomVerifier() async throws {
         let files = try Certificates()
         defer { files.remove() }
         let verify = TLSContext.Verification.custom { "leaf of \($0.leaf.count > 100 ? "somebody" : "nothing")" }
@@ -87,31 +86,31 @@ private func echo(_ exchange: HTTPExchange) async {
         defer { servers.stop() }
         let client = servers.upstream(
             tls: try files.context(.client, "b", verify, protocols: ["meshnode/1"], requiresTLS13: true))
-        #expect(await servers.client.run { await ask($0, client) } == "200 leaf of somebody meshnode/1")
+        #expect(await servers.client.run { await fetch($0, client) } == "200 leaf of somebody meshnode/1")
     }
 
     @Test(arguments: ["no certificate", "refused", "other protocol", "no protocol", "plain bytes"])
-    func strangersAreRefusedInWords(_ how: String) async throws {
+    func invalidPeersAreRefusedWithAReason(_ scenario: String) async throws {
         let files = try Certificates()
         defer { files.remove() }
-        let refusals = Refusals()
+        let refusals = Recorder()
         let accept = TLSContext.Verification.custom { _ in "ok" }
-        let check: TLSContext.Verification = how == "refused" ? .custom { _ in throw Refused() } : accept
+        let check: TLSContext.Verification = scenario == "refused" ? .custom { _ in throw Refused() } : accept
         let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server, refusals: refusals, echo)
         defer { servers.stop() }
-        let protocols = how == "other protocol" ? ["http/1.1"] : how == "no protocol" ? [] : ["meshnode/1"]
+        let protocols = scenario == "other protocol" ? ["http/1.1"] : scenario == "no protocol" ? [] : ["meshnode/1"]
         let client =
-            how == "plain bytes"
-            ? nil : try files.context(.client, how == "no certificate" ? nil : "b", accept, protocols: protocols)
+            scenario == "plain bytes"
+            ? nil : try files.context(.client, scenario == "no certificate" ? nil : "b", accept, protocols: protocols)
         let upstream = servers.upstream(tls: client)
-        let answer = await servers.client.run { await ask($0, upstream) }
-        #expect(!answer.hasPrefix("200"))
+        let response = await servers.client.run { await fetch($0, upstream) }
+        #expect(!response.hasPrefix("200"))
         await servers.client.run { context in
             let alarm = Alarm(loop: context.loop)
             while refusals.all.isEmpty { await alarm.sleep(nanoseconds: 1_000_000) }
         }
-        if how == "refused" { #expect(refusals.all == ["not one of us"]) }
+        if scenario == "refused" { #expect(refusals.all == ["not one of us"]) }
     }
 
     @Test func largeBodiesBothWays() async throws {
@@ -126,7 +125,7 @@ private func echo(_ exchange: HTTPExchange) async {
         defer { servers.stop() }
         let upstream = servers.upstream(tls: try files.context(.client, nil, .authorities(file: files.authority)))
         let body = String((0..<300_000).map { Character(Unicode.Scalar(UInt8(97 + $0 % 26))) })
-        #expect(await servers.client.run { await ask($0, upstream, method: "POST", body: body) } == "200 \(body)")
+        #expect(await servers.client.run { await fetch($0, upstream, method: "POST", body: body) } == "200 \(body)")
     }
 
     /// A peer that is no longer trusted: what waits on a connection with it fails at once, and no idle one is used again.
@@ -141,18 +140,18 @@ private func echo(_ exchange: HTTPExchange) async {
         let ended = await servers.client.run { context in
             var ended: [Int] = []
             for name in ["b", "a"] {
-                _ = await ask(context, named)
+                _ = await fetch(context, named)
                 ended.append(
                     context.loop.endConnections(TransportError(.revoked, "not any more")) { $0 as? String == name })
             }
-            _ = await ask(context, named)
+            _ = await fetch(context, named)
             return (ended, context.pool.dialCount)
         }
         #expect(ended.0 == [0, 1])
         #expect(ended.1 == 2)
     }
 
-    /// Whom it is to trust has changed since the handshake: the next request finds out, also where nobody ended the connection.
+    /// Trust has changed since the handshake. The next request notices, even if nobody closed the connection.
     @Test func aPeerIsCheckedAgain() async throws {
         let files = try Certificates()
         defer { files.remove() }
@@ -163,26 +162,26 @@ private func echo(_ exchange: HTTPExchange) async {
         }
         let server = try files.context(.server, "a", check, protocols: ["meshnode/1"], requiresTLS13: true)
         let servers = try await Servers.start(tls: server) { exchange in
-            let isGood = exchange.stream.isStillTrusted(asOf: UInt64(round.count))
-            await exchange.respond(status: 200, contentType: "text/plain", body: "\(isGood)")
+            let isTrusted = exchange.stream.isStillTrusted(asOf: UInt64(round.count))
+            await exchange.respond(status: 200, contentType: "text/plain", body: "\(isTrusted)")
         }
         defer { servers.stop() }
         let accept = TLSContext.Verification.custom { _ in "a" }
         let client = servers.upstream(
             tls: try files.context(.client, "b", accept, protocols: ["meshnode/1"], requiresTLS13: true))
-        let answers = await servers.client.run { context in
-            var answers = [await ask(context, client)]
-            refusing.raise()
-            answers.append(await ask(context, client))
-            round.raise()
-            for _ in 0..<2 { answers.append(await ask(context, client)) }
-            answers.append("\(context.pool.dialCount)")
-            return answers
+        let responses = await servers.client.run { context in
+            var responses = [await fetch(context, client)]
+            refusing.increment()
+            responses.append(await fetch(context, client))
+            round.increment()
+            for _ in 0..<2 { responses.append(await fetch(context, client)) }
+            responses.append("\(context.pool.dialCount)")
+            return responses
         }
-        #expect(answers == ["200 true", "200 true", "200 false", "200 false", "1"])
+        #expect(responses == ["200 true", "200 true", "200 false", "200 false", "1"])
     }
 
-    /// What was proven by a certificate holds no longer than that.
+    /// Authentication lasts no longer than the certificate.
     @Test func connectionsEndWithTheirCertificates() async throws {
         let files = try Certificates()
         defer { files.remove() }
@@ -195,7 +194,7 @@ private func echo(_ exchange: HTTPExchange) async {
         let ended = await servers.client.run { context in
             var ended: [Int] = []
             for now in [end - 1, end, end + 1] {
-                _ = await ask(context, proven)
+                _ = await fetch(context, proven)
                 ended.append(context.loop.endExpired(TransportError(.expired, "over"), now: now))
             }
             return (ended, context.pool.dialCount)
@@ -204,8 +203,8 @@ private func echo(_ exchange: HTTPExchange) async {
         #expect(ended.1 == 2, "the one that was ended is not used again")
     }
 
-    /// The answer after a renewal is the last on its connection, also where the peer would keep it.
-    @Test func aRenewedServerLetsOldConnectionsGo() async throws {
+    /// The first response after a renewal closes its connection, even if the peer would reuse it.
+    @Test func aRenewedServerClosesOldConnections() async throws {
         let files = try Certificates()
         defer { files.remove() }
         let servers = try await Servers.start(tls: try files.context(.server, "a", .none), echo)
@@ -217,7 +216,7 @@ private func echo(_ exchange: HTTPExchange) async {
             var dialCount: [Int] = []
             for index in 0..<4 {
                 if index == 2 { servers.service.secured.replace(with: new) }
-                _ = await ask(context, upstream)
+                _ = await fetch(context, upstream)
                 dialCount.append(context.pool.dialCount)
             }
             return dialCount
@@ -233,12 +232,12 @@ private func echo(_ exchange: HTTPExchange) async {
         defer { servers.stop() }
         let leaf = TLSContext.Verification.custom { Trust.Digest.hex(Trust.Digest.sha256($0.leaf)) }
         let first = servers.upstream(tls: try files.context(.client, nil, leaf))
-        let (before, kept, after) = await servers.client.run { context in
+        let (before, reused, after) = await servers.client.run { context in
             let before = await peer(context, first)
             if let new = try? files.context(.server, "b", .none) { servers.service.secured.replace(with: new) }
             return (before, await peer(context, first), await peer(context, first, fresh: true))
         }
-        #expect(before == kept)
+        #expect(before == reused)
         #expect(before != after && !after.isEmpty)
     }
 
@@ -273,7 +272,7 @@ private func echo(_ exchange: HTTPExchange) async {
             await stream(context, upstream) {
                 service.secured.replace(with: newServer)
                 source.replace(with: newClient)
-                renewed.raise()
+                renewed.increment()
             }
         }
         let second = await servers.client.run { await stream($0, upstream) {} }
@@ -288,19 +287,19 @@ private func echo(_ exchange: HTTPExchange) async {
         var bytes = 0
     }
 
-    /// Reads a streamed answer to its end; calls `meanwhile` once its first bytes have come.
+    /// Reads a streamed response to its end, and calls `meanwhile` after its first bytes.
     private func stream(
         _ context: WorkerContext, _ upstream: Upstream, meanwhile: () -> Void
     ) async -> Streamed {
         var found = Streamed()
         do throws(TransportError) {
-            let connection = try await context.pool.acquire(upstream, deadline: soon(context))
+            let connection = try await context.pool.acquire(upstream, deadline: generousDeadline(context))
             found.peer = connection.stream.peerIdentity as? String ?? ""
             connection.startRequest("GET", "/")
             connection.endFields()
             try await connection.stream.flush()
-            _ = try await connection.readHead(deadline: soon(context))
-            while let part = try await connection.nextBodyPart(deadline: soon(context)) {
+            _ = try await connection.readHead(deadline: generousDeadline(context))
+            while let part = try await connection.nextBodyPart(deadline: generousDeadline(context)) {
                 if found.bytes == 0 {
                     found.client = String(decoding: part.prefix(64), as: UTF8.self)
                     meanwhile()
@@ -314,12 +313,12 @@ private func echo(_ exchange: HTTPExchange) async {
 
     private func peer(_ context: WorkerContext, _ upstream: Upstream, fresh: Bool = false) async -> String {
         do throws(TransportError) {
-            let connection = try await context.pool.acquire(upstream, fresh: fresh, deadline: soon(context))
+            let connection = try await context.pool.acquire(upstream, fresh: fresh, deadline: generousDeadline(context))
             connection.startRequest("GET", "/")
             connection.endFields()
             try await connection.stream.flush()
-            _ = try await connection.readHead(deadline: soon(context))
-            while try await connection.nextBodyPart(deadline: soon(context)) != nil {}
+            _ = try await connection.readHead(deadline: generousDeadline(context))
+            while try await connection.nextBodyPart(deadline: generousDeadline(context)) != nil {}
             let peer = connection.stream.peerIdentity as? String ?? ""
             context.pool.release(connection)
             return peer
@@ -328,8 +327,8 @@ private func echo(_ exchange: HTTPExchange) async {
 }
 
 extension Stream {
-    /// Ends our direction of the socket under TLS, then the connection.
-    fileprivate func cutWithoutWords() {
+    /// Shuts the socket down underneath TLS, then closes the stream.
+    fileprivate func closeWithoutCloseNotify() {
         shutdown(descriptor, Int32(SHUT_RDWR))
         tls?.sentCloseNotify = true
         close()

@@ -4,7 +4,7 @@ import Synchronization
 
 @testable import Transport
 
-/// A server of bare sockets for answers that no proper server gives: each connection runs `body` on a thread of its own.
+/// A raw socket server for responses that no correct server sends. Each connection runs `body` on its own thread.
 final class RawServer: Sendable {
     let port: UInt16
     private let descriptor: Int32

@@ -5,13 +5,13 @@ import Testing
 @testable import Transport
 
 @Suite struct WebClientFaultTests {
-    @Test func nobodyListens() async throws {
+    @Test func aClosedPortIsUnreachable() async throws {
         let port = try ClosedPort()
         defer { withExtendedLifetime(port) {} }
         #expect(await call(WebClient(), WebRequest(url: "http://127.0.0.1:\(port.number)/")) == "unreachable/false")
     }
 
-    @Test func aNameThatIsNone() async {
+    @Test func anUnknownHostIsUnreachable() async {
         #expect(await call(WebClient(), WebRequest(url: "http://no-such-host.invalid/")) == "unreachable/false")
     }
 
@@ -26,10 +26,10 @@ import Testing
         ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX-Trailer: 1\r\n\r\n", "200 ok"),
         ("HTTP/1.1 200 OK\r\nContent-Length: 2000000\r\n\r\n" + String(repeating: "a", count: 70_000), "tooLarge/true"),
     ])
-    func whatTheServerAnswers(_ answer: String, _ expected: String) async throws {
+    func rawResponses(_ response: String, _ expected: String) async throws {
         let server = try RawServer { connection in
             _ = connection.readRequest()
-            connection.write(answer)
+            connection.write(response)
         }
         defer { server.stop() }
         let url = "http://127.0.0.1:\(server.port)/"
@@ -49,7 +49,7 @@ import Testing
         #expect(await call(WebClient(), WebRequest(url: "http://127.0.0.1:\(server.port)/")) == "tooLarge/true")
     }
 
-    @Test func anAnswerExactlyAtTheLimitIsRead() async throws {
+    @Test func aResponseExactlyAtTheLimitIsRead() async throws {
         let server = try RawServer { connection in
             _ = connection.readRequest()
             connection.write("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
@@ -94,23 +94,23 @@ import Testing
 
     @Test func cancellingTheTaskClosesTheConnection() async throws {
         let ended = Counter()
-        let asked = Counter()
+        let received = Counter()
         let server = try RawServer { connection in
             _ = connection.readRequest()
-            asked.raise()
+            received.increment()
             connection.waitForEnd()
-            ended.raise()
+            ended.increment()
         }
         defer { server.stop() }
         let client = WebClient()
         let task = Task { await call(client, WebRequest(url: "http://127.0.0.1:\(server.port)/", timeoutSeconds: 60)) }
-        while asked.count == 0 { await Task.yield() }
+        while received.count == 0 { await Task.yield() }
         task.cancel()
         #expect(await task.value == "cancelled/true")
         while ended.count == 0 { await Task.yield() }
     }
 
-    @Test func aCancelledTaskCallsNobody() async throws {
+    @Test func aCancelledTaskDoesNotConnect() async throws {
         let server = try RawServer { $0.waitForEnd() }
         defer { server.stop() }
         let client = WebClient()
@@ -126,16 +126,16 @@ import Testing
 
     /// libcurl by itself would send the request again on a new connection.
     @Test(arguments: ["hello", ""])
-    func aPostIsNotSentTwiceWhenAKeptConnectionBreaks(_ body: String) async throws {
+    func aPostIsNotSentTwiceWhenAReusedConnectionBreaks(_ body: String) async throws {
         let posts = Counter()
         let ended = Counter()
         let server = try RawServer { connection in
-            defer { ended.raise() }
+            defer { ended.increment() }
             while true {
                 let request = connection.readRequest()
                 guard !request.isEmpty else { return }
                 if request.hasPrefix("POST") {
-                    posts.raise()
+                    posts.increment()
                     return
                 }
                 connection.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")

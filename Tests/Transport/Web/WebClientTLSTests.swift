@@ -13,13 +13,13 @@ private struct Roots {
     init() throws {
         var template = Array("/tmp/meshnode-web-XXXXXX".utf8CString)
         directory = String(cString: try #require(mkdtemp(&template)))
-        let made = try FederationAuthority.create(federation: "test", directory: directory, validDays: 1)
+        let authority = try FederationAuthority.create(federation: "test", directory: directory, validDays: 1)
         let key = try PrivateKey.generate()
         try key.write(pemFile: directory + "/a.key")
-        try made.issue(
+        try authority.issue(
             id: SPIFFEID(federation: "test", site: "a", node: "n1"), key: key, dnsNames: ["localhost"],
             addresses: ["127.0.0.1"], validSeconds: 3600
-        ).write(pemFile: directory + "/a.pem", issuers: made.issuer.chain)
+        ).write(pemFile: directory + "/a.pem", issuers: authority.issuer.chain)
     }
 
     func server() throws -> TLSContext {
@@ -42,17 +42,17 @@ private func client(caFile: String?, proxy: String? = nil, noProxy: String? = ni
     return WebClient(settings)
 }
 
-private func answer(_ exchange: HTTPExchange) async {
+private func respondOK(_ exchange: HTTPExchange) async {
     await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
 }
 
 @Suite struct WebClientTLSTests {
-    @Test func aServerIsKnownByTheGivenRootsAndItsName() async throws {
+    @Test func aServerIsVerifiedByTheGivenRootsAndItsName() async throws {
         let roots = try Roots()
         defer { roots.remove() }
         let others = try Roots()
         defer { others.remove() }
-        let servers = try await Servers.start(tls: try roots.server(), answer)
+        let servers = try await Servers.start(tls: try roots.server(), respondOK)
         defer { servers.stop() }
         let port = servers.address.port
         let request = WebRequest(method: "POST", url: "https://127.0.0.1:\(port)/", body: [1])
@@ -76,9 +76,9 @@ private func answer(_ exchange: HTTPExchange) async {
 
     /// Also plain http goes by CONNECT.
     @Test func theProxyIsAskedToConnect() async throws {
-        let servers = try await Servers.start(answer)
+        let servers = try await Servers.start(respondOK)
         defer { servers.stop() }
-        let lines = Refusals()
+        let lines = Recorder()
         let proxy = try RawServer { connection in
             lines.add(String(connection.readRequest().prefix { $0 != "\r\n" }))
             connection.write("HTTP/1.1 200 Connection established\r\nX-Proxy: 1\r\n\r\n")
@@ -97,10 +97,10 @@ private func answer(_ exchange: HTTPExchange) async {
     @Test(arguments: [
         "HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n", "HTTP/1.1 502 Bad\r\n\r\n", "",
     ])
-    func aProxyThatRefusesHasSentNothingOn(_ answer: String) async throws {
+    func aRequestThatAProxyRefusesHasNotArrived(_ response: String) async throws {
         let proxy = try RawServer { connection in
             _ = connection.readRequest()
-            connection.write(answer)
+            connection.write(response)
         }
         defer { proxy.stop() }
         let client = client(caFile: nil, proxy: "http://127.0.0.1:\(proxy.port)")

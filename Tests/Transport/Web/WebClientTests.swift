@@ -3,7 +3,7 @@ import Testing
 
 @testable import Transport
 
-/// Says back what it was asked; `/slow` waits, `/large` is 100,000 bytes.
+/// Echoes the request. `/moved` redirects, and `/large` returns 100,000 bytes.
 private func echo(_ exchange: HTTPExchange) async {
     let method = String(describing: exchange.request.head.method)
     let agent = exchange.text(named: "user-agent") ?? "-"
@@ -28,11 +28,11 @@ private func echo(_ exchange: HTTPExchange) async {
     } catch { await exchange.respond(status: error.status, contentType: "text/plain", body: error.reason) }
 }
 
-/// The answer's status and text, or the error as `code/mayHaveArrived`.
+/// The response's status and body, or the error as `code/mayHaveArrived`.
 func call(_ client: WebClient, _ request: WebRequest) async -> String {
     do throws(WebError) {
-        let answer = try await client.send(request)
-        return "\(answer.status) \(String(decoding: answer.body, as: UTF8.self))"
+        let response = try await client.send(request)
+        return "\(response.status) \(String(decoding: response.body, as: UTF8.self))"
     } catch { return "\(error.code)/\(error.mayHaveArrived)" }
 }
 
@@ -59,15 +59,15 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         #expect(await call(client, WebRequest(method: "HEAD", url: base + "/f")) == "200 ")
     }
 
-    @Test func fieldsOfTheAnswerAreReadAndRedirectsAreNotFollowed() async throws {
+    @Test func responseHeadersAreReadAndRedirectsAreNotFollowed() async throws {
         let servers = try await Servers.start(echo)
         defer { servers.stop() }
         let client = WebClient()
-        let answer = try await client.send(WebRequest(url: "http://127.0.0.1:\(servers.address.port)/moved"))
-        #expect(answer.status == 302)
-        #expect(answer.field("location") == "/elsewhere")
-        #expect(answer.field("x-two") == "spaced")
-        #expect(answer.field("content-type") == "text/plain")
+        let response = try await client.send(WebRequest(url: "http://127.0.0.1:\(servers.address.port)/moved"))
+        #expect(response.status == 302)
+        #expect(response.field("location") == "/elsewhere")
+        #expect(response.field("x-two") == "spaced")
+        #expect(response.field("content-type") == "text/plain")
     }
 
     @Test func aHundredAtOnceShareFewConnections() async throws {
@@ -77,11 +77,11 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         settings.connectionsPerHost = 4
         let client = WebClient(settings)
         let base = "http://127.0.0.1:\(servers.address.port)"
-        let answers = await withTaskGroup(of: String.self) { group in
+        let responses = await withTaskGroup(of: String.self) { group in
             for number in 0..<100 { group.addTask { await call(client, WebRequest(url: "\(base)/\(number)")) } }
             return await group.reduce(into: []) { $0.append($1) }
         }
-        #expect(Set(answers).count == 100 && answers.allSatisfy { $0.hasPrefix("200 get /") })
+        #expect(Set(responses).count == 100 && responses.allSatisfy { $0.hasPrefix("200 get /") })
         #expect(servers.service.openConnections <= 4)
         #expect(client.callsInFlight == 0)
     }
@@ -90,12 +90,12 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         "", "nonsense", "ftp://127.0.0.1/x", "file:///etc/passwd", "http://", "http://user:pw@127.0.0.1/", "http://a b/",
         "http://127.0.0.1:99999/", "gopher://127.0.0.1/",
     ])
-    func otherAddressesAreRefused(_ url: String) async {
+    func invalidURLsAreRefused(_ url: String) async {
         #expect(await call(WebClient(), WebRequest(url: url)) == "badURL/false")
     }
 
     @Test(arguments: [("X-A", "b\r\nX-Evil: 1"), ("X A", "b"), ("", "b"), ("X-A", "b\0")])
-    func fieldsCannotEndFields(_ name: String, _ value: String) async {
+    func headerInjectionIsRefused(_ name: String, _ value: String) async {
         let request = WebRequest(url: "http://127.0.0.1:1/", fields: [(name, value)])
         #expect(await call(WebClient(), request) == "badURL/false")
     }
@@ -104,7 +104,7 @@ func call(_ client: WebClient, _ request: WebRequest) async -> String {
         let server = try RawServer { $0.waitForEnd() }
         defer { server.stop() }
         var settings = WebClientSettings()
-        settings.callsAllowed = 3
+        settings.maxCalls = 3
         let client = WebClient(settings)
         let request = WebRequest(url: "http://127.0.0.1:\(server.port)/", timeoutSeconds: 60)
         let tasks = (0..<3).map { _ in Task { await call(client, request) } }

@@ -3,30 +3,31 @@ import Testing
 
 @testable import Transport
 
-@Suite struct InterimTests {
-    /// All that a server says to one request.
+@Suite struct KeepAliveTests {
+    /// All bytes that a server sends for one request.
     ///
     /// - Parameter pause: nanoseconds in which the client reads nothing.
-    private func heard(
+    private func rawResponse(
         pause: UInt64 = 0, _ body: @escaping @Sendable (HTTPExchange) async -> Void
     ) async throws -> String {
         let servers = try await Servers.start(body)
         defer { servers.stop() }
         return await servers.client.run { context in
-            guard let stream = try? await connect(context.loop, to: servers.address, deadline: soon(context)) else {
+            guard let stream = try? await connect(context.loop, to: servers.address, deadline: generousDeadline(context))
+            else {
                 return "no connection"
             }
             defer { stream.close() }
             stream.output.append("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
             try? await stream.flush()
             if pause > 0 { await Alarm(loop: context.loop).sleep(nanoseconds: pause) }
-            stream.readDeadline = soon(context)
+            stream.readDeadline = generousDeadline(context)
             while (try? await stream.fill()) ?? 0 > 0 {}
             return String(decoding: stream.input.readable, as: UTF8.self)
         }
     }
 
-    /// Lets time pass in steps: a loop that is held up runs all timers that are due in one turn, and gives one sign of life in each.
+    /// Sleeps in steps, because a delayed loop runs all due timers in one iteration and sends only one keep-alive in each.
     private static func passTime(_ exchange: HTTPExchange) async {
         let alarm = Alarm(loop: exchange.worker.loop)
         for _ in 0..<5 { await alarm.sleep(nanoseconds: 40_000_000) }
@@ -34,10 +35,10 @@ import Testing
 
     private static let interim = "HTTP/1.1 102 Processing\r\n\r\n"
 
-    @Test func anAnswerThatTakesItsTimeGivesSignsOfLife() async throws {
-        let text = try await heard { exchange in
+    @Test func aSlowResponseSendsInterimResponses() async throws {
+        let text = try await rawResponse { exchange in
             exchange.startKeepAlives(every: 20_000_000)
-            // Its head is being made, and may still be taken back.
+            // The head is not committed yet and can still be retracted.
             await Self.passTime(exchange)
             exchange.startResponse(200)
             await Self.passTime(exchange)
@@ -55,8 +56,8 @@ import Testing
         #expect(rest.hasPrefix("HTTP/1.1 200 OK\r\n"))
     }
 
-    @Test func aSilentStreamSaysACommentBetweenEvents() async throws {
-        let text = try await heard { exchange in
+    @Test func anIdleStreamSendsCommentsBetweenEvents() async throws {
+        let text = try await rawResponse { exchange in
             exchange.startKeepAlives(every: 20_000_000)
             exchange.startResponse(200)
             exchange.endFields(.streamed)
@@ -73,9 +74,9 @@ import Testing
         #expect(text.hasSuffix("\(comment)9\r\ndata: 2\n\n\r\n0\r\n\r\n"))
     }
 
-    /// The server said at once that it will stream, and its first event takes its time: the head waits for that.
+    /// The head of a stream is held back until its first event.
     @Test func aHeadThatWaitsForItsFirstEvent() async throws {
-        let text = try await heard { exchange in
+        let text = try await rawResponse { exchange in
             exchange.startKeepAlives(every: 20_000_000)
             exchange.startResponse(200)
             exchange.endFields(.streamed)
@@ -90,10 +91,10 @@ import Testing
         #expect(text.hasSuffix("\r\n\r\n9\r\ndata: 1\n\n\r\n0\r\n\r\n"))
     }
 
-    /// Nothing may come between the bytes of an event that the client takes slowly; after it signs of life go on.
+    /// No keep-alive may interrupt an event that the client reads slowly. Afterwards they continue.
     @Test func aClientThatReadsSlowlyGetsWholeEvents() async throws {
         let bytes = 16 << 20
-        let text = try await heard(pause: 200_000_000) { exchange in
+        let text = try await rawResponse(pause: 200_000_000) { exchange in
             exchange.startKeepAlives(every: 20_000_000)
             exchange.startResponse(200)
             exchange.endFields(.streamed)
@@ -124,8 +125,8 @@ import Testing
         #expect(!after.utf8.contains(UInt8(ascii: "x")))
     }
 
-    @Test func aQuickAnswerIsAsEver() async throws {
-        let text = try await heard { exchange in
+    @Test func aFastResponseHasNoKeepAlives() async throws {
+        let text = try await rawResponse { exchange in
             exchange.startKeepAlives(every: 20_000_000_000)
             await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
         }

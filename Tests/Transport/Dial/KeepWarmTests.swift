@@ -8,16 +8,16 @@ private func ping(_ connection: HTTPClientConnection, _ context: WorkerContext) 
     connection.field("Content-Length", 0)
     connection.endFields()
     try await connection.stream.flush()
-    _ = try await connection.readHead(deadline: soon(context))
-    while try await connection.nextBodyPart(deadline: soon(context)) != nil {}
+    _ = try await connection.readHead(deadline: generousDeadline(context))
+    while try await connection.nextBodyPart(deadline: generousDeadline(context)) != nil {}
 }
 
 private func keepWarm(
     _ context: WorkerContext, _ upstream: Upstream,
-    _ keepWarmPolicy: ConnectionPool.KeepWarmPolicy = ConnectionPool.KeepWarmPolicy()
+    _ policy: ConnectionPool.KeepWarmPolicy = ConnectionPool.KeepWarmPolicy()
 ) async -> Bool {
     do throws(TransportError) {
-        try await context.pool.keepWarm(upstream, keepWarmPolicy, deadline: soon(context)) {
+        try await context.pool.keepWarm(upstream, policy, deadline: generousDeadline(context)) {
             (connection) throws(TransportError) in
             try await ping(connection, context)
         }
@@ -25,7 +25,7 @@ private func keepWarm(
     } catch { return false }
 }
 
-@Suite struct WarmTests {
+@Suite struct KeepWarmTests {
     @Test func aRequestFindsAConnectionReady() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
@@ -36,14 +36,14 @@ private func keepWarm(
             dialCount.append(context.pool.dialCount)
             // There is one already.
             #expect(await keepWarm(context, upstream))
-            for _ in 0..<5 { _ = await ask(context, upstream) }
+            for _ in 0..<5 { _ = await fetch(context, upstream) }
             dialCount.append(context.pool.dialCount)
             return dialCount
         }
         #expect(dialCount == [1, 1])
     }
 
-    /// The certificate is renewed: what was dialled before serves until what is dialled anew is there, and no request waits.
+    /// After a certificate renewal, old connections serve until a new one is ready, so that no request waits.
     @Test func aRenewalCostsNoRequestAHandshake() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
@@ -52,18 +52,18 @@ private func keepWarm(
             var dialCount: [Int] = []
             _ = await keepWarm(context, upstream)
             upstream.secured.replace(with: nil)
-            for _ in 0..<3 { _ = await ask(context, upstream) }
+            for _ in 0..<3 { _ = await fetch(context, upstream) }
             dialCount.append(context.pool.dialCount)
             _ = await keepWarm(context, upstream)
             dialCount.append(context.pool.dialCount)
-            for _ in 0..<3 { _ = await ask(context, upstream) }
+            for _ in 0..<3 { _ = await fetch(context, upstream) }
             dialCount.append(context.pool.dialCount)
             return dialCount
         }
         #expect(dialCount == [1, 2, 2])
     }
 
-    /// One that was made before the renewal before this one is used no more.
+    /// A connection that is two renewals old is not used.
     @Test func twoRenewalsRetireAtOnce() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
@@ -72,35 +72,34 @@ private func keepWarm(
             _ = await keepWarm(context, upstream)
             upstream.secured.replace(with: nil)
             upstream.secured.replace(with: nil)
-            _ = await ask(context, upstream)
+            _ = await fetch(context, upstream)
             return context.pool.dialCount
         }
         #expect(dialCount == 2)
     }
 
-    @Test func silentConnectionsArePinged() async throws {
+    @Test func idleConnectionsArePinged() async throws {
         let pings = Counter()
         let servers = try await Servers.start { exchange in
-            if exchange.path == "/ping" { pings.raise() }
+            if exchange.path == "/ping" { pings.increment() }
             await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
         }
         defer { servers.stop() }
         let upstream = servers.upstream { $0.isKeptWarm = true }
         let dialCount = await servers.client.run { context in
-            var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
-            keepWarmPolicy.pingAfter = 0
-            for _ in 0..<4 { _ = await keepWarm(context, upstream, keepWarmPolicy) }
+            var policy = ConnectionPool.KeepWarmPolicy()
+            policy.pingAfter = 0
+            for _ in 0..<4 { _ = await keepWarm(context, upstream, policy) }
             return context.pool.dialCount
         }
         #expect(pings.count == 4)
         #expect(dialCount == 1)
     }
 
-    /// As many as were in use at once are kept for the next time.
-    @Test func theBusiestMomentIsRemembered() async throws {
+    @Test func thePeakNumberOfConnectionsIsKeptWarm() async throws {
         let pings = Counter()
         let servers = try await Servers.start { exchange in
-            if exchange.path == "/ping" { pings.raise() }
+            if exchange.path == "/ping" { pings.increment() }
             await exchange.respond(status: 200, contentType: "text/plain", body: "ok")
         }
         defer { servers.stop() }
@@ -108,7 +107,7 @@ private func keepWarm(
         await servers.client.run { context in
             var held: [HTTPClientConnection] = []
             for _ in 0..<3 {
-                if let connection = try? await context.pool.acquire(upstream, deadline: soon(context)) {
+                if let connection = try? await context.pool.acquire(upstream, deadline: generousDeadline(context)) {
                     held.append(connection)
                 }
             }
@@ -118,14 +117,14 @@ private func keepWarm(
             }
             #expect(context.pool.idleCount == 3)
             held = []
-            var keepWarmPolicy = ConnectionPool.KeepWarmPolicy()
-            keepWarmPolicy.pingAfter = 0
-            _ = await keepWarm(context, upstream, keepWarmPolicy)
+            var policy = ConnectionPool.KeepWarmPolicy()
+            policy.pingAfter = 0
+            _ = await keepWarm(context, upstream, policy)
         }
         #expect(pings.count == 6)
     }
 
-    @Test func whereNobodyAnswersItSaysSo() async throws {
+    @Test func anUnreachableUpstreamFails() async throws {
         let worker = try Worker(index: 0)
         worker.start()
         defer { worker.stop() }
