@@ -7,7 +7,7 @@ import Transport
 /// the task's frame.
 @dynamicMemberLookup
 package struct APIError: Error, Sendable {
-    package struct Facts: Sendable {
+    package struct Details: Sendable {
         package var status: Int
         package var type: String
         package var code: String?
@@ -33,18 +33,18 @@ package struct APIError: Error, Sendable {
     }
 
     private final class Box: Sendable {
-        let facts: Facts
-        init(_ facts: Facts) { self.facts = facts }
+        let details: Details
+        init(_ details: Details) { self.details = details }
     }
 
     private var box: Box
 
-    package subscript<Value>(dynamicMember fact: WritableKeyPath<Facts, Value>) -> Value {
-        get { box.facts[keyPath: fact] }
+    package subscript<Value>(dynamicMember keyPath: WritableKeyPath<Details, Value>) -> Value {
+        get { box.details[keyPath: keyPath] }
         set {
-            var facts = box.facts
-            facts[keyPath: fact] = newValue
-            box = Box(facts)
+            var details = box.details
+            details[keyPath: keyPath] = newValue
+            box = Box(details)
         }
     }
 
@@ -53,7 +53,7 @@ package struct APIError: Error, Sendable {
         retryAfterSeconds: Int? = nil, allow: String? = nil
     ) {
         box = Box(
-            Facts(
+            Details(
                 status: status, type: type, code: code, parameter: parameter, message: message,
                 retryAfterSeconds: retryAfterSeconds, allow: allow))
     }
@@ -106,35 +106,34 @@ package struct APIError: Error, Sendable {
 
     private func plainBody(_ dialect: Dialect) -> String {
         if dialect == .first { return firstBody }
-        let facts = box.facts
-        let eta = facts.includesETA ? #","eta_seconds":\#(facts.etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
+        let details = box.details
+        let eta = details.includesETA ? #","eta_seconds":\#(details.etaSeconds.map(JSONWriter.number) ?? "null")"# : ""
         return dialect.error(
-            status: facts.status, type: facts.type, code: facts.code, parameter: facts.parameter, message: facts.message,
+            status: details.status, type: details.type, code: details.code, parameter: details.parameter,
+            message: details.message,
             more: eta)
     }
 
     /// Sends this error as the response.
     @inline(never)
     package func send(_ sink: any ResponseSink, _ dialect: Dialect, fields: (any ResponseSink) -> Void) async {
-        let facts = box.facts
-        await sink.respond(status: facts.status, contentType: "application/json", body: body(dialect)) {
-            if let seconds = facts.retryAfterSeconds { $0.field("Retry-After", seconds) }
-            if let milliseconds = facts.retryAfterMilliseconds { $0.field("Retry-After-Ms", milliseconds) }
-            if facts.isFinal { $0.field("X-Should-Retry", "false") }
-            if let allow = facts.allow { $0.field("Allow", allow) }
+        let details = box.details
+        await sink.respond(status: details.status, contentType: "application/json", body: body(dialect)) {
+            if let seconds = details.retryAfterSeconds { $0.field("Retry-After", seconds) }
+            if let milliseconds = details.retryAfterMilliseconds { $0.field("Retry-After-Ms", milliseconds) }
+            if details.isFinal { $0.field("X-Should-Retry", "false") }
+            if let allow = details.allow { $0.field("Allow", allow) }
             // RFC 9110 §12.5.3.
-            if facts.status == 415 { $0.field("Accept-Encoding", "identity") }
-            if let challenge = facts.challenge {
+            if details.status == 415 { $0.field("Accept-Encoding", "identity") }
+            if let challenge = details.challenge {
                 $0.field("WWW-Authenticate", challenge)
-            } else if facts.status == 401 {
+            } else if details.status == 401 {
                 $0.field("WWW-Authenticate", "Bearer")
             }
             fields($0)
         }
     }
-}
 
-extension APIError {
     /// The response body in FIRST's format.
     var firstBody: String {
         let (code, message, info) = (self.code, self.message, self.info)
@@ -157,6 +156,10 @@ extension APIError {
         }
     }
 
+    package static func invalidParameter(_ name: String, _ message: String) -> APIError {
+        APIError(400, code: "invalid_parameter", parameter: name, message)
+    }
+
     package init(unwritable what: String) {
         self.init(500, type: "server_error", code: "internal_error", "\(what) contains a number that JSON cannot represent")
     }
@@ -172,12 +175,6 @@ package func nearest(_ name: String, among names: [String]) -> String? {
     }
     guard let best, best.distance <= max(2, wanted.count / 3) else { return nil }
     return best.name
-}
-
-extension APIError {
-    package static func invalidParameter(_ name: String, _ message: String) -> APIError {
-        APIError(400, code: "invalid_parameter", parameter: name, message)
-    }
 }
 
 extension ClosedRange<UInt64> {

@@ -26,8 +26,8 @@ package final class APIServer: HTTPHandler {
     }
 
     package func refused(_ error: TransportError, from address: SocketAddress?) {
-        let end = error.wasRejected ? "refused" : "failed"
-        api.log.info("API connection from \(address?.description ?? "unknown") \(end): \(error.message)")
+        let outcome = error.wasRejected ? "refused" : "failed"
+        api.log.info("API connection from \(address?.description ?? "unknown") \(outcome): \(error.message)")
     }
 
     @inline(__always)
@@ -126,10 +126,10 @@ package final class APIServer: HTTPHandler {
     private func route(of call: HTTPCall) throws(APIError) -> Route {
         let found = call.exchange.withPath { path in
             table.find(path).map {
-                (route: $0, isSure: $0.parameter == nil || $0.role != .user || !Self.hasStraySlash(path))
+                (route: $0, isExact: $0.parameter == nil || $0.role != .user || !Self.hasStraySlash(path))
             }
         }
-        if let found, found.isSure { return found.route }
+        if let found, found.isExact { return found.route }
         let path = call.exchange.path
         if let (route, corrected) = table.correct(path) {
             call.path = corrected

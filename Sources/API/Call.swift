@@ -63,12 +63,12 @@ package class Call {
     fileprivate func makeInFlight() -> InFlightRequest { InFlightRequest(client, to: sink, cancellation, on: worker) }
 
     /// Reads the whole body and returns its range in the client's bytes.
-    package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> { try ownBody(limit: limit) }
+    package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> { try storedBody(limit: limit) }
 
     /// Like `readBody`, but returns nil instead of waiting.
-    func bufferedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int>? { try ownBody(limit: limit) }
+    func bufferedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int>? { try storedBody(limit: limit) }
 
-    private func ownBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int> {
+    private func storedBody(limit: Int) throws(HTTPSyntaxError) -> Range<Int> {
         guard client.body.count <= limit else {
             throw HTTPSyntaxError(status: 413, reason: "the request body is larger than the \(limit) bytes allowed here")
         }

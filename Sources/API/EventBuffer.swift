@@ -37,7 +37,7 @@ package final class EventBuffer: Sendable {
         var requests: [MeshEvent] = []
         /// What each reader waits on, by reader number; nil while it is busy.
         var readers: [UInt64: OneShotWaiter?] = [:]
-        var joined: UInt64 = 0
+        var lastReaderID: UInt64 = 0
     }
 
     package let limits: Limits
@@ -91,9 +91,9 @@ package final class EventBuffer: Sendable {
     package func join() -> UInt64? {
         state.withLock { state in
             guard state.readers.count < limits.readers else { return nil }
-            state.joined += 1
-            state.readers[state.joined] = .some(nil)
-            return state.joined
+            state.lastReaderID += 1
+            state.readers[state.lastReaderID] = .some(nil)
+            return state.lastReaderID
         }
     }
 

@@ -103,7 +103,7 @@ package final class NodeAPI: Sendable {
     /// Why the node is not ready for requests; nil once it is.
     package var notReady: String? {
         registry.current.readinessChecks.lazy.compactMap { $0() }.first
-            ?? (readiness.awaitsFirstView ? "no other node has answered yet" : nil)
+            ?? (readiness.awaitsCatalogs ? "no other node has answered yet" : nil)
     }
 }
 
@@ -127,4 +127,21 @@ package struct RefusedRequest: Sendable {
     package var status: Int
     /// Time from arrival to completion.
     package var milliseconds: Int
+}
+
+/// Counts of rejected callbacks.
+package final class CallbackCounters: Sendable {
+    /// Callbacks for tasks that have ended or were never created here.
+    package let unknown = Atomic<Int>(0)
+    /// Callbacks with a missing or wrong secret.
+    package let refused = Atomic<Int>(0)
+}
+
+extension HTTPExchange {
+    /// Answers a callback with an error, and closes its connection.
+    package func refuse(_ status: Int, _ code: String, _ message: String) async {
+        closesAfter = true
+        let error = APIError(status, code: code, message)
+        await respond(status: status, contentType: "application/json", body: error.body)
+    }
 }

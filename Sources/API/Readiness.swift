@@ -15,11 +15,14 @@ package struct Readiness: Sendable {
     package let startedAt = mesh_monotonic_ns()
 
     /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
-    var awaitsFirstView: Bool {
+    var awaitsCatalogs: Bool {
         guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
         let view = router.view
         return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)
     }
+
+    /// Whether a model that seems to be missing may be in a catalog that has not arrived yet.
+    var mayLackCatalogs: Bool { awaitsOthers || awaitsCatalogs }
 
     /// Whether the node knows of other nodes and has heard from none since it started.
     package var awaitsOthers: Bool {
@@ -30,26 +33,26 @@ package struct Readiness: Sendable {
 /// Right after startup a node does not know what other sites offer, and must not claim that they lack a model.
 extension NodeAPI {
     /// Waits for the catalogs of the other nodes, for a few seconds at most.
-    func awaitFirstView(on loop: Loop) async {
-        while readiness.awaitsFirstView { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
+    func awaitCatalogs(on loop: Loop) async {
+        while readiness.awaitsCatalogs { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
     }
 
     /// Delays a request for an unknown model until the other nodes' catalogs have arrived.
     @inline(never)
-    func awaitFirstView(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
+    func awaitCatalogs(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
         let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
         guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
         let name = JSONScanner.text(bytes, in: range)
         let ownSite = "@\(router.me.site)"
         let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
-        while readiness.awaitsFirstView, currentRoutes(of: model)?.isOffered(at: sites) != true {
+        while readiness.awaitsCatalogs, currentRoutes(of: model)?.isOffered(at: sites) != true {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)
         }
     }
 
     /// Answers 503 where a request allows only sites whose catalogs may not have arrived yet.
     func rejectIfCatalogsPending(_ routes: ModelRoutes, _ sites: [String]?) throws(APIError) {
-        guard !routes.isOffered(at: sites), readiness.awaitsOthers || readiness.awaitsFirstView else { return }
+        guard !routes.isOffered(at: sites), readiness.mayLackCatalogs else { return }
         throw APIError(
             503, type: "server_error", code: "model_not_running", parameter: "model",
             "the node has just started, and no site that the request allows has offered it \(routes.id) yet",

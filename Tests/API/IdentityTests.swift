@@ -6,15 +6,15 @@ import Trust
 
 @testable import API
 
-/// A federation's authority with two nodes, and a stranger's that claims the same name.
-struct World: Sendable {
+/// A federation's authority and two of its nodes.
+struct TestFederation: Sendable {
     struct Member: Sendable {
         let id: NodeID
         let key: PrivateKey
         let certificate: Certificate
     }
 
-    static let shared = Result { try World() }
+    static let shared = Result { try TestFederation() }
     static let now: UInt64 = 2_000_000_000
 
     let entry: Member
@@ -52,7 +52,7 @@ struct World: Sendable {
         ) { node, _ in known[node] }
     }
 
-    /// A statement of the entry node's key with whatever payload.
+    /// Signs any payload with the entry node's key.
     func signed(_ payload: String, type: String = IdentityLimits.type) throws -> [UInt8] {
         try JWS.sign(
             payload: Array(payload.utf8), type: type, key: entry.key, keyID: Digest.hex(entry.certificate.thumbprint))
@@ -61,10 +61,10 @@ struct World: Sendable {
 
 private let alice = UserIdentity(
     subject: "9c8f", username: "alice@anl.gov", identityProvider: "idp-1", domain: "anl.gov", groups: ["g1", "g2"],
-    policies: ["p1"], authenticatedAt: World.now - 60)
+    policies: ["p1"], authenticatedAt: TestFederation.now - 60)
 
 func verify(
-    _ token: [UInt8], _ verifier: IdentityVerifier, from peer: NodeID, at now: UInt64 = World.now
+    _ token: [UInt8], _ verifier: IdentityVerifier, from peer: NodeID, at now: UInt64 = TestFederation.now
 ) -> Result<UserIdentity, IdentityRefusal> {
     token.withUnsafeBytes { bytes in
         do throws(IdentityRefusal) {
@@ -73,45 +73,45 @@ func verify(
     }
 }
 
-@Test func aStatementSaysWhoTheUserIs() throws {
-    let world = try World.shared.get()
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
+@Test func anAssertionIdentifiesTheUser() throws {
+    let world = try TestFederation.shared.get()
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
     let verifier = world.verifier()
     for _ in 0..<2 { #expect(verify(token, verifier, from: world.entry.id) == .success(alice)) }
 }
 
-@Test func aStatementIsMadeOnceAMinuteForAUserAndSite() throws {
-    let world = try World.shared.get()
+@Test func assertionsAreCachedPerUserAndSite() throws {
+    let world = try TestFederation.shared.get()
     let asserter = world.asserter()
-    func made(_ user: UserIdentity, _ site: String, _ after: UInt64) throws -> [UInt8] {
-        try #require(asserter.assertion(of: user, for: site, rules: [], nowSeconds: World.now + after))
+    func assertion(_ user: UserIdentity, _ site: String, _ after: UInt64) throws -> [UInt8] {
+        try #require(asserter.assertion(of: user, for: site, rules: [], nowSeconds: TestFederation.now + after))
     }
-    let first = try made(alice, "beta", 0)
-    #expect(try made(alice, "beta", 50) == first)
-    #expect(try made(alice, "gamma", 0) != first)
+    let first = try assertion(alice, "beta", 0)
+    #expect(try assertion(alice, "beta", 50) == first)
+    #expect(try assertion(alice, "gamma", 0) != first)
     // Renewed before it ends, and when the user's groups change.
-    #expect(try made(alice, "beta", 51) != first)
-    var left = alice
-    left.groups = ["g1"]
-    let changed = try made(left, "beta", 0)
-    #expect(verify(changed, world.verifier(), from: world.entry.id) == .success(left))
+    #expect(try assertion(alice, "beta", 51) != first)
+    var withFewerGroups = alice
+    withFewerGroups.groups = ["g1"]
+    let changed = try assertion(withFewerGroups, "beta", 0)
+    #expect(verify(changed, world.verifier(), from: world.entry.id) == .success(withFewerGroups))
 }
 
-/// A node renews its certificate: what it said under the old key holds on, and it says no more under it.
-@Test func aRenewedKeySignsAnewAndTheOldWordHolds() throws {
-    let world = try World.shared.get()
+/// After a node renews its certificate, assertions signed with the old key stay valid.
+@Test func assertionsOfOldAndRenewedKeysAreValid() throws {
+    let world = try TestFederation.shared.get()
     let (old, new) = (world.entry, world.other)
     let keys = [
         IdentityKey(key: old.key, certificate: old.certificate), IdentityKey(key: new.key, certificate: new.certificate),
     ]
     let asserter = IdentityAsserter(me: old.id, federation: "tests") { link in keys.first { $0.keyID == link } ?? keys[1] }
-    func made(_ link: String) throws -> [UInt8] {
-        try #require(asserter.assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now, link: link))
+    func assertion(_ link: String) throws -> [UInt8] {
+        try #require(asserter.assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now, link: link))
     }
-    let (before, after) = (try made(keys[0].keyID), try made(keys[1].keyID))
+    let (before, after) = (try assertion(keys[0].keyID), try assertion(keys[1].keyID))
     #expect(before != after)
-    #expect(try made("") == after, "the key in force where the link names none")
-    #expect(try made(keys[0].keyID) == before, "each once a minute")
+    #expect(try assertion("") == after, "the key in force where the link names none")
+    #expect(try assertion(keys[0].keyID) == before, "each once a minute")
     let proven = Dictionary(uniqueKeysWithValues: zip(keys.map(\.keyID), [old.certificate, new.certificate]))
     let knowsBoth = IdentityVerifier(site: "beta", federation: "tests", vouches: { _ in ["*"] }) { _, keyID in proven[keyID]
     }
@@ -122,22 +122,22 @@ func verify(
     #expect(verify(after, knowsOld, from: old.id) == .failure(.otherSigner))
 }
 
-struct BadStatement: Sendable, CustomTestStringConvertible {
+struct BadAssertion: Sendable, CustomTestStringConvertible {
     var name: String
     var expected: IdentityRefusal
     var site = "beta"
     var isFromOther = false
-    var at = World.now
+    var at = TestFederation.now
     var change: @Sendable ([UInt8]) -> [UInt8] = { $0 }
     var testDescription: String { name }
 }
 
-private let bad: [BadStatement] = [
-    BadStatement(name: "for another site", expected: .otherAudience, site: "gamma"),
-    BadStatement(name: "sent on by another node", expected: .otherSigner, isFromOther: true),
-    BadStatement(name: "late", expected: .expired, at: World.now + 91),
-    BadStatement(name: "early", expected: .notYetValid, at: World.now - 31),
-    BadStatement(
+private let badAssertions: [BadAssertion] = [
+    BadAssertion(name: "for another site", expected: .otherAudience, site: "gamma"),
+    BadAssertion(name: "sent on by another node", expected: .otherSigner, isFromOther: true),
+    BadAssertion(name: "late", expected: .expired, at: TestFederation.now + 91),
+    BadAssertion(name: "early", expected: .notYetValid, at: TestFederation.now - 31),
+    BadAssertion(
         name: "altered payload", expected: .badSignature,
         change: { token in
             var token = token
@@ -145,20 +145,20 @@ private let bad: [BadStatement] = [
             token[dot + 20] = token[dot + 20] == UInt8(ascii: "A") ? UInt8(ascii: "B") : UInt8(ascii: "A")
             return token
         }),
-    BadStatement(name: "cut", expected: .malformed, change: { Array($0.dropLast(10)) }),
-    BadStatement(name: "no token", expected: .malformed, change: { _ in Array("alice".utf8) }),
-    BadStatement(name: "empty", expected: .malformed, change: { _ in [] }),
-    BadStatement(
+    BadAssertion(name: "cut", expected: .malformed, change: { Array($0.dropLast(10)) }),
+    BadAssertion(name: "no token", expected: .malformed, change: { _ in Array("alice".utf8) }),
+    BadAssertion(name: "empty", expected: .malformed, change: { _ in [] }),
+    BadAssertion(
         name: "oversized", expected: .tooLarge,
         change: { $0 + Array(repeating: UInt8(ascii: "A"), count: IdentityLimits.tokenBytes) }),
 ]
 
-@Test(arguments: bad) func badStatementsAreRefused(_ row: BadStatement) throws {
-    let world = try World.shared.get()
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
+@Test(arguments: badAssertions) func badAssertionsAreRefused(_ row: BadAssertion) throws {
+    let world = try TestFederation.shared.get()
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
     let peer = row.isFromOther ? world.other.id : world.entry.id
     let verifier = world.verifier(site: row.site)
-    // Also once the good one is remembered.
+    // The second attempt runs with the valid assertion cached.
     for attempt in 0..<2 {
         #expect(verify(row.change(token), verifier, from: peer, at: row.at) == .failure(row.expected), "\(attempt)")
         if row.site == "beta" { #expect(verify(token, verifier, from: world.entry.id) == .success(alice)) }
@@ -166,15 +166,15 @@ private let bad: [BadStatement] = [
 }
 
 @Test func clocksMayBeHalfAMinuteApart() throws {
-    let world = try World.shared.get()
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
-    for now in [World.now - 30, World.now + 90] {
+    let world = try TestFederation.shared.get()
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
+    for now in [TestFederation.now - 30, TestFederation.now + 90] {
         #expect(verify(token, world.verifier(), from: world.entry.id, at: now) == .success(alice))
     }
 }
 
 @Test(arguments: [
-    // A life longer than may be, another federation, another issuer, a kind of its own, too many groups, nobody.
+    // Too long a lifetime, another federation, another issuer, expiry before issue, no subject, too many groups, missing claims.
     (
         #""iss":"alpha/n1","aud":"beta","federation":"tests","iat":2000000000,"exp":2000000061"#, #"[]"#, "s",
         IdentityRefusal.malformed
@@ -189,15 +189,15 @@ private let bad: [BadStatement] = [
     ),
     (#""iss":"alpha/n1""#, #"[]"#, "s", .malformed),
 ])
-func aNodeCannotSayMoreThanItMay(_ claims: String, _ groups: String, _ subject: String, _ expected: IdentityRefusal) throws {
-    let world = try World.shared.get()
+func invalidClaimsAreRefused(_ claims: String, _ groups: String, _ subject: String, _ expected: IdentityRefusal) throws {
+    let world = try TestFederation.shared.get()
     let user = #"{"subject":"\#(subject)","username":"u","groups":\#(groups),"policies":[],"isServiceAccount":false}"#
     let token = try world.signed("{\(claims),\"user\":\(user)}")
     #expect(verify(token, world.verifier(), from: world.entry.id) == .failure(expected))
 }
 
-@Test func anotherKindOfStatementIsNone() throws {
-    let world = try World.shared.get()
+@Test func anotherTokenTypeIsRefused() throws {
+    let world = try TestFederation.shared.get()
     let user = #"{"subject":"s","username":"u","groups":[],"policies":[],"isServiceAccount":false}"#
     let claims = #""iss":"alpha/n1","aud":"beta","federation":"tests","iat":2000000000,"exp":2000000060"#
     let good = try world.signed("{\(claims),\"user\":\(user)}")
@@ -206,45 +206,45 @@ func aNodeCannotSayMoreThanItMay(_ claims: String, _ groups: String, _ subject: 
     #expect(verify(record, world.verifier(), from: world.entry.id) == .failure(.malformed))
 }
 
-@Test func theProjectGoesWithTheUser() throws {
-    let world = try World.shared.get()
+@Test func anAssertionCarriesTheProject() throws {
+    let world = try TestFederation.shared.get()
     let asserter = world.asserter()
     let verifier = world.verifier()
     func asserted(_ token: [UInt8]) throws -> String? {
-        try token.withUnsafeBytes { try verifier.verify($0, from: world.entry.id, nowSeconds: World.now) }.project
+        try token.withUnsafeBytes { try verifier.verify($0, from: world.entry.id, nowSeconds: TestFederation.now) }.project
     }
     for project in ["climate", nil, "fusion", "climate"] {
         let token = try #require(
-            asserter.assertion(of: alice, for: "beta", rules: [], project: project, nowSeconds: World.now))
+            asserter.assertion(of: alice, for: "beta", rules: [], project: project, nowSeconds: TestFederation.now))
         for _ in 0..<2 { #expect(try asserted(token) == project) }
     }
     #expect(asserter.signatures == 3)
     let hostile = try #require(
-        asserter.assertion(of: alice, for: "beta", rules: [], project: "a\r\nb", nowSeconds: World.now))
+        asserter.assertion(of: alice, for: "beta", rules: [], project: "a\r\nb", nowSeconds: TestFederation.now))
     #expect(verify(hostile, verifier, from: world.entry.id) == .failure(.malformed))
 }
 
-@Test func aNodeThatIsNotKnownIsNotBelieved() throws {
-    let world = try World.shared.get()
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
+@Test func anUnknownSignerIsRefused() throws {
+    let world = try TestFederation.shared.get()
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
     let verifier = IdentityVerifier(site: "beta", federation: "tests", vouches: { _ in ["*"] }) { _, _ in nil }
     #expect(verify(token, verifier, from: world.entry.id) == .failure(.otherSigner))
 }
 
-@Test func ofManyGroupsOnlyThoseThatAreAskedForAreTold() throws {
-    let world = try World.shared.get()
+@Test func tooManyGroupsAreReducedToThoseInTheRules() throws {
+    let world = try TestFederation.shared.get()
     var user = alice
     user.groups = (0...IdentityLimits.groups).map { "00000000-0000-0000-0000-\(100_000_000_000 + $0)" }
     let rules = [NamedRule(name: "site beta", rule: AccessRule(groups: [user.groups[7], "another"]))]
     let asserter = world.asserter()
-    let token = try #require(asserter.assertion(of: user, for: "beta", rules: rules, nowSeconds: World.now))
+    let token = try #require(asserter.assertion(of: user, for: "beta", rules: rules, nowSeconds: TestFederation.now))
     let asserted = try verify(token, world.verifier(), from: world.entry.id).get()
     #expect(asserted.groups == [user.groups[7]])
-    // Other rules, other groups: not the statement kept for the first.
-    let other = try #require(asserter.assertion(of: user, for: "beta", rules: [], nowSeconds: World.now))
+    // Other rules select other groups, so the cached assertion must not be reused.
+    let other = try #require(asserter.assertion(of: user, for: "beta", rules: [], nowSeconds: TestFederation.now))
     #expect(try verify(other, world.verifier(), from: world.entry.id).get().groups == [])
     user.groups.removeLast()
-    let whole = try #require(asserter.assertion(of: user, for: "beta", rules: [], nowSeconds: World.now))
-    #expect(whole.count <= IdentityLimits.tokenBytes)
-    #expect(try verify(whole, world.verifier(), from: world.entry.id).get().groups.count == IdentityLimits.groups)
+    let complete = try #require(asserter.assertion(of: user, for: "beta", rules: [], nowSeconds: TestFederation.now))
+    #expect(complete.count <= IdentityLimits.tokenBytes)
+    #expect(try verify(complete, world.verifier(), from: world.entry.id).get().groups.count == IdentityLimits.groups)
 }

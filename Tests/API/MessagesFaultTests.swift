@@ -2,7 +2,7 @@ import Testing
 
 @testable import API
 
-/// Where a request lacks something; nil: nowhere.
+/// The path of the invalid field; nil if the request is valid.
 private func fault(_ body: String, requiresMaxTokens: Bool = true) -> String? {
     Array(body.utf8).withUnsafeBytes { text in
         do throws(MessagesFault) {
@@ -16,7 +16,7 @@ private func request(_ messages: String) -> String { #"{"max_tokens":1,"messages
 
 @Suite struct MessagesFaultTests {
     @Test(
-        "what may be",
+        "valid messages",
         arguments: [
             #"[{"role":"user","content":"Hi"}]"#, #"[{"role":"user","content":""},{"role":"assistant","content":[]}]"#,
             #"[{"role":"user","content":[{"type":"text","text":"Hi"},{"type":"image"},{"type":"new","text":5}]}]"#,
@@ -26,7 +26,7 @@ private func request(_ messages: String) -> String { #"{"max_tokens":1,"messages
     func allowed(_ messages: String) { #expect(fault(request(messages)) == nil) }
 
     @Test(
-        "what may not, with its place",
+        "invalid requests, with the path of the field",
         arguments: [
             ("{}", "messages"), (request("null"), "messages"), (request("5"), "messages"), (request("[]"), "messages"),
             (#"{"messages":[{"role":"user","content":"Hi"}]}"#, "max_tokens"), (request("[5]"), "messages.0"),
@@ -45,7 +45,7 @@ private func request(_ messages: String) -> String { #"{"max_tokens":1,"messages
         ])
     func refused(_ body: String, _ place: String) { #expect(fault(body) == place) }
 
-    @Test("a count needs no limit; what is not JSON is for the scan to tell")
+    @Test("a token count needs no max_tokens; invalid JSON is left to the body scan")
     func others() {
         #expect(fault(#"{"messages":[{"role":"user","content":"Hi"}]}"#, requiresMaxTokens: false) == nil)
         #expect(fault(#"{"messages":"#) == nil)

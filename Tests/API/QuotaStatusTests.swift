@@ -4,7 +4,7 @@ import Testing
 
 @testable import API
 
-@Suite struct QuotaStandTests {
+@Suite struct QuotaStatusTests {
     @Test(
         "durations as OpenAI writes them, never shorter than they are",
         arguments: [
@@ -15,7 +15,7 @@ import Testing
         #expect(QuotaStatus(limit: 1, remaining: 1, resetSeconds: seconds).resetText == text)
     }
 
-    @Test func aLateAnswerTellsWhatIsLeftOfTheTime() {
+    @Test func aLateResponseReportsTheRemainingTime() {
         let status = QuotaStatus(limit: 1, remaining: 1, resetSeconds: 12.5)
         #expect(status.later(from: 1000, to: 3500).resetSeconds == 10)
         #expect(status.later(from: 1000, to: 60_000).resetSeconds == 0)

@@ -18,9 +18,9 @@ private final class Admissions: Sendable {
     var now: [String]? { domains.withLock { $0 } }
 }
 
-@Test func aSiteIsNotBelievedForForeignUsers() throws {
-    let world = try World.shared.get()
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
+@Test func aSiteCannotVouchForOtherDomains() throws {
+    let world = try TestFederation.shared.get()
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
     let refused = verify(token, world.verifier(vouches: { _ in ["uchicago.edu"] }), from: world.entry.id)
     #expect(refused == .failure(.notVouched(VouchingRefusal(site: "alpha", reason: .domain("anl.gov")))))
     if case .failure(let refusal) = refused {
@@ -35,26 +35,26 @@ private final class Admissions: Sendable {
             == .failure(.notVouched(VouchingRefusal(site: "alpha", reason: .notAdmitted))))
 }
 
-@Test func whatIsRememberedIsJudgedAnewWhenTheAdmissionChanges() throws {
-    let world = try World.shared.get()
+@Test func cachedAssertionsAreRecheckedWhenTheAdmissionChanges() throws {
+    let world = try TestFederation.shared.get()
     let admissions = Admissions(["anl.gov"])
     let counters = RoutingCounters()
     let verifier = world.verifier(counters: counters, vouches: { _ in admissions.now })
-    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: World.now))
-    func isBelieved() -> Bool { (try? verify(token, verifier, from: world.entry.id).get()) != nil }
-    #expect(isBelieved())
+    let token = try #require(world.asserter().assertion(of: alice, for: "beta", rules: [], nowSeconds: TestFederation.now))
+    func isAccepted() -> Bool { (try? verify(token, verifier, from: world.entry.id).get()) != nil }
+    #expect(isAccepted())
     admissions.set(["uchicago.edu"])
-    #expect(!isBelieved())
+    #expect(!isAccepted())
     admissions.set(nil)
-    #expect(!isBelieved())
+    #expect(!isAccepted())
     admissions.set(["anl.gov"])
-    #expect(isBelieved())
+    #expect(isAccepted())
     // The signature was checked once for all that.
     #expect(counters.identitiesVerified.load(ordering: .relaxed) == 1)
 }
 
-@Test func aUsersRequestsCostOneSignatureAndOneVerificationASite() throws {
-    let world = try World.shared.get()
+@Test func aUserCostsOneSignatureAndOneVerificationPerSite() throws {
+    let world = try TestFederation.shared.get()
     let asserter = world.asserter()
     let counters = (RoutingCounters(), RoutingCounters())
     let verifiers = [
@@ -62,7 +62,7 @@ private final class Admissions: Sendable {
     ]
     for request in 0..<200 {
         for (site, verifier) in verifiers {
-            let now = World.now + UInt64(request) / 4
+            let now = TestFederation.now + UInt64(request) / 4
             let token = try #require(asserter.assertion(of: alice, for: site, rules: [], nowSeconds: now))
             #expect((try? verify(token, verifier, from: world.entry.id, at: now).get()) != nil)
         }

@@ -320,11 +320,11 @@ package struct StaticTokens: Authenticator {
     package func caller(digest: SHA256Digest) -> Caller? { callers[digest] }
 
     /// The proof for a `TokenChallenge`; nil if the challenge matches none of these tokens.
-    package func proof(for question: String, api: String) -> String? {
+    package func proof(for challenge: String, api: String) -> String? {
         callers.keys.lazy.map {
-            TokenChallenge(digest: $0.bytes, api: api, nonce: String(decoding: question.utf8.prefix(32), as: UTF8.self))
+            TokenChallenge(digest: $0.bytes, api: api, nonce: String(decoding: challenge.utf8.prefix(32), as: UTF8.self))
         }
-        .first { constantTimeEqual(Array($0.question.utf8), Array(question.utf8.prefix(97))) }?.proof
+        .first { constantTimeEqual(Array($0.question.utf8), Array(challenge.utf8.prefix(97))) }?.proof
     }
 
     package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {

@@ -9,7 +9,7 @@ package struct PolicyReport {
     private let model: String
     private let needs: RequestNeeds
     private let verdicts: [PolicyVerdict]
-    private let known: DataPolicy
+    private let dataPolicy: DataPolicy
 
     /// - Parameters:
     ///   - needs: includes the user and their data's requirements.
@@ -21,11 +21,11 @@ package struct PolicyReport {
     ) {
         self.model = model
         self.needs = needs
-        self.known = known
+        dataPolicy = known
         verdicts = candidates.map { PolicyVerdict(of: $0, needs, choice, entryRefusal: entryRefusal) }
     }
 
-    /// The answer of `GET /v1/policy`.
+    /// The response to `GET /v1/policy`.
     package var json: String {
         JSONWriter.object { root in
             root.field("model", model)
@@ -34,7 +34,7 @@ package struct PolicyReport {
             root.field("dataClasses", needs.data.classes)
             root.field("paths", orNull: needs.data.paths?.names)
             root.field("residency", orNull: needs.data.sites?.sorted())
-            root.field("knownDataClasses", known.classes.map(\.name).sorted())
+            root.field("knownDataClasses", dataPolicy.classes.map(\.name).sorted())
             root.array("sites") { list in for verdict in verdicts { verdict.write(to: &list) } }
         }
     }
@@ -62,8 +62,8 @@ struct PolicyVerdict {
     /// A human-readable explanation.
     var reason: String {
         if let refusal { return refusal }
-        let way = candidate.variant.path?.phrase ?? "takes a path that its site does not disclose"
-        return "a request there \(way)" + (candidate.isAway ? ", through the mesh" : "")
+        let path = candidate.variant.path?.phrase ?? "takes a path that its site does not disclose"
+        return "a request there \(path)" + (candidate.isAway ? ", through the mesh" : "")
     }
 
     func write(to list: inout JSONWriter) {
@@ -87,7 +87,7 @@ package struct DescribedUser {
     package let identity: UserIdentity
 
     /// Maximum number of groups, and of policies.
-    static let listAllowed = 64
+    static let maxListItems = 64
 
     /// Reads `as` and the optional `domain`, `identityProvider`, `group` and `policy`; the last two are repeatable.
     ///
@@ -99,7 +99,7 @@ package struct DescribedUser {
                 400, code: "missing_parameter", parameter: parameter,
                 "specify the user: \(parameter)=alice@anl.gov, or \(parameter)=static:NAME for a token of the configuration")
         }
-        func list(_ key: String) -> [String] { exchange.queries(key, atMost: Self.listAllowed).compactMap { $0 } }
+        func list(_ key: String) -> [String] { exchange.queries(key, atMost: Self.maxListItems).compactMap { $0 } }
         identity = UserIdentity(
             described: name, domain: exchange.query("domain"), identityProvider: exchange.query("identityProvider"),
             groups: list("group"), policies: list("policy"), nowSeconds: wallSeconds())
@@ -110,8 +110,8 @@ extension NodeAPI {
     /// The data classes from the repeatable `data_class` or `class` parameters, or else from the request header.
     package func dataClasses(requestedBy exchange: HTTPExchange) throws(APIError) -> [String] {
         let limit = DataClass.perRequest + 1
-        let given = exchange.queries("data_class", atMost: limit) + exchange.queries("class", atMost: limit)
-        guard !given.isEmpty else { return try dataClasses(exchange.request) }
-        return try checked(given.flatMap { dataClassNames($0 ?? "") }, "data_class")
+        let values = exchange.queries("data_class", atMost: limit) + exchange.queries("class", atMost: limit)
+        guard !values.isEmpty else { return try dataClasses(exchange.request) }
+        return try checked(values.flatMap { dataClassNames($0 ?? "") }, "data_class")
     }
 }

@@ -22,7 +22,7 @@ package final class ProjectList: Sendable {
     private static let maxCachedUsers = 8192
 
     private let projects: [Project]
-    private let known = Locked<[String: (user: UserIdentity, membership: Membership)]>([:])
+    private let cache = Locked<[String: (user: UserIdentity, membership: Membership)]>([:])
 
     /// - Returns: nil if there are no projects. Then no request has a project, whatever it names.
     package init?(_ projects: [Project]) {
@@ -31,10 +31,10 @@ package final class ProjectList: Sendable {
     }
 
     package func membership(of user: UserIdentity) -> Membership {
-        if let found = known.withLock({ $0[user.subject] }), found.user == user { return found.membership }
-        let own = projects.filter { $0.members.refusal(of: user, rule: $0.name, nowSeconds: 0) == nil }
-        let membership = Membership(names: own.map(\.name), defaultProject: own.first(where: \.isDefault)?.name)
-        known.withLock {
+        if let found = cache.withLock({ $0[user.subject] }), found.user == user { return found.membership }
+        let matching = projects.filter { $0.members.refusal(of: user, rule: $0.name, nowSeconds: 0) == nil }
+        let membership = Membership(names: matching.map(\.name), defaultProject: matching.first(where: \.isDefault)?.name)
+        cache.withLock {
             if $0.count >= Self.maxCachedUsers { $0.removeAll() }
             $0[user.subject] = (user, membership)
         }
@@ -48,29 +48,29 @@ extension NodeAPI {
     /// - Throws: 403 if the user is not a member (listing their projects), or if the key is for another project.
     package func project(of call: Call) throws(APIError) -> String? {
         guard let projects = self.projects, let caller = call.caller else { return nil }
-        let own = projects.membership(of: caller.user.identity)
+        let membership = projects.membership(of: caller.user.identity)
         // The SDKs send an empty header if their environment variable is empty.
-        let named = call.client.text(.openAIProject).flatMap { $0.isEmpty ? nil : $0 }
-        let ofKey = caller.key?.limits.project
-        guard let wanted = named ?? ofKey else { return own.defaultProject }
-        try check(wanted, own)
-        if let ofKey, ofKey != wanted {
+        let requested = call.client.text(.openAIProject).flatMap { $0.isEmpty ? nil : $0 }
+        let keyProject = caller.key?.limits.project
+        guard let name = requested ?? keyProject else { return membership.defaultProject }
+        try check(name, membership)
+        if let keyProject, keyProject != name {
             throw APIError(
                 403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
-                "this key is restricted to the project \(ofKey)")
+                "this key is restricted to the project \(keyProject)")
         }
-        return wanted
+        return name
     }
 
     /// Checks that the caller is a member of the project. Non-members are not told whether it exists.
-    package func check(_ wanted: String, _ own: ProjectList.Membership) throws(APIError) {
-        if own.names.contains(wanted) { return }
+    package func check(_ name: String, _ membership: ProjectList.Membership) throws(APIError) {
+        if membership.names.contains(name) { return }
         // An invalid name is arbitrary text, so do not echo it.
         let subject =
-            Project.isName(wanted) ? "you are not a member of the project \(wanted)" : "that is not a valid project name"
+            Project.isName(name) ? "you are not a member of the project \(name)" : "that is not a valid project name"
         throw APIError(
             403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
-            "\(subject); \(own.description(site: router.me.site))")
+            "\(subject); \(membership.description(site: router.me.site))")
     }
 
 }

@@ -12,11 +12,7 @@ extension NodeAPI {
         try await infer(call, .responses) { (draft, body) throws(APIError) in
             let request = try await self.expandedRequest(call, &draft, body)
             let items = InputItems.of(request["input"], name: "\(call.requestID.suffix(32))_")
-            guard !items.isEmpty else {
-                throw APIError(
-                    400, code: "missing_required_parameter", parameter: "input",
-                    "`input` is missing: expected a string or a list of items")
-            }
+            guard !items.isEmpty else { throw .missingInput }
             draft.body = Compaction.summaryRequest(request, items).json
             draft.rewriters.append(Compaction(of: items, at: wallSeconds()))
         }

@@ -25,6 +25,14 @@ extension NodeAPI {
     }
 }
 
+extension APIError {
+    static var missingInput: APIError {
+        APIError(
+            400, code: "missing_required_parameter", parameter: "input",
+            "`input` is missing: expected a string or a list of items")
+    }
+}
+
 /// Converts a token count from Anthropic's format to OpenAI's.
 final class InputTokens: ResponseRewriter {
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
@@ -47,11 +55,7 @@ final class InputTokens: ResponseRewriter {
         }
         var instructions = request["instructions"]?.text ?? ""
         if turns.isEmpty, !instructions.isEmpty { (turns, instructions) = ([("user", [text(instructions)])], "") }
-        guard !turns.isEmpty else {
-            throw APIError(
-                400, code: "missing_required_parameter", parameter: "input",
-                "`input` is missing: expected a string or a list of items")
-        }
+        guard !turns.isEmpty else { throw .missingInput }
         var pairs = [WirePair("model", request["model"] ?? .null)]
         if !instructions.isEmpty { pairs.append(WirePair("system", .string(instructions))) }
         pairs.append(

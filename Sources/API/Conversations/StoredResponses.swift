@@ -32,7 +32,7 @@ extension NodeAPI {
             "storedResponse", .delete, "/v1/responses/{id}", role: .user, handler: storedResponse,
             .init(
                 .storedData, "Delete a response", answer: ["id": .text, "object": .text, "deleted": .boolean]))
-        registry.resources[.response] = answerOnResponse
+        registry.resources[.response] = handleResponseQuery
         if let responses { registry.personalData.append(responses) }
     }
 
@@ -40,10 +40,10 @@ extension NodeAPI {
     func storedResponse(_ call: HTTPCall) async throws(APIError) {
         let rest = call.path.dropFirst("/v1/responses/".count)
         let parts = rest.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
-        let (name, below) = (parts.first ?? "", parts.count > 1 ? parts[1] : nil)
+        let (name, subpath) = (parts.first ?? "", parts.count > 1 ? parts[1] : nil)
         let verb: StoredObjectQuery.Verb
         var arguments: [String: String] = [:]
-        switch (call.exchange.request.head.method, below) {
+        switch (call.exchange.request.head.method, subpath) {
         case (.get, nil), (.head, nil): verb = .read
         case (.delete, nil): verb = .delete
         case (.get, "input_items"), (.head, "input_items"):
@@ -78,30 +78,30 @@ extension NodeAPI {
     }
 
     /// Handles a query about a response stored on this node.
-    func answerOnResponse(_ question: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func handleResponseQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        let id = question.id
+        let id = query.id
         do throws(StorageError) {
             guard let store = self.responses, let found = try await store.find(id, now: wallSeconds()),
                 requester.owns(found.owner)
             else {
                 return .refusal(404, "response_not_found", "you have no response \(id): it was deleted, or has expired")
             }
-            if question.verb != .delete, !requester.isOurs, let name = siteBoundClass(found.dataClasses) {
+            if query.verb != .delete, !requester.isOurs, let name = siteBoundClass(found.dataClasses) {
                 return .refusal(
                     403, "data_policy_refused",
                     "this response has the data class \(name), which keeps it at \(router.me.site): ask a node of that site"
                 )
             }
-            switch question.verb {
+            switch query.verb {
             case .read: return MeshResponse(200, "application/json", Array(found.response.utf8))
             case .delete:
                 _ = try await store.delete(id)
                 let deletion = WireValue.members(["id": .string(id), "object": .string("response"), "deleted": .bool(true)])
                 return MeshResponse(200, "application/json", deletion.json)
             case .inputItems:
-                guard let page = InputItems.page(Self.read(found.input).items ?? [], question.arguments) else {
+                guard let page = InputItems.page(Self.read(found.input).items ?? [], query.arguments) else {
                     return .refusal(
                         400, "invalid_parameter", "`limit` must be 1 to 100, `order` asc or desc, `after` the id of an item")
                 }
@@ -137,7 +137,7 @@ extension NodeAPI {
         // An invalid body is rejected later, with the same error as on other routes.
         guard (try? InferenceBody.scan(body)) != nil else { return }
         var request = Compaction.unpacked(try parse(body))
-        for (name, why) in [
+        for (name, message) in [
             ("background", "background responses are not supported; use streaming, or wait for the response"),
             (
                 "conversation",
@@ -145,7 +145,7 @@ extension NodeAPI {
             ),
         ] {
             if let value = request[name], !value.isNull, value != .bool(false) {
-                throw APIError(400, code: "unsupported_parameter", parameter: name, why)
+                throw APIError(400, code: "unsupported_parameter", parameter: name, message)
             }
         }
         let shouldStore = request["store"]?.truth == true
@@ -179,11 +179,11 @@ extension NodeAPI {
     package func context(of name: String, for draft: inout InferenceDraft, _ call: Call) async throws(APIError)
         -> [WireValue]
     {
-        let answer = try await ask(.context, try responseID(name), call)
-        let json = try? WireJSON.parse(answer.body, limits: ParseLimits(bytes: answer.body.count))
-        guard answer.status == 200, let json else {
+        let response = try await ask(.context, try responseID(name), call)
+        let json = try? WireJSON.parse(response.body, limits: ParseLimits(bytes: response.body.count))
+        guard response.status == 200, let json else {
             throw APIError(
-                answer.status == 200 ? 502 : answer.status, code: json?["error"]?["code"]?.text ?? "keeper_failed",
+                response.status == 200 ? 502 : response.status, code: json?["error"]?["code"]?.text ?? "keeper_failed",
                 parameter: "previous_response_id", json?["error"]?["message"]?.text ?? "the previous response cannot be read"
             )
         }

@@ -23,7 +23,7 @@ package final class IdempotentRequests: Sendable {
         let name: Name
         let username: String
         let body: SHA256Digest
-        let answer: SharedResponse
+        let response: SharedResponse
         /// When the response completed, in monotonic nanoseconds; nil while in flight.
         var endedAt: UInt64?
     }
@@ -45,9 +45,9 @@ package final class IdempotentRequests: Sendable {
         /// The key is new: run the request.
         case first(SharedResponse, reader: Int)
         /// The response is cached or in flight.
-        case again(SharedResponse, reader: Int)
+        case replay(SharedResponse, reader: Int)
         /// The key was used with a different body.
-        case otherBody
+        case bodyMismatch
         /// The cache has no room: run the request as if it had no key.
         case full
     }
@@ -56,7 +56,7 @@ package final class IdempotentRequests: Sendable {
     /// One per event loop, in index order.
     package let workers: [Worker]
     let bodies: BodyBudget
-    private let answers: BodyBudget
+    private let responses: BodyBudget
     private let state = Locked(State())
     /// The number of requests served with a replayed response.
     package let replayed = Atomic<Int>(0)
@@ -66,11 +66,11 @@ package final class IdempotentRequests: Sendable {
         self.settings = settings
         self.workers = workers
         self.bodies = bodies
-        answers = BodyBudget(bytes: settings.keptBytes)
+        responses = BodyBudget(bytes: settings.keptBytes)
     }
 
     /// The memory currently used by all responses.
-    package var heldBytes: Int { answers.inUse }
+    package var cachedBytes: Int { responses.inUse }
 
     private var retentionNanoseconds: UInt64 { UInt64(settings.keptSeconds) * 1_000_000_000 }
 
@@ -89,18 +89,18 @@ package final class IdempotentRequests: Sendable {
             defer { if !caller.entries.isEmpty { state.callers[name.caller] = caller } }
             caller.entries.removeAll { isExpired($0, now) }
             if let known = caller.entries.first(where: { $0.name == name }) {
-                guard known.body == body else { return .otherBody }
-                guard let reader = known.answer.join() else { return .full }
-                return .again(known.answer, reader: reader)
+                guard known.body == body else { return .bodyMismatch }
+                guard let reader = known.response.join() else { return .full }
+                return .replay(known.response, reader: reader)
             }
             if caller.entries.count >= settings.countPerUser {
                 guard let oldest = caller.entries.firstIndex(where: { $0.endedAt != nil }) else { return .full }
                 caller.entries.remove(at: oldest)
             }
-            let answer = SharedResponse(own: caller.budget, total: answers)
-            guard let reader = answer.join() else { return .full }
-            caller.entries.append(Entry(name: name, username: username, body: body, answer: answer))
-            return .first(answer, reader: reader)
+            let response = SharedResponse(callerBudget: caller.budget, totalBudget: responses)
+            guard let reader = response.join() else { return .full }
+            caller.entries.append(Entry(name: name, username: username, body: body, response: response))
+            return .first(response, reader: reader)
         }
     }
 
@@ -120,9 +120,9 @@ package final class IdempotentRequests: Sendable {
     /// Marks a response as complete and available to retries.
     ///
     /// - Returns: true if the caller must now call `sweep` periodically until it returns false.
-    package func store(_ name: Name, _ answer: SharedResponse, now: UInt64) -> Bool {
+    package func store(_ name: Name, _ response: SharedResponse, now: UInt64) -> Bool {
         state.withLock { state in
-            guard let index = state.callers[name.caller]?.entries.firstIndex(where: { $0.answer === answer }) else {
+            guard let index = state.callers[name.caller]?.entries.firstIndex(where: { $0.response === response }) else {
                 return false
             }
             state.callers[name.caller]?.entries[index].endedAt = now
@@ -132,34 +132,27 @@ package final class IdempotentRequests: Sendable {
     }
 
     /// Drops the entry, so that the next request with this key runs again.
-    func forget(_ name: Name, _ answer: SharedResponse) {
-        remove {
-            $0.answer === answer
-        } from: {
-            $0 == name.caller
-        }
+    func forget(_ name: Name, _ response: SharedResponse) {
+        remove(of: name.caller) { $0.response === response }
     }
 
     /// Removes expired responses.
     ///
     /// - Returns: whether any remain that will expire later.
     func sweep(now: UInt64) -> Bool {
-        _ = remove {
-            self.isExpired($0, now)
-        } from: { _ in
-            true
-        }
+        remove { isExpired($0, now) }
         return state.withLock { state in
             state.isSweeping = state.callers.values.contains { $0.entries.contains { $0.endedAt != nil } }
             return state.isSweeping
         }
     }
 
+    /// Removes the matching entries of one caller, or of all, and returns their number.
     @discardableResult
-    private func remove(_ matches: (Entry) -> Bool, from includesCaller: (String) -> Bool) -> Int {
+    private func remove(of subject: String? = nil, where matches: (Entry) -> Bool) -> Int {
         state.withLock { state in
             var count = 0
-            for caller in state.callers.keys.filter(includesCaller) {
+            for caller in state.callers.keys.filter({ subject == nil || $0 == subject }) {
                 let before = state.callers[caller]?.entries.count ?? 0
                 state.callers[caller]?.entries.removeAll(where: matches)
                 count += before - (state.callers[caller]?.entries.count ?? 0)
@@ -174,11 +167,7 @@ extension IdempotentRequests: PersonalStore {
     package var storeName: String { "answersForRetries" }
 
     package func purge(user: String) async throws -> Int {
-        remove {
-            $0.name.caller == user || $0.username == user
-        } from: { _ in
-            true
-        }
+        remove { $0.name.caller == user || $0.username == user }
     }
 }
 
@@ -186,29 +175,29 @@ extension IdempotentRequests {
     /// The single execution of a request that its clients share.
     package struct Run: Sendable {
         package let name: Name
-        let answer: SharedResponse
+        let response: SharedResponse
     }
 
     /// Runs a request on the worker of its first client. It is cancelled when no client waits for the response any more.
     ///
-    /// - Parameter answer: runs the request and writes the response to the sink.
+    /// - Parameter respond: runs the request and writes the response to the sink.
     /// - Returns: false if the request does not fit into the memory for held requests.
     package func start(
         _ run: Run, _ text: consuming RequestText, on worker: Int,
-        _ answer: @escaping @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
+        _ respond: @escaping @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
     ) -> Bool {
         let size = text.count
         guard bodies.take(size) else { return false }
-        let text = Held(text)
+        let text = RequestBox(text)
         workers[worker].spawn { context in
-            await self.execute(run, text, context, answer)
+            await self.execute(run, text, context, respond)
             self.bodies.release(size)
         }
         return true
     }
 
     /// Moves a request into the task that runs it.
-    private final class Held: Sendable {
+    private final class RequestBox: Sendable {
         private let text: Locked<RequestText?>
         init(_ text: consuming RequestText) { self.text = Locked(text) }
         func take() -> RequestText? { text.withLock { $0.take() } }
@@ -221,15 +210,15 @@ extension IdempotentRequests {
 
     /// Runs a request, then caches or drops its response.
     private func execute(
-        _ run: Run, _ text: Held, _ context: WorkerContext,
+        _ run: Run, _ text: RequestBox, _ context: WorkerContext,
         _ respond: @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
     ) async {
-        let answer = run.answer
+        let response = run.response
         let cancellation = RequestCancellation(loop: context.loop)
         let sink = SharedSink(self, run, cancellation)
         let graceNanoseconds = UInt64(settings.patienceSeconds) * 1_000_000_000
         let ticker = Ticker(loop: context.loop, every: Self.pollNanoseconds) {
-            guard answer.isAbandoned(for: graceNanoseconds, now: context.loop.now) else { return true }
+            guard response.isAbandoned(for: graceNanoseconds, now: context.loop.now) else { return true }
             cancellation.receiverLeft()
             return false
         }
@@ -237,12 +226,12 @@ extension IdempotentRequests {
             await respond(client, sink, cancellation, context)
         }
         ticker.stop()
-        if !sink.isWhole || !answer.settle(where: Self.isCacheable) {
-            forget(run.name, answer)
-        } else if store(run.name, answer, now: context.loop.now) {
+        if !sink.isComplete || !response.settle(where: Self.isCacheable) {
+            forget(run.name, response)
+        } else if store(run.name, response, now: context.loop.now) {
             workers[context.index].spawn { await self.sweepUntilEmpty($0) }
         }
-        answer.end(isWhole: sink.isWhole)
+        response.end(isComplete: sink.isComplete)
     }
 
     private func sweepUntilEmpty(_ context: WorkerContext) async {
@@ -251,15 +240,15 @@ extension IdempotentRequests {
     }
 
     func begin(_ head: SharedResponse.Head, _ run: Run) {
-        makeRoom(run.name, run.answer.wanted(for: head.size))
-        run.answer.begin(head)
+        makeRoom(run.name, run.response.bytesToCharge(for: head.size))
+        run.response.begin(head)
     }
 
     /// - Returns: as `SharedResponse.offer`.
-    func offer(_ piece: UnsafeRawBufferPointer, _ run: Run) -> Bool {
-        makeRoom(run.name, run.answer.wanted(for: piece.count))
-        let hasRoom = run.answer.offer(piece)
-        if run.answer.isTooLong { forget(run.name, run.answer) }
+    func offer(_ chunk: UnsafeRawBufferPointer, _ run: Run) -> Bool {
+        makeRoom(run.name, run.response.bytesToCharge(for: chunk.count))
+        let hasRoom = run.response.offer(chunk)
+        if run.response.isTooLong { forget(run.name, run.response) }
         return hasRoom
     }
 

@@ -28,11 +28,11 @@ package final class SharedResponse: Sendable {
         case bytes([UInt8])
         case end
         /// The response was interrupted or never started.
-        case broken
+        case interrupted
         case wait(OneShotWaiter)
     }
 
-    private enum End { case whole, broken }
+    private enum End { case complete, interrupted }
 
     private struct State {
         var head: Head?
@@ -55,7 +55,7 @@ package final class SharedResponse: Sendable {
         var writer: OneShotWaiter?
 
         /// The bytes to charge to the budgets before buffering `count` more.
-        func wanted(for count: Int) -> Int {
+        func bytesToCharge(for count: Int) -> Int {
             let size = baseBytes + bytes.count + count
             guard !isTooLong, size > charged else { return 0 }
             return (size - charged + SharedResponse.chargeBytes - 1) / SharedResponse.chargeBytes
@@ -64,7 +64,7 @@ package final class SharedResponse: Sendable {
     }
 
     /// Maximum bytes per read.
-    private static let pieceBytes = 65_536
+    private static let maxReadBytes = 65_536
     /// The granularity of budget charges.
     private static let chargeBytes = 8192
     /// Estimated overhead per response, for names, keys and bookkeeping.
@@ -73,31 +73,31 @@ package final class SharedResponse: Sendable {
     static let windowBytes = 1 << 20
 
     private let state = Locked(State())
-    private let own: BodyBudget
-    private let total: BodyBudget
+    private let callerBudget: BodyBudget
+    private let totalBudget: BodyBudget
 
     /// - Parameters:
-    ///   - own: the budget for this caller's responses.
-    ///   - total: the budget for all callers' responses.
-    init(own: BodyBudget, total: BodyBudget) {
-        self.own = own
-        self.total = total
+    ///   - callerBudget: the budget for this caller's responses.
+    ///   - totalBudget: the budget for all callers' responses.
+    init(callerBudget: BodyBudget, totalBudget: BodyBudget) {
+        self.callerBudget = callerBudget
+        self.totalBudget = totalBudget
     }
 
     deinit { release(state.withLock { $0.charged }) }
 
     private func take(_ count: Int) -> Bool {
-        guard own.take(count) else { return false }
-        guard total.take(count) else {
-            own.release(count)
+        guard callerBudget.take(count) else { return false }
+        guard totalBudget.take(count) else {
+            callerBudget.release(count)
             return false
         }
         return true
     }
 
     private func release(_ count: Int) {
-        own.release(count)
-        total.release(count)
+        callerBudget.release(count)
+        totalBudget.release(count)
     }
 
     // MARK: Writing
@@ -111,25 +111,25 @@ package final class SharedResponse: Sendable {
     }
 
     /// The bytes that `offer` will charge for a chunk, so that room can be made first.
-    func wanted(for count: Int) -> Int { state.withLock { $0.wanted(for: count) } }
+    func bytesToCharge(for count: Int) -> Int { state.withLock { $0.bytesToCharge(for: count) } }
 
     /// Appends a chunk.
     ///
     /// - Returns: false if the writer must await `room` before continuing.
-    func offer(_ piece: UnsafeRawBufferPointer) -> Bool {
+    func offer(_ chunk: UnsafeRawBufferPointer) -> Bool {
         change { state in
-            charge(&state, piece.count)
-            state.bytes.append(contentsOf: piece)
+            charge(&state, chunk.count)
+            state.bytes.append(contentsOf: chunk)
             drop(&state)
             return !state.isTooLong || state.bytes.count < Self.windowBytes
         }
     }
 
     private func charge(_ state: inout State, _ count: Int) {
-        let wanted = state.wanted(for: count)
-        guard wanted > 0 else { return }
-        if take(wanted) {
-            state.charged += wanted
+        let bytesToCharge = state.bytesToCharge(for: count)
+        guard bytesToCharge > 0 else { return }
+        if take(bytesToCharge) {
+            state.charged += bytesToCharge
         } else {
             release(state.charged)
             state.charged = 0
@@ -163,7 +163,7 @@ package final class SharedResponse: Sendable {
     }
 
     /// Ends the response. One that is incomplete or has no head counts as interrupted.
-    func end(isWhole: Bool) { change { $0.end = isWhole && $0.head != nil ? .whole : .broken } }
+    func end(isComplete: Bool) { change { $0.end = isComplete && $0.head != nil ? .complete : .interrupted } }
 
     private func change<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
         let (result, waiting) = state.withLock { state in
@@ -186,9 +186,9 @@ package final class SharedResponse: Sendable {
     }
 
     /// Call when the response is complete. Returns whether it is fully buffered and fit for replay; if so, shrinks it to its actual size.
-    func settle(where isGood: (Head, [UInt8]) -> Bool) -> Bool {
+    func settle(where isCacheable: (Head, [UInt8]) -> Bool) -> Bool {
         state.withLock { state in
-            guard let head = state.head, !state.isTooLong, isGood(head, state.bytes) else { return false }
+            guard let head = state.head, !state.isTooLong, isCacheable(head, state.bytes) else { return false }
             // A grown array may have twice the capacity it needs.
             state.bytes = state.bytes.withUnsafeBytes { Array($0) }
             let size = state.baseBytes + state.bytes.count
@@ -215,8 +215,7 @@ package final class SharedResponse: Sendable {
             state.readers[reader] = nil
             state.waiting[reader] = nil
             state.leftAt = now
-            defer { state.writer = nil }
-            return state.writer
+            return state.writer.take()
         }
         writer?.grant()
     }
@@ -228,16 +227,15 @@ package final class SharedResponse: Sendable {
             let position = state.readers[reader] ?? state.dropped
             let start = position - state.dropped
             if !wantsHead, start < state.bytes.count {
-                let piece = Array(state.bytes[start..<min(start + Self.pieceBytes, state.bytes.count)])
-                state.readers[reader] = position + piece.count
+                let chunk = Array(state.bytes[start..<min(start + Self.maxReadBytes, state.bytes.count)])
+                state.readers[reader] = position + chunk.count
                 drop(&state)
-                guard state.bytes.count < Self.windowBytes else { return (.bytes(piece), nil) }
-                defer { state.writer = nil }
-                return (.bytes(piece), state.writer)
+                guard state.bytes.count < Self.windowBytes else { return (.bytes(chunk), nil) }
+                return (.bytes(chunk), state.writer.take())
             }
             switch state.end {
-            case .whole?: return (.end, nil)
-            case .broken?: return (.broken, nil)
+            case .complete?: return (.end, nil)
+            case .interrupted?: return (.interrupted, nil)
             case nil:
                 let waiter = OneShotWaiter()
                 state.waiting[reader] = waiter
@@ -255,7 +253,7 @@ package final class SharedSink: ResponseSink {
     package private(set) var isHeadCommitted = false
     package var respondsWithEvents = false
     /// Whether the response is complete.
-    package private(set) var isWhole = false
+    package private(set) var isComplete = false
 
     private let requests: IdempotentRequests
     private let run: IdempotentRequests.Run
@@ -264,7 +262,7 @@ package final class SharedSink: ResponseSink {
     private var isEventStream = false
 
     /// How long the slowest client may pause the response, in nanoseconds.
-    private static let slowReadersNanoseconds: UInt64 = 600_000_000_000
+    private static let slowReaderTimeoutNanoseconds: UInt64 = 600_000_000_000
 
     init(_ requests: IdempotentRequests, _ run: IdempotentRequests.Run, _ cancellation: RequestCancellation) {
         self.requests = requests
@@ -304,11 +302,11 @@ package final class SharedSink: ResponseSink {
 
     package func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError) {
         guard !bytes.isEmpty, !requests.offer(bytes, run) else { return }
-        let limit = cancellation.loop.now &+ Self.slowReadersNanoseconds
-        guard await run.answer.room(for: cancellation, deadline: limit) else { throw cancellation.reason ?? .timedOut }
+        let limit = cancellation.loop.now &+ Self.slowReaderTimeoutNanoseconds
+        guard await run.response.room(for: cancellation, deadline: limit) else { throw cancellation.reason ?? .timedOut }
     }
 
-    package func finishResponse() async throws(TransportError) { isWhole = true }
+    package func finishResponse() async throws(TransportError) { isComplete = true }
 
     package func abort(_ error: TransportError) { cancellation.receiverLeft() }
 

@@ -6,22 +6,22 @@ import Transport
 import Trust
 
 extension NodeAPI {
-    private static let keyBytes = 255
+    private static let maxKeyBytes = 255
 
     /// Serves a request that has an `Idempotency-Key` from the single run shared by all requests with that key.
     ///
     /// - Returns: false if the request must be handled normally.
     @inline(never)
-    func answerOnce(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) -> Bool {
+    func runIdempotently(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) -> Bool {
         let exchange = call.exchange
         guard exchange.request.head.first(.idempotencyKey) != nil, let requests = self.idempotency,
             let caller = call.caller
         else { return false }
         let keys = exchange.texts(.idempotencyKey)
-        guard let key = keys.first, keys.count == 1, (1...Self.keyBytes).contains(key.utf8.count) else {
+        guard let key = keys.first, keys.count == 1, (1...Self.maxKeyBytes).contains(key.utf8.count) else {
             throw APIError(
                 400, code: "invalid_header", parameter: "Idempotency-Key",
-                "Idempotency-Key must be one value of 1 to \(Self.keyBytes) bytes")
+                "Idempotency-Key must be one value of 1 to \(Self.maxKeyBytes) bytes")
         }
         let body: Range<Int>
         do throws(HTTPSyntaxError) {
@@ -33,47 +33,47 @@ extension NodeAPI {
         let digest = Digest.sha256(UnsafeRawBufferPointer(rebasing: exchange.headBytes[body]))
         switch requests.claim(name, username: identity.username, body: digest, now: exchange.worker.loop.now) {
         case .full: return false
-        case .otherBody:
+        case .bodyMismatch:
             throw APIError(
                 422, code: "idempotency_key_reused", parameter: "Idempotency-Key",
                 "this Idempotency-Key was used for another request: a retry has the same body, a new request a new key")
-        case .first(let answer, let reader):
-            let run = IdempotentRequests.Run(name: name, answer: answer)
+        case .first(let response, let reader):
+            let run = IdempotentRequests.Run(name: name, response: response)
             let shared = SharedRun(
                 caller: caller, requestID: call.id, kind: call.kind, canonicalRoute: call.canonicalRoute, work: work)
             let isStarted = requests.start(run, exchange.request.copy(body: body), on: exchange.worker.index) {
-                await self.answer(shared, $0, to: $1, $2, on: $3)
+                await self.execute(shared, $0, to: $1, $2, on: $3)
             }
             guard isStarted else {
-                requests.forget(name, answer)
-                answer.end(isWhole: false)
+                requests.forget(name, response)
+                response.end(isComplete: false)
                 return false
             }
-            try await relay(answer, reader, call, isReplayed: false)
-        case .again(let answer, let reader):
+            try await relay(response, reader, call, isReplayed: false)
+        case .replay(let response, let reader):
             requests.replayed.add(1, ordering: .relaxed)
-            try await relay(answer, reader, call, isReplayed: true)
+            try await relay(response, reader, call, isReplayed: true)
         }
         return true
     }
 
     /// Streams the shared response to one client, from its beginning.
     private func relay(
-        _ answer: SharedResponse, _ reader: Int, _ call: HTTPCall, isReplayed: Bool
+        _ response: SharedResponse, _ reader: Int, _ call: HTTPCall, isReplayed: Bool
     ) async throws(APIError) {
         let exchange = call.exchange
-        defer { answer.leave(reader, now: exchange.worker.loop.now) }
+        defer { response.leave(reader, now: exchange.worker.loop.now) }
         do throws(TransportError) {
             while true {
-                switch answer.next(reader, wantsHead: !exchange.isHeadCommitted) {
+                switch response.next(reader, wantsHead: !exchange.isHeadCommitted) {
                 case .head(let head):
                     call.begin(head, isReplayed: isReplayed)
                     if head.isEventStream { try await exchange.flush() }
-                case .bytes(let piece): try await exchange.write(array: piece)
+                case .bytes(let chunk): try await exchange.write(array: chunk)
                 case .end: return try await exchange.finishResponse()
                 case .wait(let waiter):
                     guard await waiter.wait(for: exchange.cancellation, deadline: .max) == .granted else { return }
-                case .broken:
+                case .interrupted:
                     // Leave the response unfinished: closing the connection signals the truncation.
                     if exchange.isHeadCommitted || exchange.clientIsGone { return }
                     throw TransportError(.connectionLost, "the request did not run to completion")
@@ -96,7 +96,7 @@ private struct SharedRun: Sendable {
 }
 
 extension NodeAPI {
-    private func answer(
+    private func execute(
         _ run: SharedRun, _ client: RequestBytes, to sink: SharedSink, _ cancellation: RequestCancellation,
         on worker: WorkerContext
     ) async {

@@ -7,13 +7,15 @@ import Transport
 extension NodeAPI {
     /// Runs a client's inference request. Requests with the same `Idempotency-Key` share one run.
     package func run(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) {
-        if try await !answerOnce(call, work) { try await infer(call, work) }
+        if try await !runIdempotently(call, work) { try await infer(call, work) }
     }
 
     /// As above, for a request that is sent on as it is.
     @inline(__always)
     func run(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
-        if call.client.head.first(.idempotencyKey) != nil, try await answerOnce(call, InferenceWork(route: route)) { return }
+        if call.client.head.first(.idempotencyKey) != nil, try await runIdempotently(call, InferenceWork(route: route)) {
+            return
+        }
         try await infer(call, route)
     }
 
@@ -60,7 +62,7 @@ extension NodeAPI {
     /// Returns nil if preparing the request would have to wait. Most requests arrive whole and need not.
     @inline(never)
     private func prepareNow(_ call: Call, _ route: InferenceRoute) throws(APIError) -> Prepared? {
-        guard route != .responses, !readiness.awaitsFirstView,
+        guard route != .responses, !readiness.awaitsCatalogs,
             let body = try? call.bufferedBody(limit: settings.bodyLimit), !body.isEmpty
         else { return nil }
         beginTrace(call)
@@ -81,7 +83,7 @@ extension NodeAPI {
         guard !body.isEmpty else {
             throw APIError(400, code: "empty_body", "the request has no body; expected a JSON object with a \"model\"")
         }
-        if readiness.awaitsFirstView { await awaitFirstView(call, route, body, sites: draft.needs.sites) }
+        if readiness.awaitsCatalogs { await awaitCatalogs(call, route, body, sites: draft.needs.sites) }
         try await modify(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
         // Applies whichever path the request came in on.
         if route == .responses { try await prepareResponse(call, &draft, body) }
@@ -194,8 +196,8 @@ extension NodeAPI {
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
         let typicalTokens = router.lengths.upperEstimate(of: lengths)
         needs.answerTokens = min(
-            scan.maxTokens ?? Self.longAnswerTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultAnswerTokens,
-            Self.longAnswerTokens)
+            scan.maxTokens ?? Self.maxEstimatedOutputTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultOutputTokens,
+            Self.maxEstimatedOutputTokens)
         if route == .embeddings, !needs.mayChangeVariant, needs.revision == nil, needs.dtype == nil {
             needs.variant = routes.embeddingVariant
         }
@@ -207,7 +209,7 @@ extension NodeAPI {
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
         request.isStream = scan.stream
         request.startDeadline = draft.startDeadline
-        request.maxOutputTokens = min(scan.maxTokens ?? Self.longAnswerTokens, Self.longAnswerTokens)
+        request.maxOutputTokens = min(scan.maxTokens ?? Self.maxEstimatedOutputTokens, Self.maxEstimatedOutputTokens)
         if router.isTracing { request.trace = call.trace }
         if generated != nil || !draft.rewriters.isEmpty { request.replace(body: generated, rewriters: draft.rewriters) }
         request.promptRange = scan.prompt
@@ -226,7 +228,7 @@ extension NodeAPI {
         request.lengths = lengths
         if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
-            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalAnswerTokens: typicalTokens))
+            request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))
     }
 
     /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
@@ -237,17 +239,17 @@ extension NodeAPI {
         return min(prompt, scan.truncatedPromptTokens ?? .max)
     }
 
-    /// Expected output tokens for a request without a limit. `longAnswerTokens` caps limits too high to be meaningful.
-    static let defaultAnswerTokens = 512
-    static let longAnswerTokens = 4096
+    /// Expected output tokens for a request without a limit. `maxEstimatedOutputTokens` caps limits too high to be meaningful.
+    static let defaultOutputTokens = 512
+    static let maxEstimatedOutputTokens = 4096
 
     /// Passes a backend's final error response on to the client, or throws the mesh's own error.
     @inline(never)
     private func report(_ failure: RoutingFailure, _ call: Call) async throws(APIError) {
-        guard let answer = failure.answer else { throw APIError(failure) }
+        guard let response = failure.answer else { throw APIError(failure) }
         await call.sink.respond(
-            status: answer.status, contentType: "application/json",
-            body: call.dialect.reshaped(answer.body, status: answer.status)
+            status: response.status, contentType: "application/json",
+            body: call.dialect.reshaped(response.body, status: response.status)
         ) {
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
             call.fields($0)
@@ -275,14 +277,14 @@ extension NodeAPI {
         if let routes = routes(of: name) {
             guard routes.isRetiring else { return routes }
             if let found = try callersSuccessor(of: routes, for: needs) {
-                call.retirement = found.of
+                call.retirement = found.retirement
                 return found.routes
             }
             call.retirement = retirement(of: routes, for: needs)
             return routes
         }
-        let (routes, ended) = try resolvePinnedOrRetired(name, &needs, call.caller)
-        call.retirement = ended ?? retirement(of: routes, for: needs)
+        let (routes, retired) = try resolvePinnedOrRetired(name, &needs, call.caller)
+        call.retirement = retired ?? retirement(of: routes, for: needs)
         return routes
     }
 

@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Transport
 
@@ -70,13 +71,13 @@ extension InferenceRoute {
     ]
 
     /// Routes that Azure OpenAI offers below a deployment, whose name is the model.
-    private static let deployed: [InferenceRoute] = [
+    private static let azureRoutes: [InferenceRoute] = [
         .chat, .completions, .embeddings, .transcriptions, .translations, .speech, .images, .imageEdits,
     ]
 
     fileprivate static let paths =
         allCases.map { ($0, "\($0.path)") } + aliases
-        + deployed.map { ($0, "/openai/deployments/{deployment}" + "\($0.path)".dropFirst("/v1".count)) }
+        + azureRoutes.map { ($0, "/openai/deployments/{deployment}" + "\($0.path)".dropFirst("/v1".count)) }
 
     private static let table = RouteTable(paths.map { Route($0.metricLabel, $1, role: .user, kind: RouteKind($0)) })
 
@@ -92,4 +93,58 @@ extension Schema {
         "model": .name, "input": .optional(.maybe(.either([.text, [.anything]]))), "instructions": .optional(.maybe(.text)),
         "previous_response_id": .optional(.maybe(.text)),
     ]
+}
+
+extension NodeAPI {
+    /// Runs a request whose path names the model, as Azure's do. The path overrides the body.
+    @inline(never)
+    func infer(_ call: Call, _ route: InferenceRoute, by model: String) async throws(APIError) {
+        try await infer(call, route) { (draft, body) throws(APIError) in
+            do throws(JSONSyntaxError) {
+                if route.isForm {
+                    draft.body = try ModelOverride.inForm(body, model, contentTypes: call.client.texts(.contentType))
+                } else {
+                    draft.body = try ModelOverride.inObject(body, model)
+                }
+            } catch { throw APIError(error) }
+        }
+    }
+}
+
+/// Puts the name of a model into the body of a request.
+enum ModelOverride {
+    /// - Throws: if the body is not a JSON object.
+    static func inObject(_ body: UnsafeRawBufferPointer, _ model: String) throws(JSONSyntaxError) -> [UInt8] {
+        var found = ModelField(bytes: body)
+        try JSONScanner.object(body, visitor: &found)
+        let name = "\"\(jsonEscaped(model))\"".utf8
+        if let value = found.value { return body[..<value.lowerBound] + Array(name) + body[value.upperBound...] }
+        let start = (body.firstIndex(of: UInt8(ascii: "{")) ?? 0) + 1
+        return body[..<start] + Array("\"model\":".utf8) + name + Array((found.isEmpty ? "" : ",").utf8) + body[start...]
+    }
+
+    private struct ModelField: JSONFieldVisitor {
+        let bytes: UnsafeRawBufferPointer
+        var value: Range<Int>?
+        var isEmpty = true
+
+        mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
+            isEmpty = false
+            // A duplicate key is rejected later.
+            if bytes[key].elementsEqual("model".utf8) { self.value = value }
+        }
+    }
+
+    /// - Throws: if the body is not a multipart form.
+    static func inForm(
+        _ body: UnsafeRawBufferPointer, _ model: String, contentTypes: [String]
+    ) throws(JSONSyntaxError) -> [UInt8] {
+        let scan = try InferenceRoute.transcriptions.scan(body, contentTypes: contentTypes)
+        if let value = scan.model { return body[..<value.lowerBound] + Array(model.utf8) + body[value.upperBound...] }
+        let boundary = Array("--\(InferenceBody.boundary(of: contentTypes[0]) ?? "")".utf8)
+        let part = Array("\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n\(model)\r\n".utf8)
+        // Insert before the first part, after any preamble.
+        let start = body.firstRange(of: boundary)?.lowerBound ?? 0
+        return body[..<start] + boundary + part + body[start...]
+    }
 }

@@ -9,17 +9,18 @@ extension NodeAPI {
     package func listModels(_ call: HTTPCall) async throws(APIError) {
         var needs = RequestNeeds(model: "")
         try admit(call.caller, &needs)
-        await awaitFirstView(on: call.exchange.worker.loop)
+        await awaitCatalogs(on: call.exchange.worker.loop)
         let view = router.view
-        guard let showsAll = Bool(call.exchange.query("all") ?? "false") else {
-            throw APIError(400, code: "invalid_parameter", parameter: "all", "all must be true or false")
+        guard let includesOffline = Bool(call.exchange.query("all") ?? "false") else {
+            throw .invalidParameter("all", "all must be true or false")
         }
         let text = JSONWriter.object { root in
             root.field("object", "list")
-            if showsAll { root.field("role", call.caller?.role.name) }
+            if includesOffline { root.field("role", call.caller?.role.name) }
             root.array("data") { list in
                 for id in view.models {
-                    guard let routes = view.routes[id], showsAll || isListed(routes), mayUse(routes, needs, call.caller)
+                    guard let routes = view.routes[id], includesOffline || isListed(routes),
+                        mayUse(routes, needs, call.caller)
                     else {
                         continue
                     }
@@ -63,7 +64,7 @@ extension NodeAPI {
     }
 
     /// The data classes that the caller may send to these candidates from this node.
-    private func dataClasses(of places: [Candidate], _ needs: RequestNeeds) -> [String] {
+    private func dataClasses(of candidates: [Candidate], _ needs: RequestNeeds) -> [String] {
         settings.data.classes.map(\.name).sorted().filter { name in
             var labelled = needs
             guard
@@ -71,7 +72,7 @@ extension NodeAPI {
                     of: needs.user?.identity, requested: [name], nowSeconds: needs.nowSeconds)
             else { return false }
             labelled.data = data
-            return places.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }
+            return candidates.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }
         }
     }
 
@@ -96,15 +97,16 @@ extension NodeAPI {
             $0.fields(of: usable.retirement)
             $0.array("sites") { list in
                 // Users see all nodes of a site as one entry.
-                for (site, places) in usable.bySite {
+                for (site, candidates) in usable.bySite {
                     list.object {
                         $0.field("site", site)
-                        $0.field("state", places.bestState.rawValue)
-                        $0.field("data_classes", dataClasses(of: places, needs))
-                        $0.fields(of: places.retirement)
+                        $0.field("state", candidates.bestState.rawValue)
+                        $0.field("data_classes", dataClasses(of: candidates, needs))
+                        $0.fields(of: candidates.retirement)
                         guard let origin else { return }
                         $0.field(
-                            "continuation", places.continuation(of: routes.candidates.filter { $0.node.siteName == origin }))
+                            "continuation",
+                            candidates.continuation(of: routes.candidates.filter { $0.node.siteName == origin }))
                     }
                 }
             }
@@ -125,11 +127,11 @@ extension [Candidate] {
     package var bestState: ModelState { best?.state ?? .unknown }
 
     /// The candidates grouped by site, in order of first appearance.
-    var bySite: [(site: String, places: [Candidate])] {
-        var found: [(site: String, places: [Candidate])] = []
+    var bySite: [(site: String, candidates: [Candidate])] {
+        var found: [(site: String, candidates: [Candidate])] = []
         for candidate in self {
             if let index = found.firstIndex(where: { $0.site == candidate.node.siteName }) {
-                found[index].places.append(candidate)
+                found[index].candidates.append(candidate)
             } else {
                 found.append((candidate.node.siteName, [candidate]))
             }

@@ -16,7 +16,7 @@ extension NodeAPI {
 
     func resolvePinnedOrRetired(
         _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
-    ) throws(APIError) -> (routes: ModelRoutes, of: Retirement?) {
+    ) throws(APIError) -> (routes: ModelRoutes, retirement: Retirement?) {
         let view = router.view
         let name = router.policies.aliases[name] ?? name
         if let found = try successor(of: name, at: nil) { return found }
@@ -24,18 +24,18 @@ extension NodeAPI {
             let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
             let routes = view.routes[model]
             let isAtSite = routes?.candidates.contains { $0.node.siteName == site } == true
-            let following = isAtSite ? nil : try successor(of: model, at: site)
-            if let found = isAtSite ? routes : following?.routes {
+            let replacement = isAtSite ? nil : try successor(of: model, at: site)
+            if let found = isAtSite ? routes : replacement?.routes {
                 if let allowed = needs.sites, !allowed.contains(site) {
                     throw APIError(
                         400, code: "contradictory_sites", parameter: "model",
                         "the model is pinned to \(site), which Mesh-Site does not allow")
                 }
                 needs.sites = [site]
-                return (found, following?.of)
+                return (found, replacement?.retirement)
             }
             // The site's catalog may not have arrived yet.
-            if let routes, !readiness.awaitsOthers, !readiness.awaitsFirstView {
+            if let routes, !readiness.mayLackCatalogs {
                 let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
                 let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
                 throw APIError(
@@ -45,7 +45,7 @@ extension NodeAPI {
         }
         let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
         let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
-        if readiness.awaitsOthers || readiness.awaitsFirstView {
+        if readiness.mayLackCatalogs {
             throw APIError(
                 503, type: "server_error", code: "model_not_running", parameter: "model",
                 "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",
@@ -60,13 +60,13 @@ extension NodeAPI {
 /// Model retirement: what callers see before the date, and which model serves them afterwards.
 extension NodeAPI {
     /// Maximum length of a successor chain. Sites may name each other's models in a cycle.
-    private static let successorsLimit = 8
+    private static let maxSuccessors = 8
 
     /// Finds the model that replaces a retired one.
     ///
     /// - Parameter site: the site that the name was pinned to, if any; its own date and successor then apply.
     /// - Returns: nil if no such model was retired.
-    func successor(of name: String, at site: String?) throws(APIError) -> (routes: ModelRoutes, of: Retirement)? {
+    func successor(of name: String, at site: String?) throws(APIError) -> (routes: ModelRoutes, retirement: Retirement)? {
         let view = router.view
         func retirement(of name: String) -> Retirement? {
             view.retired[name]?.filter { site ?? $0.node.siteName == $0.node.siteName }.retirement
@@ -74,22 +74,22 @@ extension NodeAPI {
         guard let first = retirement(of: name) else { return nil }
         var last = first
         var explanation = "the model \(name) was retired\(site.map { " at \($0)" } ?? "") on \(first.day)"
-        var seen = [name]
-        while let next = last.successor, !seen.contains(next), seen.count <= Self.successorsLimit {
+        var visited = [name]
+        while let next = last.successor, !visited.contains(next), visited.count <= Self.maxSuccessors {
             if let routes = view.routes[next],
                 routes.candidates.contains(where: { site ?? $0.node.siteName == $0.node.siteName })
             {
                 return (routes, first)
             }
-            guard let ended = retirement(of: next) else {
+            guard let retired = retirement(of: next) else {
                 explanation += "; its successor \(next) is not offered\(site == nil ? "" : " there")"
                 break
             }
-            explanation += "; its successor \(next) was retired on \(ended.day)"
-            seen.append(next)
-            last = ended
+            explanation += "; its successor \(next) was retired on \(retired.day)"
+            visited.append(next)
+            last = retired
         }
-        guard !readiness.awaitsOthers, !readiness.awaitsFirstView else { return nil }
+        guard !readiness.mayLackCatalogs else { return nil }
         throw APIError(404, code: "model_retired", parameter: "model", "\(explanation). GET /v1/models lists all")
     }
 
@@ -105,10 +105,10 @@ extension NodeAPI {
 
     /// The successor for a caller whose sites have all retired a model that other sites still offer; nil for other callers.
     func callersSuccessor(of routes: ModelRoutes, for needs: RequestNeeds) throws(APIError)
-        -> (routes: ModelRoutes, of: Retirement)?
+        -> (routes: ModelRoutes, retirement: Retirement)?
     {
-        guard let ended = router.view.retired[routes.id], usableOffers(routes.candidates, for: needs).isEmpty,
-            !usableOffers(ended, for: needs).isEmpty
+        guard let retired = router.view.retired[routes.id], usableOffers(routes.candidates, for: needs).isEmpty,
+            !usableOffers(retired, for: needs).isEmpty
         else { return nil }
         return try successor(of: routes.id, at: nil)
     }

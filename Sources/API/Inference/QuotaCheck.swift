@@ -6,7 +6,7 @@ import Transport
 
 extension NodeAPI {
     /// The minimum output tokens assumed for a request that sets no limit.
-    static let assumedAnswerTokens = 1024
+    static let assumedOutputTokens = 1024
 
     /// Whether any quota may apply to the call.
     @inline(never)
@@ -43,14 +43,14 @@ extension TokenEstimate {
 
     /// Estimates prompt plus output tokens. Routes that generate no text count only the prompt.
     ///
-    /// - Parameter typicalAnswerTokens: a length that nearly all of this model's responses to this user stay below; nil if unknown.
-    init(_ scan: InferenceBody, _ route: InferenceRoute, typicalAnswerTokens: Int?) {
+    /// - Parameter typicalOutputTokens: a length that nearly all of this model's responses to this user stay below; nil if unknown.
+    init(_ scan: InferenceBody, _ route: InferenceRoute, typicalOutputTokens: Int?) {
         let prompt = scan.estimatedPromptTokens
-        func whole(_ answer: Int) -> Int { prompt + min(answer * max(scan.choices, 1), 1 << 40) }
+        func total(_ outputTokens: Int) -> Int { prompt + min(outputTokens * max(scan.choices, 1), 1 << 40) }
         self.init(
             expected: route.generatesText
-                ? whole(scan.maxTokens ?? max(NodeAPI.assumedAnswerTokens, typicalAnswerTokens ?? 0)) : prompt,
-            minimum: route.generatesText ? whole(scan.maxTokens ?? 0) : prompt)
+                ? total(scan.maxTokens ?? max(NodeAPI.assumedOutputTokens, typicalOutputTokens ?? 0)) : prompt,
+            minimum: route.generatesText ? total(scan.maxTokens ?? 0) : prompt)
     }
 }
 

@@ -136,9 +136,9 @@ extension OpenAPIDocument {
                 $0.field("description", status < 300 ? "Success" : "Status \(status)")
                 if route.kind.inference != nil { writeOrigin(to: &$0) }
                 $0.object("content") { content in
-                    for answer in answers where answer.status == status {
-                        content.object(answer.type) {
-                            guard let schema = answer.schema else { return }
+                    for response in answers where response.status == status {
+                        content.object(response.type) {
+                            guard let schema = response.schema else { return }
                             $0.field("schema", schema: schema)
                         }
                     }

@@ -147,14 +147,14 @@ extension [OperationDescription.Parameter] {
 extension InferenceRoute {
     /// The route's entry in `/openapi.json`. It covers only what this node requires; the rest is between client and server.
     package var description: OperationDescription {
-        var found = OperationDescription(
+        var operation = OperationDescription(
             .inference, summary,
             body: .init(
                 type: isForm ? "multipart/form-data" : "application/json", schema: isForm ? Self.form : schema,
                 example: example),
             answers: answers)
-        found.parameters = .inference
-        return found
+        operation.parameters = .inference
+        return operation
     }
 
     private var summary: String {
@@ -212,12 +212,12 @@ extension InferenceRoute {
 
     /// The fields that this node reads or requires.
     private var schema: Schema {
-        let count = Schema.optional(.maybe(.count(1...InferenceBody.largestCount)))
+        let count = Schema.optional(.maybe(.count(1...InferenceBody.maxTokenCount)))
         var fields: [(String, Schema)] = [
             ("model", .name), ("stream", .optional(.maybe(.boolean))),
             ("stream_options", .optional(.maybe(["include_usage": .optional(.maybe(.boolean))]))),
             ("max_tokens", count), ("max_completion_tokens", count), ("max_output_tokens", count),
-            ("n", .optional(.maybe(.count(1...InferenceBody.choicesAllowed)))),
+            ("n", .optional(.maybe(.count(1...InferenceBody.maxChoices)))),
         ]
         var choices: [Schema] = []
         for demand in demands {

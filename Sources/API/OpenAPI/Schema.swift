@@ -30,8 +30,8 @@ package indirect enum Schema: Sendable {
     case named(String)
 
     /// A duration. The unit is part of the field's name.
-    package static func seconds(_ allowed: ClosedRange<some BinaryInteger>) -> Schema {
-        .amount(Double(allowed.lowerBound)...Double(allowed.upperBound))
+    package static func seconds(_ range: ClosedRange<some BinaryInteger>) -> Schema {
+        .amount(Double(range.lowerBound)...Double(range.upperBound))
     }
 
     package static func enumeration<Cases: CaseIterable & RawRepresentable<String>>(_ type: Cases.Type) -> Schema {
@@ -58,18 +58,18 @@ extension Schema {
         case .name:
             writer.field("type", "string")
             writer.field("minLength", 1)
-        case .line(let longest):
+        case .line(let maxLength):
             writer.field("type", "string")
             writer.field("minLength", 1)
-            writer.field("maxLength", longest)
+            writer.field("maxLength", maxLength)
             writer.field("pattern", #"^[^\u0000-\u001f\u007f-\u009f]*$"#)
         case .pattern(let expression):
             writer.field("type", "string")
             writer.field("pattern", expression)
-        case .amount(let allowed):
+        case .amount(let range):
             writer.field("type", "number")
-            writer.field("minimum", allowed.lowerBound)
-            writer.field("maximum", allowed.upperBound)
+            writer.field("minimum", range.lowerBound)
+            writer.field("maximum", range.upperBound)
         case .integer: writer.field("type", "integer")
         case .number: writer.field("type", "number")
         case .boolean: writer.field("type", "boolean")
@@ -77,10 +77,10 @@ extension Schema {
         case .time:
             writer.field("type", "string")
             writer.field("format", "date-time")
-        case .count(let allowed):
+        case .count(let range):
             writer.field("type", "integer")
-            writer.field("minimum", allowed.lowerBound)
-            writer.field("maximum", allowed.upperBound)
+            writer.field("minimum", range.lowerBound)
+            writer.field("maximum", range.upperBound)
         case .word(let words): writer.field("enum", words)
         case .object(let fields): write(fields, into: &writer)
         case .list(let item):
@@ -103,8 +103,8 @@ extension Schema {
         }
     }
 
-    private func write(_ how: String, _ schemas: [Schema], into writer: inout JSONWriter) {
-        writer.array(how) { list in for schema in schemas { schema.write(to: &list) } }
+    private func write(_ keyword: String, _ schemas: [Schema], into writer: inout JSONWriter) {
+        writer.array(keyword) { list in for schema in schemas { schema.write(to: &list) } }
     }
 
     private var isOptional: Bool { if case .optional = self { true } else { false } }
@@ -126,7 +126,7 @@ extension Schema {
         ],
     ]
 
-    package static let seen: Schema = [
+    package static let candidate: Schema = [
         "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),
         "excluded": .maybe(.text), "expectedSeconds": .maybe(.number),
     ]
@@ -135,10 +135,9 @@ extension Schema {
         "id": .integer, "requestId": .text, "at": .time, "model": .text, "user": .text, "entry": .text,
         "site": .maybe(.text),
         "reason": .maybe(.enumeration(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
-        "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
+        "candidates": [candidate], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
     ]
 
-    // MARK: Request bodies
 }
 
 extension JSONWriter {

@@ -21,45 +21,45 @@ extension NodeAPI {
     {
         guard let caller = call.caller else { throw APIError(401, code: "missing_token", "this route needs a token") }
         let proof = proof(call, id)
-        let question = StoredObjectQuery(
+        let query = StoredObjectQuery(
             verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })
         if id.storingNode == router.me {
-            let own = await answer(
-                question, id,
+            let localResponse = await handle(
+                query, id,
                 StoredObjectRequester(
                     user: caller.user.identity, entry: router.me, isOurs: true, proof: proof,
                     token: caller.token ?? caller.key?.token))
-            guard own.status == 404 else { return own }
-            return await querySiblings(of: id, question, caller.user, call.worker) ?? own
+            guard localResponse.status == 404 else { return localResponse }
+            return await querySiblings(of: id, query, caller.user, call.worker) ?? localResponse
         }
-        let answer: BufferedHTTPResponse
+        let response: BufferedHTTPResponse
         do throws(TransportError) {
-            answer = try await ask(id.storingNode, question, caller.user, call.worker)
+            response = try await ask(id.storingNode, query, caller.user, call.worker)
         } catch {
             log.info("cannot query the node that stores \(id): \(error.message)")
-            if let answer = await querySiblings(of: id, question, caller.user, call.worker) { return answer }
+            if let response = await querySiblings(of: id, query, caller.user, call.worker) { return response }
             throw APIError(
                 503, type: "server_error", code: "keeper_unreachable",
                 "\(id) is stored on the node \(id.storingNode.node) of site \(id.storingNode.site), which is currently unreachable",
                 retryAfterSeconds: 30)
         }
         // The user's token is valid; the problem is between the two nodes.
-        guard answer.status != 401 else {
+        guard response.status != 401 else {
             throw APIError(
                 502, type: "server_error", code: "keeper_refused",
                 "site \(id.storingNode.site), which stores \(id), rejected this node's assertion of your identity")
         }
-        if answer.status == 404, let siblingAnswer = await querySiblings(of: id, question, caller.user, call.worker) {
-            return siblingAnswer
+        if response.status == 404, let siblingResponse = await querySiblings(of: id, query, caller.user, call.worker) {
+            return siblingResponse
         }
-        return MeshResponse(answer.status, "application/json", answer.body)
+        return MeshResponse(response.status, "application/json", response.body)
     }
 
     private func ask(
-        _ node: NodeID, _ question: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
+        _ node: NodeID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
     ) async throws(TransportError) -> BufferedHTTPResponse {
         try await router.ask(
-            node, StoredObjectQuery.path, question.encode(), for: user, limit: 2 * settings.bodyLimit,
+            node, StoredObjectQuery.path, query.encode(), for: user, limit: 2 * settings.bodyLimit,
             deadline: worker.loop.now &+ Self.queryTimeoutNanoseconds, worker)
     }
 
@@ -67,23 +67,23 @@ extension NodeAPI {
     ///
     /// - Returns: nil if none has the object.
     private func querySiblings(
-        of id: StoredObjectID, _ question: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
+        of id: StoredObjectID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
     ) async -> MeshResponse? {
-        guard id.kind.isInherited else { return nil }
+        guard id.kind.isMovable else { return nil }
         let others = router.view.mesh.nodes.filter {
             $0.id.site == id.storingNode.site && $0.id != id.storingNode && $0.state == .alive
         }
         for other in others.prefix(Self.maxSiblingQueries) {
-            var answer: MeshResponse?
+            var response: MeshResponse?
             if other.id == router.me {
-                answer = await self.answer(
-                    question, id,
+                response = await self.handle(
+                    query, id,
                     StoredObjectRequester(
-                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(question.proof)))
-            } else if let reply = try? await ask(other.id, question, user, worker) {
-                answer = MeshResponse(reply.status, "application/json", reply.body)
+                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(query.proof)))
+            } else if let reply = try? await ask(other.id, query, user, worker) {
+                response = MeshResponse(reply.status, "application/json", reply.body)
             }
-            if let answer, answer.status < 400 { return answer }
+            if let response, response.status < 400 { return response }
         }
         return nil
     }
@@ -96,28 +96,28 @@ extension NodeAPI {
 
     /// The mesh route on which other nodes query this node's stored objects.
     package var storedObjectRoute: MeshRoute {
-        MeshRoute(StoredObjectQuery.path, bodyLimit: StoredObjectQuery.bytesAllowed, isForUsers: true) { call in
-            guard let user = call.user, let question = StoredObjectQuery.decode(call.body),
-                let id = StoredObjectID(question.id),
-                id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isInherited)
+        MeshRoute(StoredObjectQuery.path, bodyLimit: StoredObjectQuery.maxBytes, isForUsers: true) { call in
+            guard let user = call.user, let query = StoredObjectQuery.decode(call.body),
+                let id = StoredObjectID(query.id),
+                id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isMovable)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
             let requester = StoredObjectRequester(
                 user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
-                proof: OwnershipProof.decode(question.proof))
-            return await self.answer(question, id, requester)
+                proof: OwnershipProof.decode(query.proof))
+            return await self.handle(query, id, requester)
         }
     }
 
-    private func answer(_ question: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
+    private func handle(_ query: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        await registry.current.resources[id.kind]?(question, id, requester)
+        await registry.current.resources[id.kind]?(query, id, requester)
             ?? .refusal(404, "not_found", "this node stores nothing of this kind")
     }
 
     /// Forwards the storing node's response to the client.
-    package func pass(_ answer: MeshResponse, _ call: HTTPCall) async {
-        await call.exchange.respond(status: answer.status, contentType: answer.contentType, body: answer.body) {
+    package func pass(_ response: MeshResponse, _ call: HTTPCall) async {
+        await call.exchange.respond(status: response.status, contentType: response.contentType, body: response.body) {
             $0.field("Cache-Control", "no-store")
             call.fields($0)
         }
@@ -175,10 +175,10 @@ enum OwnershipProof {
     /// about it. Such a proof is stable for a user while this node runs, which is how nodes of release 0.1.0 recognize the user; later releases
     /// use the token's name and site.
     private static func forOtherSite(_ token: [UInt8], for id: StoredObjectID) -> [UInt8] {
-        of(TokenStrength.isRandom(token) ? token : Digest.hmac(token, key: ownKey), for: id)
+        of(TokenStrength.isRandom(token) ? token : Digest.hmac(token, key: processKey), for: id)
     }
 
-    private static let ownKey = Random.bytes(32)
+    private static let processKey = Random.bytes(32)
 
     /// Decodes a proof from hexadecimal.
     static func decode(_ text: String?) -> [UInt8]? { text.flatMap { SHA256Digest(hex: $0) }?.bytes }
@@ -187,11 +187,11 @@ enum OwnershipProof {
 /// Judges from its form whether a token is random, and so cannot be guessed.
 package enum TokenStrength {
     /// 128 bits in hexadecimal digits.
-    private static let hexadecimalLength = 32
+    private static let minHexadecimalLength = 32
     /// 256 bits in base64. Fewer would do, but passphrases can be that long, and one of this length is unguessable anyway.
-    private static let base64Length = 43
+    private static let minBase64Length = 43
     /// A repeated run of this many characters is a pattern, not chance.
-    private static let pattern = 6
+    private static let patternLength = 6
 
     /// A new static token that `isRandom` recognises.
     package static func draw() -> String {
@@ -204,7 +204,7 @@ package enum TokenStrength {
     /// True for `openssl rand -hex 16`, `openssl rand -base64 32` and UUIDs. One in a few hundred is mistaken for a chosen token, which costs
     /// little.
     static func isRandom(_ token: [UInt8]) -> Bool {
-        let kinds = token.map(Kind.init)
+        let kinds = token.map(CharacterClass.init)
         let changes = zip(kinds, kinds.dropFirst()).count { $0 != $1 }
         let isHexadecimal = token.allSatisfy { byte in
             (48...57).contains(byte) || (97...102).contains(byte | 0x20) || byte == UInt8(ascii: "-")
@@ -212,16 +212,16 @@ package enum TokenStrength {
         // Words and years have long runs of one character class. In random tokens, half of the adjacent pairs differ in class for hexadecimal,
         // and three in five for base64.
         if isHexadecimal {
-            guard token.count >= hexadecimalLength, changes * 4 >= token.count else { return false }
+            guard token.count >= minHexadecimalLength, changes * 4 >= token.count else { return false }
         } else {
-            guard token.count >= base64Length, Set(kinds).isSuperset(of: [.digit, .lower, .upper]),
+            guard token.count >= minBase64Length, Set(kinds).isSuperset(of: [.digit, .lower, .upper]),
                 changes * 5 >= token.count * 2
             else { return false }
         }
-        return !repeats(token) && !counts(token)
+        return !hasRepeatedRun(token) && !isSequence(token)
     }
 
-    private enum Kind {
+    private enum CharacterClass {
         case digit, lower, upper, other
 
         init(_ byte: UInt8) {
@@ -234,13 +234,13 @@ package enum TokenStrength {
         }
     }
 
-    private static func repeats(_ token: [UInt8]) -> Bool {
+    private static func hasRepeatedRun(_ token: [UInt8]) -> Bool {
         var seen: Set<ArraySlice<UInt8>> = []
-        return token.indices.dropLast(pattern - 1).contains { !seen.insert(token[$0..<$0 + pattern]).inserted }
+        return token.indices.dropLast(patternLength - 1).contains { !seen.insert(token[$0..<$0 + patternLength]).inserted }
     }
 
     /// Whether the token is mostly a sequence such as `0123456789abcdef`.
-    private static func counts(_ token: [UInt8]) -> Bool {
+    private static func isSequence(_ token: [UInt8]) -> Bool {
         let steps = zip(token, token.dropFirst()).count { $1 == $0 &+ 1 || $0 == $1 &+ 1 || $0 == $1 }
         return steps * 2 > token.count
     }

@@ -30,7 +30,7 @@ package struct StoredObjectQuery: Codable, Sendable {
     /// The mesh path for these queries.
     package static let path: StaticString = "/meshnode/v1/kept"
     /// Maximum size of an encoded query.
-    package static let bytesAllowed = 16_384
+    package static let maxBytes = 16_384
 
     package func encode() -> [UInt8] { (try? JSONEncoder().encode(self)).map { Array($0) } ?? [] }
 
@@ -48,7 +48,7 @@ package enum StoredObjectKind: String, Sendable, CaseIterable {
     case siteBatch = "sitebatch_"
 
     /// Whether `meshnode batch import` can move such objects to another node of their site. They keep their IDs.
-    var isInherited: Bool { self == .file || self == .batch }
+    var isMovable: Bool { self == .file || self == .batch }
 }
 
 /// The ID of an object that a node stores for a user: `resp_SITE_NODE_…`. It names the storing node, so that any node can query it. Site and node

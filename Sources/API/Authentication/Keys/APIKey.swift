@@ -17,8 +17,8 @@ package struct KeyLimits: Codable, Sendable, Equatable {
     /// The CIDR blocks that it may be used from; nil for any address.
     package var networks: [String]?
 
-    package static let modelsAllowed = 64
-    package static let networksAllowed = 32
+    package static let maxModels = 64
+    package static let maxNetworks = 32
     package static let tokensPerDayAllowed = 1...1_000_000_000_000
     package static let textBytesAllowed = 256
 }
@@ -65,13 +65,13 @@ package final class APIKey: Sendable {
     package var used: Use { use.withLock { $0 } }
 
     /// Minimum interval between writes of a key's last use. A crash loses at most this much.
-    static let saveSeconds: UInt64 = 60
+    static let saveIntervalSeconds: UInt64 = 60
 
     /// Records a use. Returns the state to persist, if a write is due.
-    package func note(nowSeconds: UInt64) -> Use? {
+    package func recordUse(nowSeconds: UInt64) -> Use? {
         use.withLock {
             $0.lastUsedAt = nowSeconds
-            guard nowSeconds >= $0.savedAt + Self.saveSeconds || nowSeconds < $0.savedAt else { return nil }
+            guard nowSeconds >= $0.savedAt + Self.saveIntervalSeconds || nowSeconds < $0.savedAt else { return nil }
             $0.savedAt = nowSeconds
             return $0
         }
@@ -130,7 +130,7 @@ enum KeyText {
     static let prefix = "mk_"
     /// Hexadecimal digits in an ID: 48 bits, enough to be unique within a site.
     static let idDigits = 12
-    static let bytesAllowed = 256
+    static let maxBytes = 256
 
     static func make(site: String) -> (id: String, text: String) {
         let id = Digest.hex(Random.bytes(idDigits / 2))
@@ -139,7 +139,7 @@ enum KeyText {
 
     /// The site that issued a key; nil if the token is not a key.
     static func site(_ token: UnsafeRawBufferPointer) -> String? {
-        guard token.count <= bytesAllowed, token.starts(with: prefix.utf8) else { return nil }
+        guard token.count <= maxBytes, token.starts(with: prefix.utf8) else { return nil }
         let rest = token.dropFirst(prefix.utf8.count)
         guard let end = rest.firstIndex(of: UInt8(ascii: "_")) else { return nil }
         let site = rest[rest.startIndex..<end]
@@ -163,9 +163,9 @@ package struct NetworkBlock: Sendable, Hashable {
         var bits = address.bytes.count * 8
         if parts.count == 2 {
             guard parts[1].utf8.count <= 3, parts[1].utf8.allSatisfy({ (48...57).contains($0) }),
-                let written = Int(parts[1])
+                let prefixLength = Int(parts[1])
             else { return nil }
-            bits = written
+            bits = prefixLength
         }
         self.init(bytes: address.bytes, bits: bits)
     }
@@ -187,10 +187,10 @@ package struct NetworkBlock: Sendable, Hashable {
             other = Array(other[12...])
         }
         guard other.count == bytes.count else { return false }
-        let whole = bits / 8
-        guard other[..<whole] == bytes[..<whole] else { return false }
+        let fullBytes = bits / 8
+        guard other[..<fullBytes] == bytes[..<fullBytes] else { return false }
         let rest = UInt8(bits % 8)
-        return rest == 0 || (other[whole] ^ bytes[whole]) >> (8 - rest) == 0
+        return rest == 0 || (other[fullBytes] ^ bytes[fullBytes]) >> (8 - rest) == 0
     }
 }
 
@@ -208,7 +208,7 @@ extension CreateKeyRequest {
         var networks: [String]?
     }
 
-    private struct Names: Decodable {
+    private struct FieldNames: Decodable {
         var names: [String]
         init(from decoder: any Decoder) throws {
             names = try decoder.container(keyedBy: JSONCoding.Key.self).allKeys.map(\.stringValue)
@@ -220,7 +220,7 @@ extension CreateKeyRequest {
     /// Parses the body of `POST /v1/keys`. Unknown fields are rejected, so that a misspelled limit is not silently lost.
     package init(json: [UInt8]) throws(APIError) {
         let data = Data(json)
-        guard let names = try? JSONDecoder().decode(Names.self, from: data).names else {
+        guard let names = try? JSONDecoder().decode(FieldNames.self, from: data).names else {
             throw APIError(400, code: "invalid_json", "the body is not a JSON object with a \"name\"")
         }
         if let unknown = names.first(where: { !Self.members.contains($0) }) {
@@ -234,7 +234,7 @@ extension CreateKeyRequest {
             DecodingError.dataCorrupted(let context)
         {
             let name = context.codingPath.first?.stringValue ?? "name"
-            throw APIError(400, code: "invalid_parameter", parameter: name, "\(name) is of the wrong type")
+            throw .invalidParameter(name, "\(name) is of the wrong type")
         } catch {
             throw APIError(400, code: "missing_parameter", parameter: "name", "a key needs a name")
         }
@@ -254,8 +254,8 @@ extension CreateKeyRequest {
         }
         if let project = limits.project, !isText(project) { throw .invalidParameter("project", "invalid project name") }
         if let models = limits.models {
-            guard (1...KeyLimits.modelsAllowed).contains(models.count), models.allSatisfy(isText) else {
-                throw .invalidParameter("models", "models must list 1 to \(KeyLimits.modelsAllowed) model ids")
+            guard (1...KeyLimits.maxModels).contains(models.count), models.allSatisfy(isText) else {
+                throw .invalidParameter("models", "models must list 1 to \(KeyLimits.maxModels) model ids")
             }
         }
         if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayAllowed.contains(tokens) {
@@ -263,11 +263,11 @@ extension CreateKeyRequest {
                 "tokensPerDay", "tokensPerDay must be from 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
         }
         if let networks = limits.networks {
-            guard (1...KeyLimits.networksAllowed).contains(networks.count) else {
-                throw .invalidParameter("networks", "networks must list 1 to \(KeyLimits.networksAllowed) blocks")
+            guard (1...KeyLimits.maxNetworks).contains(networks.count) else {
+                throw .invalidParameter("networks", "networks must list 1 to \(KeyLimits.maxNetworks) blocks")
             }
-            if let wrong = networks.first(where: { NetworkBlock($0) == nil }) {
-                throw .invalidParameter("networks", "\(wrong.prefix(64)) is not an address block such as 10.0.0.0/8")
+            if let invalid = networks.first(where: { NetworkBlock($0) == nil }) {
+                throw .invalidParameter("networks", "\(invalid.prefix(64)) is not an address block such as 10.0.0.0/8")
             }
         }
     }

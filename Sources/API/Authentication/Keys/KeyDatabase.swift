@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Gossip
+import Host
 import Routing
 import Storage
 import Trust
@@ -74,8 +75,7 @@ package actor KeyDatabase {
         var unreadable = 0
         var ownerRows = try database.prepare("SELECT identity, seen_at FROM owners")
         while try ownerRows.step() {
-            let text = Data((ownerRows.text(0) ?? "").utf8)
-            guard let identity = try? JSONDecoder().decode(UserIdentity.self, from: text) else {
+            guard let identity = JSONCoding.decode(UserIdentity.self, (ownerRows.text(0) ?? "").utf8) else {
                 unreadable += 1
                 continue
             }
@@ -86,7 +86,7 @@ package actor KeyDatabase {
             "SELECT id, digest, subject, name, created_at, expires_at, limits, last_used_at, token FROM keys")
         while try rows.step() {
             guard let digest = SHA256Digest(hex: rows.text(1) ?? ""), let owner = owners[rows.text(2) ?? ""],
-                let limits = try? JSONDecoder().decode(KeyLimits.self, from: Data((rows.text(6) ?? "").utf8))
+                let limits = JSONCoding.decode(KeyLimits.self, (rows.text(6) ?? "").utf8)
             else {
                 unreadable += 1
                 continue
@@ -102,8 +102,8 @@ package actor KeyDatabase {
         return (keys, unreadable)
     }
 
-    /// - Parameter gone: the IDs of the keys evicted to make room.
-    func insert(_ key: APIKey, insteadOf gone: [String]) throws(StorageError) {
+    /// - Parameter evicted: the IDs of the keys evicted to make room.
+    func insert(_ key: APIKey, insteadOf evicted: [String]) throws(StorageError) {
         let owner = key.owner.current
         try database.transaction { (database) throws(StorageError) in
             try Self.write(owner, database)
@@ -117,7 +117,7 @@ package actor KeyDatabase {
             try statement.bind(7, try Self.json(key.limits))
             try statement.bind(8, key.token?.hex)
             try statement.run()
-            try Self.delete(gone, database)
+            try Self.delete(evicted, database)
         }
     }
 
@@ -135,7 +135,7 @@ package actor KeyDatabase {
         try statement.run()
     }
 
-    func note(_ id: String, _ use: APIKey.Use) throws(StorageError) {
+    func recordUse(_ id: String, _ use: APIKey.Use) throws(StorageError) {
         var statement = try database.prepare("UPDATE keys SET last_used_at = ? WHERE id = ?")
         try statement.bind(1, Int64(clamping: use.lastUsedAt))
         try statement.bind(2, id)
@@ -157,6 +157,8 @@ package actor KeyDatabase {
         }
         try database.execute("DELETE FROM owners WHERE subject NOT IN (SELECT subject FROM keys)")
     }
+
+    func scrubDeletedData() throws(StorageError) { try database.scrubDeletedData() }
 
     private static func json(_ value: some Encodable) throws(StorageError) -> String {
         do {

@@ -19,7 +19,7 @@ package struct KeySettings: Sendable, Equatable {
     /// Maximum number of keys per owner. Expired keys are retained only while there is room.
     package var perUser = 50
     /// Maximum number of keys on the node, including expired ones.
-    package var allowed = 100_000
+    package var maxKeys = 100_000
 
     package init() {}
 }
@@ -31,9 +31,15 @@ package final class KeyStore: Sendable {
         package var byID: [String: APIKey] = [:]
         var owners: [String: KeyOwner] = [:]
         /// Owners of other things that act on their behalf, such as batches, while those reference them.
-        package var others: [String: WeakOwner] = [:]
+        package var followedOwners: [String: WeakOwner] = [:]
         /// Keys that are revoked in memory but still in the database, by ID, so that the revocation can be retried.
-        var unwritten: [String: APIKey] = [:]
+        var unsavedRevocations: [String: APIKey] = [:]
+
+        mutating func insert(_ key: APIKey) {
+            byDigest[key.digest] = key
+            byID[key.id] = key
+            owners[key.owner.subject] = key.owner
+        }
 
         /// Removes a key, and its owner if it was their last.
         package mutating func remove(_ key: APIKey) {
@@ -75,11 +81,7 @@ package final class KeyStore: Sendable {
         let (keys, unreadable) = try KeyDatabase.load(database)
         if unreadable > 0 { log(.warning, "\(unreadable) rows of \(path) cannot be read and are skipped") }
         var state = State()
-        for key in keys {
-            state.byDigest[key.digest] = key
-            state.byID[key.id] = key
-            state.owners[key.owner.subject] = key.owner
-        }
+        for key in keys { state.insert(key) }
         self.state = Locked(state)
         self.settings = settings
         self.roles = roles
@@ -107,7 +109,7 @@ package final class KeyStore: Sendable {
                     code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
         }
         if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
-        if let use = key.note(nowSeconds: nowSeconds) { save { try await $0.note(key.id, use) } }
+        if let use = key.recordUse(nowSeconds: nowSeconds) { save { try await $0.recordUse(key.id, use) } }
         return .caller(Caller(user: key.owner.current.user, role: .user, key: key))
     }
 
@@ -168,7 +170,7 @@ package final class KeyStore: Sendable {
 
     /// Records an identity confirmed by the provider. The user's keys are checked against it from now on.
     package func recordIdentity(_ identity: UserIdentity, nowSeconds: UInt64) {
-        let (owner, other) = state.withLock { ($0.owners[identity.subject], $0.others[identity.subject]?.owner) }
+        let (owner, other) = state.withLock { ($0.owners[identity.subject], $0.followedOwners[identity.subject]?.owner) }
         if let other { _ = other.recordIdentity(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) }
         guard let owner, owner.recordIdentity(identity, at: nowSeconds, recheckSeconds: settings.recheckSeconds) else {
             return
@@ -181,13 +183,13 @@ package final class KeyStore: Sendable {
     /// - Parameter seenAt: when the identity provider confirmed the user, as Unix time in seconds.
     package func follow(_ identity: UserIdentity, seenAt: UInt64) -> KeyOwner {
         state.withLock { state in
-            state.others = state.others.filter { $0.value.owner != nil }
-            let known = state.others[identity.subject]?.owner ?? KeyOwner(identity, seenAt: seenAt)
+            state.followedOwners = state.followedOwners.filter { $0.value.owner != nil }
+            let known = state.followedOwners[identity.subject]?.owner ?? KeyOwner(identity, seenAt: seenAt)
             known.recordIdentity(identity, ifAfter: seenAt)
             if let owner = state.owners[identity.subject]?.current {
                 known.recordIdentity(owner.user.identity, ifAfter: owner.seenAt)
             }
-            state.others[identity.subject] = WeakOwner(owner: known)
+            state.followedOwners[identity.subject] = WeakOwner(owner: known)
             return known
         }
     }
@@ -220,7 +222,7 @@ extension KeyStore {
     ///
     /// - Parameter token: SHA-256 of the static token that the user presented; nil for other kinds of token.
     package func make(
-        _ order: CreateKeyRequest, for user: UserIdentity, token: SHA256Digest? = nil, nowSeconds: UInt64
+        _ request: CreateKeyRequest, for user: UserIdentity, token: SHA256Digest? = nil, nowSeconds: UInt64
     ) async throws(APIError) -> (key: APIKey, text: String) {
         // The token may have been replaced since the request began.
         guard !user.isStatic || isValid(token, of: user) else {
@@ -229,7 +231,7 @@ extension KeyStore {
         do throws(AccessRefusal) {
             try checkRole(of: user, nowSeconds: nowSeconds)
         } catch { throw APIError(403, type: "permission_error", code: "access_denied", error.description) }
-        let expiresAt = try expiry(order, of: user, nowSeconds: nowSeconds)
+        let expiresAt = try expiry(request, of: user, nowSeconds: nowSeconds)
         let (id, text) = KeyText.make(site: site)
         // All keys of an owner share one object, even if two are created concurrently.
         let owner = state.withLock { state in
@@ -240,13 +242,13 @@ extension KeyStore {
         }
         _ = owner.recordIdentity(user, at: nowSeconds, recheckSeconds: 0)
         let key = APIKey(
-            id: id, name: order.name, digest: SHA256Digest.of(text), owner: owner, token: token,
-            createdAt: nowSeconds, expiresAt: expiresAt, limits: order.limits)
-        let gone = try reserve(key, nowSeconds: nowSeconds)
+            id: id, name: request.name, digest: SHA256Digest.of(text), owner: owner, token: token,
+            createdAt: nowSeconds, expiresAt: expiresAt, limits: request.limits)
+        let evicted = try reserve(key, nowSeconds: nowSeconds)
         do throws(StorageError) {
-            try await storage.insert(key, insteadOf: gone.map(\.id))
+            try await storage.insert(key, insteadOf: evicted.map(\.id))
         } catch {
-            forget([key])
+            state.withLock { $0.remove(key) }
             log(.error, "a key could not be saved: \(error)")
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable", "the key could not be saved; try again later")
@@ -255,7 +257,7 @@ extension KeyStore {
     }
 
     /// The key's expiry: as requested, capped by the maximum lifetime and the remaining validity of the owner's login.
-    private func expiry(_ order: CreateKeyRequest, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
+    private func expiry(_ request: CreateKeyRequest, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
         guard settings.maximumDays > 0 else {
             throw APIError(403, type: "permission_error", code: "keys_disabled", "this site does not issue API keys")
         }
@@ -275,7 +277,7 @@ extension KeyStore {
                 403, type: "permission_error", code: "login_too_old",
                 "your login is older than \(settings.reauthenticationDays) days: log in again")
         }
-        return order.expiresInSeconds.map { min(nowSeconds + $0, latest) } ?? latest
+        return request.expiresInSeconds.map { min(nowSeconds + $0, latest) } ?? latest
     }
 
     /// Reserves a slot for a key, so that concurrent requests cannot exceed the limit. Evicts expired keys, oldest first: the owner's own or, if
@@ -283,47 +285,27 @@ extension KeyStore {
     ///
     /// - Returns: the evicted keys.
     private func reserve(_ key: APIKey, nowSeconds: UInt64) throws(APIError) -> [APIKey] {
-        let outcome: Result<[APIKey], Refusal> = state.withLock { state in
-            let own = state.byID.values.filter { $0.owner.subject == key.owner.subject }
-            var gone = own.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
-            let activeCount = own.count - gone.count
+        func limitReached(_ message: String) -> APIError { APIError(409, code: "too_many_keys", message) }
+        return try state.withLock { (state) throws(APIError) in
+            let ownerKeys = state.byID.values.filter { $0.owner.subject == key.owner.subject }
+            var evicted = ownerKeys.filter { $0.expiresAt <= nowSeconds }.sorted { $0.expiresAt < $1.expiresAt }
+            let activeCount = ownerKeys.count - evicted.count
             guard activeCount < settings.perUser else {
-                return .failure(Refusal("you have \(activeCount) keys, which is the limit per user: revoke some"))
+                throw limitReached("you have \(activeCount) keys, which is the limit per user: revoke some")
             }
-            gone = Array(gone.prefix(max(0, own.count + 1 - settings.perUser)))
-            if gone.isEmpty, state.byID.count >= settings.allowed {
+            evicted = Array(evicted.prefix(max(0, ownerKeys.count + 1 - settings.perUser)))
+            if evicted.isEmpty, state.byID.count >= settings.maxKeys {
                 guard let oldest = state.byID.values.min(by: { $0.expiresAt < $1.expiresAt }), oldest.expiresAt <= nowSeconds
                 else {
-                    if own.isEmpty { state.owners[key.owner.subject] = nil }
-                    return .failure(Refusal("this node has reached its limit of keys"))
+                    if ownerKeys.isEmpty { state.owners[key.owner.subject] = nil }
+                    throw limitReached("this node has reached its limit of keys")
                 }
-                gone = [oldest]
+                evicted = [oldest]
             }
-            for other in gone { state.remove(other) }
-            state.byDigest[key.digest] = key
-            state.byID[key.id] = key
-            state.owners[key.owner.subject] = key.owner
-            return .success(gone)
+            for other in evicted { state.remove(other) }
+            state.insert(key)
+            return evicted
         }
-        do throws(Refusal) {
-            return try outcome.get()
-        } catch { throw APIError(409, type: "invalid_request_error", code: "too_many_keys", error.message) }
-    }
-
-    private struct Refusal: Error {
-        let message: String
-        init(_ message: String) { self.message = message }
-    }
-
-    private func forget(_ keys: [APIKey]) {
-        state.withLock { state in
-            for key in keys { state.remove(key) }
-        }
-    }
-
-    /// Tracks a revocation that could not be persisted; a nil `key` clears it.
-    private func queueUnwritten(_ id: String, _ key: APIKey?) {
-        state.withLock { $0.unwritten[id] = key }
     }
 
     /// Keys of one owner, or of all; the newest first.
@@ -337,15 +319,16 @@ extension KeyStore {
     /// - Parameter subject: the required owner; nil for any.
     /// - Returns: nil if that owner has no such key.
     package func revoke(_ id: String, of subject: String?) async throws(APIError) -> APIKey? {
-        guard let key = state.withLock({ $0.byID[id] ?? $0.unwritten[id] }), subject == nil || key.owner.subject == subject
+        guard let key = state.withLock({ $0.byID[id] ?? $0.unsavedRevocations[id] }),
+            subject == nil || key.owner.subject == subject
         else { return nil }
         // Update memory first: the key stops working now, even if the disk write fails.
-        forget([key])
+        state.withLock { $0.remove(key) }
         do throws(StorageError) {
             try await storage.remove([id])
-            queueUnwritten(id, nil)
+            state.withLock { $0.unsavedRevocations[id] = nil }
         } catch {
-            queueUnwritten(id, key)
+            state.withLock { $0.unsavedRevocations[id] = key }
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
             throw APIError(
                 503, type: "server_error", code: "storage_unavailable",
@@ -374,10 +357,6 @@ extension KeyStore: PersonalStore {
         try await storage.scrubDeletedData()
         return keys.count
     }
-}
-
-extension KeyDatabase {
-    package func scrubDeletedData() throws(StorageError) { try database.scrubDeletedData() }
 }
 
 extension ResponseStore: PersonalStore {

@@ -16,10 +16,10 @@ import Testing
         var alice = UserIdentity(
             subject: "9c8f", username: "alice@anl.gov", domain: "anl.gov", groups: (0..<500).map { "g\($0)" })
         for _ in 0..<2 {
-            let own = list.membership(of: alice)
-            #expect(own == ProjectList.Membership(names: ["fusion", "general", "late"], defaultProject: "general"))
+            let membership = list.membership(of: alice)
+            #expect(membership == ProjectList.Membership(names: ["fusion", "general", "late"], defaultProject: "general"))
         }
-        // What was found is of no use any more once the user is another.
+        // The cached membership is dropped when the identity changes.
         alice.groups = []
         #expect(list.membership(of: alice).names == ["general", "late"])
         #expect(list.membership(of: UserIdentity(staticToken: "ci")) == ProjectList.Membership(names: ["robots"]))

@@ -10,8 +10,8 @@ import Trust
 
 private let me = NodeID(site: "site-a", node: "n1")
 
-@Suite struct KeptIDTests {
-    @Test func itSaysWhoKeepsIt() throws {
+@Suite struct StoredObjectIDTests {
+    @Test func namesTheStoringNode() throws {
         let id = StoredObjectID(.response, at: me)
         let text = "\(id)"
         #expect(text.hasPrefix("resp_site-a_n1_") && text.utf8.count == 15 + 32)
@@ -28,41 +28,41 @@ private let me = NodeID(site: "site-a", node: "n1")
         "resp_a_b/../c_\(digits)", "resp_\(String(repeating: "a", count: 64))_b_\(digits)",
         String(repeating: "_", count: 100_000),
     ])
-    func anythingElseIsNone(_ text: String) { #expect(StoredObjectID(text) == nil) }
+    func rejectsMalformedIDs(_ text: String) { #expect(StoredObjectID(text) == nil) }
 }
 
-@Suite struct KeptAskerTests {
+@Suite struct StoredObjectOwnershipTests {
     private static let alice = UserIdentity(subject: "u-1", username: "alice@x.org", domain: "x.org")
     private static let token = UserIdentity(staticToken: "robot")
     private static let proof = OwnershipProof.of(
         Array("the robot's token".utf8), for: StoredObjectID(.response, at: me), from: me)
 
-    private func asks(_ user: UserIdentity, here: Bool, proof: [UInt8]? = nil, for owner: ResourceOwner) -> Bool {
+    private func isOwner(_ user: UserIdentity, here: Bool, proof: [UInt8]? = nil, for owner: ResourceOwner) -> Bool {
         StoredObjectRequester(user: user, entry: NodeID(site: "alpha", node: "a1"), isOurs: here, proof: proof).owns(owner)
     }
 
     @Test func aUserIsKnownByTheSubject() {
         let owner = ResourceOwner(subject: "u-1", username: "alice@x.org")
-        #expect(asks(Self.alice, here: true, for: owner) && asks(Self.alice, here: false, for: owner))
+        #expect(isOwner(Self.alice, here: true, for: owner) && isOwner(Self.alice, here: false, for: owner))
         let namesake = UserIdentity(subject: "u-2", username: "alice@x.org", domain: "x.org")
-        #expect(!asks(namesake, here: true, for: owner))
+        #expect(!isOwner(namesake, here: true, for: owner))
     }
 
-    /// Of whom a site tells that may speak for some domains, only the name is believed.
+    /// If a site may vouch only for some domains, only the names of its users are trusted.
     @Test func aUserWhoseSubjectIsNotProvenIsKnownByTheName() {
         var assertedUser = UserIdentity(subject: "u-9", username: "alice@x.org", domain: "x.org")
         assertedUser.provesSubject = false
-        #expect(asks(assertedUser, here: false, for: ResourceOwner(subject: "u-1", username: "alice@x.org")))
+        #expect(isOwner(assertedUser, here: false, for: ResourceOwner(subject: "u-1", username: "alice@x.org")))
         assertedUser.subject = "u-2"
-        #expect(!asks(assertedUser, here: false, for: ResourceOwner(subject: "u-2", username: "bob@x.org")))
+        #expect(!isOwner(assertedUser, here: false, for: ResourceOwner(subject: "u-2", username: "bob@x.org")))
         #expect(
-            !asks(
+            !isOwner(
                 assertedUser, here: false,
                 for: ResourceOwner(subject: "static:x", username: "alice@x.org", proof: Self.proof)))
     }
 
-    /// What another site gets, and with it whoever took that site: the tokens that people think up are tried in no time.
-    @Test func aProofForAnotherSiteHelpsNobodyToGuessTheToken() {
+    /// Whoever controls the other site could quickly try all tokens that people choose.
+    @Test func aProofForAnotherSiteDoesNotRevealAWeakToken() {
         let batches = StoredObjectID(.siteBatch, at: NodeID(site: "site-b", node: "b1"))
         let weak = Array("summer-2026".utf8)
         let proof = OwnershipProof.of(weak, for: batches, from: me)
@@ -70,10 +70,10 @@ private let me = NodeID(site: "site-a", node: "n1")
             OwnershipProof.of(Array($0.utf8), for: batches, from: batches.storingNode)
         }
         #expect(!guesses.contains(proof))
-        // A node of release 0.1.0 knows its user again by it.
+        // Nodes of release 0.1.0 recognize the user by the proof, so it must be stable.
         #expect(proof == OwnershipProof.of(weak, for: batches, from: me))
         #expect(proof != OwnershipProof.of(Array("summer-2027".utf8), for: batches, from: me))
-        // What nobody guesses proves the user at whichever site has the token.
+        // A random token gives the same proof at every site that has it.
         let strong = Array("9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08".utf8)
         #expect(
             OwnershipProof.of(strong, for: batches, from: me)
@@ -89,47 +89,49 @@ private let me = NodeID(site: "site-a", node: "n1")
         ("Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1Aa1", false), ("P4ssw0rd-M3shN0de-2026-R0b0t-X99", false),
         ("", false),
     ])
-    func tokensThatNobodyGuesses(_ token: String, _ isRandom: Bool) {
+    func recognizesRandomTokens(_ token: String, _ isRandom: Bool) {
         #expect(TokenStrength.isRandom(Array(token.utf8)) == isRandom)
     }
 
-    @Test func allThatAreDrawnHereAreTakenForRandom() {
+    @Test func generatedTokensCountAsRandom() {
         let tokens = (0..<200).map { _ in Array(Random.token().utf8) }
         #expect(tokens.count { TokenStrength.isRandom($0) } > 180)
         #expect((0..<5000).allSatisfy { _ in TokenStrength.isRandom(Array(TokenStrength.draw().utf8)) })
     }
 
-    /// Without a proof: the node that the user came to says whose token it is, and can say it of its own site's alone.
-    @Test func aSiteSpeaksForItsOwnTokens() {
+    /// Without a proof, the entry node names the token's holder, but only for its own site's tokens.
+    @Test func aSiteVouchesOnlyForItsOwnTokens() {
         let robot = UserIdentity(staticToken: "robot@alpha")
-        let begun = ResourceOwner(subject: "static:robot@alpha", username: "robot@alpha", proof: [1])
-        #expect(asks(robot, here: false, for: begun) && asks(robot, here: false, proof: [2], for: begun))
-        #expect(!asks(robot, here: false, for: ResourceOwner(subject: "static:robot", username: "robot", proof: [1])))
+        let owner = ResourceOwner(subject: "static:robot@alpha", username: "robot@alpha", proof: [1])
+        #expect(isOwner(robot, here: false, for: owner) && isOwner(robot, here: false, proof: [2], for: owner))
+        #expect(!isOwner(robot, here: false, for: ResourceOwner(subject: "static:robot", username: "robot", proof: [1])))
         #expect(
-            !asks(robot, here: false, for: ResourceOwner(subject: "static:robot@beta", username: "robot@beta", proof: [1])))
+            !isOwner(
+                robot, here: false, for: ResourceOwner(subject: "static:robot@beta", username: "robot@beta", proof: [1])))
     }
 
     @Test func aStaticTokenIsProvenElsewhere() {
         let owner = ResourceOwner(subject: "static:robot", username: "robot", proof: Self.proof)
-        #expect(asks(Self.token, here: true, for: owner))
+        #expect(isOwner(Self.token, here: true, for: owner))
         let elsewhere = UserIdentity(staticToken: "robot@site-b")
-        #expect(asks(elsewhere, here: false, proof: Self.proof, for: owner))
-        #expect(!asks(elsewhere, here: false, for: owner))
-        let begunElsewhere = ResourceOwner(subject: "static:robot@site-b", username: "robot@site-b", proof: Self.proof)
-        #expect(asks(Self.token, here: true, proof: Self.proof, for: begunElsewhere))
-        #expect(!asks(Self.token, here: true, for: begunElsewhere))
+        #expect(isOwner(elsewhere, here: false, proof: Self.proof, for: owner))
+        #expect(!isOwner(elsewhere, here: false, for: owner))
+        let remoteOwner = ResourceOwner(subject: "static:robot@site-b", username: "robot@site-b", proof: Self.proof)
+        #expect(isOwner(Self.token, here: true, proof: Self.proof, for: remoteOwner))
+        #expect(!isOwner(Self.token, here: true, for: remoteOwner))
         let another = OwnershipProof.of([1], for: StoredObjectID(.response, at: me), from: me)
-        #expect(!asks(elsewhere, here: false, proof: another, for: owner))
-        #expect(!asks(Self.token, here: false, for: owner), "the name alone is no proof")
+        #expect(!isOwner(elsewhere, here: false, proof: another, for: owner))
+        #expect(!isOwner(Self.token, here: false, for: owner), "the name alone is no proof")
         #expect(
-            !asks(elsewhere, here: false, proof: Self.proof, for: ResourceOwner(subject: "u-1", username: "robot@site-b")))
+            !isOwner(elsewhere, here: false, proof: Self.proof, for: ResourceOwner(subject: "u-1", username: "robot@site-b"))
+        )
     }
 }
 
 @Suite struct InputItemTests {
     private func items(_ json: String) throws -> [WireValue] { InputItems.of(try WireJSON.parse(json), name: "x") }
 
-    @Test func allAreWholeItems() throws {
+    @Test func everyInputBecomesACompleteItem() throws {
         let found = try items(
             #"["#
                 + #"{"role":"user","content":"A"},{"type":"message","id":"msg_1","role":"assistant","content":"B"},"#
@@ -155,7 +157,7 @@ private let me = NodeID(site: "site-a", node: "n1")
     }
 
     @Test(arguments: [["limit": "0"], ["limit": "101"], ["limit": "x"], ["order": "up"], ["after": "msg_9"]])
-    func isNoPage(_ arguments: [String: String]) throws {
+    func rejectsInvalidPageArguments(_ arguments: [String: String]) throws {
         #expect(InputItems.page(try items(#""A""#), arguments) == nil)
     }
 }
