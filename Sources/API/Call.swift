@@ -2,7 +2,6 @@ import Base
 import CLinux
 import Gossip
 import Routing
-import Synchronization
 import Transport
 
 /// One API request, whatever its source: a connection, a line of a batch, or a run shared by several clients.

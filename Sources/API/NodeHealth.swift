@@ -1,4 +1,3 @@
-import Gossip
 import Routing
 
 /// The health report that a node sends to other nodes.

@@ -1,5 +1,3 @@
-import Base
-
 /// Formats and parses durations.
 package enum Lifetime {
     /// Formats a duration such as `47 h 12 min`, or in seconds if it is less than a minute.

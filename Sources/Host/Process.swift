@@ -1,4 +1,3 @@
-import Base
 import CLinux
 import Glibc
 import Synchronization

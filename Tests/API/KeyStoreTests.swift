@@ -1,7 +1,6 @@
 import FoundationEssentials
 import Gossip
 import Storage
-import Synchronization
 import Testing
 import Transport
 import Trust

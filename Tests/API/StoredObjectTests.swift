@@ -1,7 +1,5 @@
 import Base
-import Globus
 import Gossip
-import Routing
 import Storage
 import Testing
 import Trust

@@ -1,6 +1,5 @@
 import Gossip
 import Routing
-import Transport
 import Trust
 
 /// A caller's privileges. Each role includes those before it.

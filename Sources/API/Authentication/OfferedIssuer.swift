@@ -1,6 +1,3 @@
-import Gossip
-import Routing
-
 /// An OpenID provider as clients and the login page see it.
 package struct OfferedIssuer: Sendable {
     /// The reserved name that selects Globus.

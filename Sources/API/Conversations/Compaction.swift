@@ -1,9 +1,7 @@
 import Base
 import FoundationEssentials
-import Gossip
 import Host
 import Routing
-import Transport
 
 extension NodeAPI {
     /// `POST /v1/responses/compact`: asks the model to summarize a conversation.

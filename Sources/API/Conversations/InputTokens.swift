@@ -1,6 +1,5 @@
 import Base
 import Routing
-import Transport
 
 extension NodeAPI {
     /// `POST /v1/responses/input_tokens`: counts tokens through Anthropic's API, which every node supports.

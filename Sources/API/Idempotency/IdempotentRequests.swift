@@ -1,6 +1,5 @@
 import Base
 import CLinux
-import Routing
 import Synchronization
 import Transport
 import Trust

@@ -1,6 +1,4 @@
 import Host
-import Base
-import Gossip
 import Routing
 import Transport
 

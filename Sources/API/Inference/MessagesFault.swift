@@ -1,4 +1,3 @@
-import Base
 import Routing
 import Transport
 

@@ -1,5 +1,4 @@
 import Glibc
-import Synchronization
 
 /// A worker's state. It is confined to the worker's loop and needs no locks.
 public final class WorkerContext {

@@ -1,5 +1,4 @@
 import Testing
-import Trust
 
 @testable import Transport
 

@@ -3,7 +3,6 @@ import Gossip
 import Host
 import Routing
 import Storage
-import Transport
 import Trust
 
 /// Limits on the lifetime and number of API keys.
