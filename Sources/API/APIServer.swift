@@ -17,7 +17,7 @@ package final class APIServer: HTTPHandler {
         let document = OpenAPIDocument.Cache(api: api)
         registry.route(
             "openAPI", .get, "/openapi.json", role: nil, handler: document.send,
-            .init(.node, "This description (OpenAPI 3.1)", answer: ["openapi": .text]))
+            .init(.node, "This description (OpenAPI 3.1)", response: ["openapi": .text]))
         self.api = api
         table = RouteTable(registry.routes)
         metrics = RequestMetrics(table.routes, api: api)

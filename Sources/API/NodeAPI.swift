@@ -109,7 +109,7 @@ package final class NodeAPI: Sendable {
 
 extension Router {
     /// The models that this node runs itself.
-    package var ownModels: [LocalModel] {
+    package var localModels: [LocalModel] {
         let view = view
         return view.models.flatMap { id in
             (view.routes[id]?.targets ?? []).compactMap { if case .local(let model) = $0 { model } else { nil } }

@@ -19,13 +19,13 @@ extension AccessCapability {
                         schema: .integer),
                     .init(name: "limit", text: "maximum number of entries; default 100", schema: .count(1...1000)),
                 ],
-                answer: ["head": .chainHead([]), "entries": [.auditEntry]]))
+                response: ["head": .chainHead([]), "entries": [.auditEntry]]))
         registry.route(
             "auditWitnesses", .get, "/mesh/audit/witnesses", role: .viewer, handler: auditWitnesses,
             .init(
                 .operators, "Audit log heads reported by other nodes",
                 query: [.init(name: "site", text: "only this site"), .init(name: "node", text: "only this node")],
-                answer: [
+                response: [
                     "witness": .text, "heads": [.chainHead([("site", .text), ("node", .text), ("heardAt", .time)])],
                 ]))
     }

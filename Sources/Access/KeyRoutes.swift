@@ -14,29 +14,29 @@ extension AccessCapability {
             "keys", .get, "/v1/keys", role: .user, handler: listKeys,
             .init(
                 .keys, "List your keys", query: [.init(name: "all", text: "`true` lists all users' keys; operators only")],
-                answer: ["object": .text, "data": [.key([])]]))
+                response: ["object": .text, "data": [.key([])]]))
         registry.route(
             "keys", .post, "/v1/keys", role: .user, handler: makeKey,
             .init(
                 .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
                 body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
-                answer: .key([("key", .text)]), status: 201))
+                response: .key([("key", .text)]), status: 201))
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
                 .keys, "Revoke a key", text: "Users can revoke their own keys, operators any key.",
-                answer: ["id": .text, "object": .text, "deleted": .boolean]))
+                response: ["id": .text, "object": .text, "deleted": .boolean]))
         registry.route(
             "projects", .get, "/v1/projects", role: .user, handler: listProjects,
             .init(
                 .keys, "List your projects", text: "Use any of them in a request's `OpenAI-Project` header.",
-                answer: ["object": .text, "data": [["id": .text, "object": .text, "name": .text, "default": .boolean]]]))
+                response: ["object": .text, "data": [["id": .text, "object": .text, "name": .text, "default": .boolean]]]))
         registry.route(
             "whoami", .get, "/v1/whoami", role: .user, handler: showCaller,
             .init(
                 .keys, "Show your identity on this node",
                 text: "`key` is the id of the API key that you sent, if you sent one.",
-                answer: ["username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text)]))
+                response: ["username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text)]))
     }
 
     /// `GET /v1/whoami`: the identity to which access rules and quotas apply.
@@ -177,9 +177,9 @@ extension Schema {
     }
 
     fileprivate static let keyRequest: Schema = [
-        "name": .line(64), "expiresInSeconds": .optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsAllowed))),
-        "models": .optional(.maybe([.line(KeyLimits.textBytesAllowed)])),
-        "project": .optional(.maybe(.line(KeyLimits.textBytesAllowed))),
-        "tokensPerDay": .optional(.maybe(.count(KeyLimits.tokensPerDayAllowed))), "networks": .optional(.maybe([.text])),
+        "name": .line(64), "expiresInSeconds": .optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsRange))),
+        "models": .optional(.maybe([.line(KeyLimits.maxTextBytes)])),
+        "project": .optional(.maybe(.line(KeyLimits.maxTextBytes))),
+        "tokensPerDay": .optional(.maybe(.count(KeyLimits.tokensPerDayRange))), "networks": .optional(.maybe([.text])),
     ]
 }

@@ -9,13 +9,13 @@ extension AccessCapability {
     func registerPolicy(in registry: inout Registry) {
         registry.route(
             "policy", .get, "/v1/policy", role: .user, handler: explainPolicy,
-            .init(.policy, "Where your requests for a model may run", query: .policy, answer: .policy))
+            .init(.policy, "Where your requests for a model may run", query: .policy, response: .policy))
         registry.route(
             "meshPolicy", .get, "/mesh/policy", role: .viewer, handler: explainPolicyOfAnother,
             .init(
                 .policy, "Where a given user's requests for a model may run",
                 query: .described(by: "as", isRequired: true) + .policy,
-                answer: .policy))
+                response: .policy))
     }
 
     /// `GET /v1/policy?model=M[&data_class=C]`: where the caller's requests may run, without sending one.

@@ -73,12 +73,12 @@ package final class BackendsCapability: Capability {
     }
 
     private func addMetrics(to page: inout MetricsPage) {
-        addAdmissionMetrics(router.ownModels, to: &page)
+        addAdmissionMetrics(router.localModels, to: &page)
         globus?.addMetrics(to: &page)
     }
 
     /// Whether every server and endpoint has been polled once.
-    package var knowsOwnModels: Bool { unprobed.withLock { $0.isEmpty } }
+    package var hasProbedAllBackends: Bool { unprobed.withLock { $0.isEmpty } }
 
     package func start() { watch(activeConfiguration.withLock { $0.backends }) }
 

@@ -15,7 +15,7 @@ extension BackendsCapability {
                 text: "A pin survives restarts.",
                 body: .init(
                     schema: ["model": .text, "pinned": .boolean], example: #"{"model":"llama-8b","pinned":true}"#),
-                answer: ["model": .text, "pinned": .boolean]))
+                response: ["model": .text, "pinned": .boolean]))
     }
 
     private struct PinRequest: Decodable {

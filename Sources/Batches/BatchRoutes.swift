@@ -13,7 +13,7 @@ extension BatchesCapability {
     func registerBatches(in registry: inout Registry) {
         registry.route(
             "batches", .get, "/v1/batches", role: .user, handler: batches,
-            .init(.storedData, "List your batches at this node", query: .page(100), answer: .page(.batch)))
+            .init(.storedData, "List your batches at this node", query: .page(100), response: .page(.batch)))
         registry.route(
             "batches", .post, "/v1/batches", role: .user, handler: batches,
             .init(
@@ -21,15 +21,16 @@ extension BatchesCapability {
                 body: .init(
                     schema: .batchRequest,
                     example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
-                answer: .batch))
+                response: .batch))
         registry.route(
             "batch", .post, "/v1/batches/{id}/cancel", role: .user, handler: batch,
-            .init(.storedData, "Cancel a batch", answer: .batch))
+            .init(.storedData, "Cancel a batch", response: .batch))
         registry.route(
             "batch", .get, "/v1/batches/{id}", role: .user, handler: batch,
             .init(
                 .storedData, "Get a batch and its progress",
-                text: "Any node forwards to the node that runs it. A 503 names that node if it is offline.", answer: .batch))
+                text: "Any node forwards to the node that runs it. A 503 names that node if it is offline.", response: .batch
+            ))
     }
 
     /// `/v1/batches`: lists the caller's batches on this node, or creates one.
@@ -135,7 +136,7 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a batch stored on this node.
-    func answerOnBatch(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func handleBatchQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
         guard let job = manager?.find(query.id), requester.owns(job.manifest.owner) else {

@@ -22,8 +22,8 @@ package struct BatchesCapability: Capability {
         registerFiles(in: &registry)
         registerBatches(in: &registry)
         registerMessageBatches(in: &registry)
-        registry.resources[.file] = answerOnFile
-        registry.resources[.batch] = answerOnBatch
+        registry.resources[.file] = handleFileQuery
+        registry.resources[.batch] = handleBatchQuery
         registry.metrics.append(addBatches)
         // Batches first: their results are files too.
         if let manager { registry.personalData += [manager, manager.files] }
@@ -34,7 +34,7 @@ package struct BatchesCapability: Capability {
     /// Stops sending lines: they would only have to run again. The batches resume at the next start.
     package func beginShutdown() { manager?.end() }
 
-    package var isIdle: Bool { manager?.isQuiet ?? true }
+    package var isIdle: Bool { manager?.isIdle ?? true }
 
     /// Adds the batch backlog metrics.
     private func addBatches(to page: inout MetricsPage) {

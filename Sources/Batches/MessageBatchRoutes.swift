@@ -19,7 +19,7 @@ extension BatchesCapability {
                         name: "limit", text: "maximum number of batches; default 20",
                         schema: .count(1...MessageBatchPage.maxLimit)),
                 ],
-                answer: [
+                response: [
                     "data": [.messageBatch], "has_more": .boolean, "first_id": .maybe(.text), "last_id": .maybe(.text),
                 ]))
         registry.route(
@@ -31,24 +31,24 @@ extension BatchesCapability {
                     example:
                         #"{"requests":[{"custom_id":"1","params":{"model":"llama-8b","max_tokens":64,"messages":[{"role":"user","content":"Hello."}]}}]}"#
                 ),
-                answer: .messageBatch))
+                response: .messageBatch))
         registry.route(
             "messageBatch", .post, "/v1/messages/batches/{id}/cancel", role: .user, dialect: .anthropic,
             handler: messageBatch,
-            .init(.storedData, "Cancel a message batch (Anthropic)", answer: .messageBatch))
+            .init(.storedData, "Cancel a message batch (Anthropic)", response: .messageBatch))
         registry.route(
             "messageBatch", .get, "/v1/messages/batches/{id}/results", role: .user, dialect: .anthropic,
             handler: messageBatch,
             .init(
                 .storedData, "Get the results of a message batch (Anthropic)",
-                answers: [.init(type: "application/x-jsonl", schema: .text)]))
+                responses: [.init(type: "application/x-jsonl", schema: .text)]))
         registry.route(
             "messageBatch", .get, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
-            .init(.storedData, "Get a message batch (Anthropic)", answer: .messageBatch))
+            .init(.storedData, "Get a message batch (Anthropic)", response: .messageBatch))
         registry.route(
             "messageBatch", .delete, "/v1/messages/batches/{id}", role: .user, dialect: .anthropic, handler: messageBatch,
             .init(
-                .storedData, "Delete a finished message batch (Anthropic)", answer: ["id": .text, "type": .text]))
+                .storedData, "Delete a finished message batch (Anthropic)", response: ["id": .text, "type": .text]))
     }
 
     /// `/v1/messages/batches`: lists the caller's batches on this node, or creates one.

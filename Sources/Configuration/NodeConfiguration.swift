@@ -5,8 +5,8 @@ import Routing
 /// The configuration of one node of a site, for `meshnode serve --config node.json5`. See docs/reference/configuration.md.
 package struct NodeConfiguration: Equatable, Sendable {
     /// Maximum number of models and of event loops per node.
-    package static let modelsAllowed = 256
-    package static let loopsAllowed = 256
+    package static let maxModels = 256
+    package static let maxLoops = 256
     /// The context lengths that a model may declare.
     package static let contextTokensRange = 1...100_000_000
 
@@ -106,7 +106,7 @@ extension NodeConfiguration {
         LinkConfiguration.visit(&links, table, own: table.reading?["federation"])
         table.section("clusters", &clusters)
         table.section("cors", &cors)
-        table.comment("Event loops; 0 is one a core.").integer("loops", &loops, in: 0...Self.loopsAllowed)
+        table.comment("Event loops; 0 is one a core.").integer("loops", &loops, in: 0...Self.maxLoops)
         table.written(if: true).section("limits", &limits)
         Settings.visitNodeSettings(&gossip, table)
         table.section("routing", &routing)

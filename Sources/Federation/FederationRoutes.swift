@@ -10,12 +10,12 @@ extension FederationCapability {
     func registerFederation(in registry: inout Registry) {
         registry.route(
             "federation", .get, "/mesh/federation", role: .viewer, handler: showFederation,
-            .init(.federation, "Roots, members, admissions and revocations", answer: .federation))
+            .init(.federation, "Roots, members, admissions and revocations", response: .federation))
         registry.route(
             "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: submitStatements,
             .init(
                 .federation, "Submit statements signed by the federation's operator",
-                body: .init(type: "text/plain", schema: .text), answer: ["taken": .integer, "known": .integer]))
+                body: .init(type: "text/plain", schema: .text), response: ["taken": .integer, "known": .integer]))
         registry.route(
             "federationRevoke", .post, "/mesh/federation/revoke", role: .operate, handler: revokeMember,
             .init(
@@ -23,12 +23,12 @@ extension FederationCapability {
                 body: .init(
                     schema: ["site": .text, "node": .optional(.maybe(.text)), "reason": .text],
                     example: #"{"site":"site-b","node":null,"reason":"key lost"}"#),
-                answer: ["revoked": .boolean, "site": .text, "node": .maybe(.text)]))
+                response: ["revoked": .boolean, "site": .text, "node": .maybe(.text)]))
         registry.route(
             "federationRenew", .post, "/mesh/federation/renew", role: .operate, handler: renewCertificate,
             .init(
                 .federation, "Renew this node's certificate now",
-                answer: ["renewed": .boolean, "issuedBy": .text, "certificateExpires": .time]))
+                response: ["renewed": .boolean, "issuedBy": .text, "certificateExpires": .time]))
     }
 
     /// Maximum size of a body of statements. One statement is at most 256 KiB, and a federation has many.

@@ -59,10 +59,10 @@ package struct JoinResponse: Codable, Sendable {
         self.seeds = seeds
     }
 
-    package static let certificatesAllowed = 1 + Issuer.maximumChain
-    package static let rootsAllowed = 8
-    package static let statementsAllowed = 4096
-    package static let seedsAllowed = 16
+    package static let maxCertificates = 1 + Issuer.maximumChain
+    package static let maxRoots = 8
+    package static let maxStatements = 4096
+    package static let maxSeeds = 16
     /// Maximum size of the whole response.
     package static let maximumBytes = 1 << 20
 }

@@ -24,13 +24,13 @@ package struct FirstCapability: Capability {
                 "first", method, "/resource_server/{path}", role: nil, dialect: .first, handler: handleFirst,
                 .init(
                     .first, "The routes of a FIRST gateway, with their own bodies and errors",
-                    body: method == .post ? .init(schema: [:]) : nil, answer: .anything))
+                    body: method == .post ? .init(schema: [:]) : nil, response: .anything))
         }
         registry.route(
             "batchReport", .post, "/resource_server/api/meshnode/batch/{batch}", role: nil, handler: receiveBatchReport,
             .init(
                 .callbacks, "Receive the progress of a batch that runs on a site's own files", body: .init(schema: [:]),
-                answer: ["stop": .boolean]))
+                response: ["stop": .boolean]))
         registry.resources[.siteBatch] = handleSiteBatchQuery
         if let siteBatches { registry.personalData.append(siteBatches.store) }
     }

@@ -48,7 +48,7 @@ package struct ChildProcess {
     }
 
     /// The path of the running program.
-    package static var ownPath: String {
+    package static var executablePath: String {
         var bytes = [CChar](repeating: 0, count: 4096)
         let count = readlink("/proc/self/exe", &bytes, 4095)
         return String(decoding: bytes[..<max(0, count)].map { UInt8(bitPattern: $0) }, as: UTF8.self)

@@ -30,12 +30,12 @@ package enum StateDirectory {
 
     /// - Throws: a failure with exit code 1 if databases would not be safe at this path.
     package static func refuseShared(_ path: String) throws(CommandFailure) {
-        guard let obstacle = obstacle(path) else { return }
-        throw CommandFailure(exitCode: 1, message: "\(path) cannot hold a node's state: \(obstacle)")
+        guard let problem = problem(path) else { return }
+        throw CommandFailure(exitCode: 1, message: "\(path) cannot hold a node's state: \(problem)")
     }
 
     /// Explains why databases would not be safe at this path and what to do, or returns nil if they are safe.
-    package static func obstacle(_ path: String) -> String? {
+    package static func problem(_ path: String) -> String? {
         SharedFileSystem.under(path).map {
             "it is on \($0.name), a shared file system, which corrupts databases; "
                 + "name a directory on a disk of this machine, such as /var/lib/meshnode"

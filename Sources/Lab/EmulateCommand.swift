@@ -12,8 +12,8 @@ package enum EmulateCommand {
         var settings = SimulatedServerSettings(model: invocation.text(.model) ?? "simulated")
         settings.address = invocation.text(.address) ?? "127.0.0.1"
         settings.port = UInt16(invocation.integer(.port) ?? 0)
-        settings.firstState =
-            invocation.text(.firstState).flatMap { SimulatedServerSettings.FirstState(rawValue: $0) } ?? .running
+        settings.initialState =
+            invocation.text(.initialState).flatMap { SimulatedServerSettings.InitialState(rawValue: $0) } ?? .running
         settings.timeToFirstTokenSeconds = speed.timeToFirstTokenSeconds
         settings.tokensPerSecond = speed.tokensPerSecond
         settings.slots = speed.slots

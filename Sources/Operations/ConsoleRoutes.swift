@@ -10,12 +10,12 @@ extension OperationsCapability {
             "console", .get, "/mesh/console", role: nil, handler: serveConsole,
             .init(
                 .node, "The console, a page that reads `/mesh/*` with a viewer's token",
-                answers: [.init(type: "text/html", schema: .text)]))
+                responses: [.init(type: "text/html", schema: .text)]))
         registry.route(
             "consoleFile", .get, "/mesh/console/{file}", role: nil, handler: serveConsoleFile,
             .init(
                 .node, "The console's static files",
-                answers: ["text/css", "text/javascript", "image/svg+xml"].map { .init(type: $0, schema: .text) }))
+                responses: ["text/css", "text/javascript", "image/svg+xml"].map { .init(type: $0, schema: .text) }))
     }
 
     /// Allows only same-origin content and keeps text from becoming markup by mistake.

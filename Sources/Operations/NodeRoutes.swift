@@ -12,36 +12,36 @@ extension OperationsCapability {
     func registerNodeRoutes(in registry: inout Registry) {
         registry.route(
             "health", .get, "/healthz", role: nil, handler: showLiveness,
-            .init(.node, "Liveness check", answer: ["status": .text]))
+            .init(.node, "Liveness check", response: ["status": .text]))
         registry.route(
             "ready", .get, "/readyz", role: nil, handler: showReadiness,
             .init(
                 .node, "Readiness check",
-                answers: [
+                responses: [
                     .init(schema: ["ready": .boolean]), .init(status: 503, schema: ["ready": .boolean, "reason": .text]),
                 ]))
         registry.route(
             "drain", .get, "/mesh/drain", role: .operate, handler: showDraining,
-            .init(.operators, "Whether this node is draining, and how many requests are in flight", answer: .draining))
+            .init(.operators, "Whether this node is draining, and how many requests are in flight", response: .draining))
         registry.route(
             "drain", .post, "/mesh/drain", role: .operate, handler: drain,
-            .init(.operators, "Drain this node: the mesh stops routing requests to it", answer: .draining))
+            .init(.operators, "Drain this node: the mesh stops routing requests to it", response: .draining))
         registry.route(
             "undrain", .post, "/mesh/undrain", role: .operate, handler: undrain,
-            .init(.operators, "Stop draining: the mesh routes requests to this node again", answer: .draining))
+            .init(.operators, "Stop draining: the mesh routes requests to this node again", response: .draining))
         registry.route(
             "logLevel", .get, "/mesh/log-level", role: .operate, handler: logLevel,
-            .init(.operators, "Get the log level", answer: ["level": .logLevel]))
+            .init(.operators, "Get the log level", response: ["level": .logLevel]))
         registry.route(
             "logLevel", .post, "/mesh/log-level", role: .operate, handler: logLevel,
             .init(
                 .operators, "Set the log level until the node restarts",
-                body: .init(schema: ["level": .logLevel], example: #"{"level":"debug"}"#), answer: ["level": .logLevel]))
+                body: .init(schema: ["level": .logLevel], example: #"{"level":"debug"}"#), response: ["level": .logLevel]))
         registry.route(
             "purge", .post, "/mesh/purge", role: .operate, handler: purge,
             .init(
                 .operators, "Delete a user's data from this node",
-                body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), answer: .anything))
+                body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), response: .anything))
     }
 
     private func showLiveness(_ call: HTTPCall) async { await call.json(#"{"status":"ok"}"#) }

@@ -48,7 +48,7 @@ package actor QuotaService {
     package nonisolated func route(_ trust: MeshTrust) -> MeshRoute {
         let route = ledger.route
         return MeshRoute(route.path, bodyLimit: route.bodyLimit) { call in
-            let response = await route.answer(call)
+            let response = await route.handler(call)
             guard response.status == 200 else { return response }
             let sides = SignedMessage.Sides(federation: trust.federation, from: trust.me, to: call.peer)
             do throws(TrustError) {

@@ -43,7 +43,7 @@ extension QuotaRule {
     private mutating func visit(_ table: SettingsTable) {
         table.text("name", &name) {
             $0.string(
-                length: 1...Project.nameBytesAllowed, allowed: "a name such as students (letters, digits, and -_. inside)",
+                length: 1...Project.maxNameBytes, allowed: "a name such as students (letters, digits, and -_. inside)",
                 where: Project.isName)
         }
         table.custom("each", write: self.each.map { .text($0.rawValue) }) {
@@ -51,10 +51,10 @@ extension QuotaRule {
         }
         who.visitUsers(table)
         table.list("projects", &projects, atMost: Project.allowed) {
-            $0.string(length: 1...Project.nameBytesAllowed, allowed: "a project's name", where: Project.isName)
+            $0.string(length: 1...Project.maxNameBytes, allowed: "a project's name", where: Project.isName)
         }
-        table.list("models", &models, atMost: NodeConfiguration.modelsAllowed) { $0.modelName() }
-        table.list("peers", &peers, atMost: Vouching.sitesAllowed) { $0.holds(Self.anyPeer) ? Self.anyPeer : $0.siteName() }
+        table.list("models", &models, atMost: NodeConfiguration.maxModels) { $0.modelName() }
+        table.list("peers", &peers, atMost: Vouching.maxSites) { $0.holds(Self.anyPeer) ? Self.anyPeer : $0.siteName() }
         table.integer("requestsPerMinute", &requestsPerMinute, in: 0...1_000_000_000)
         table.integer("tokensPerMinute", &tokensPerMinute, in: 0...1_000_000_000_000)
         table.integer("tokensPerDay", &tokensPerDay, in: 0...1_000_000_000_000)

@@ -23,7 +23,7 @@ package struct QuotasCapability: Capability {
             .init(
                 .mesh, "Quota usage, fullest first",
                 text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
-                answer: .quotas))
+                response: .quotas))
         registry.peerRoutes.append(service.route(node.trust))
         registry.metrics.append(addMetrics)
     }

@@ -50,11 +50,11 @@ public enum DatabaseFile {
             default: throw StorageError(.file, "\(path) is not a regular file; expected a database file")
             }
             guard status.st_mode & 0o077 != 0 else { return }
-            guard chmod(path, 0o600) == 0 else { throw .ofFile("protect", path) }
+            guard chmod(path, 0o600) == 0 else { throw .fileOperation("protect", path) }
             return
         }
         let descriptor = Glibc.open(path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .ofFile("make", path) }
+        guard descriptor >= 0 else { throw .fileOperation("make", path) }
         close(descriptor)
     }
 
@@ -117,7 +117,7 @@ public enum DatabaseFile {
             number += 1
             damagedPath = "\(path).damaged-\(nowSeconds)-\(number)"
         }
-        guard rename(path, damagedPath) == 0 else { throw .ofFile("set aside", path) }
+        guard rename(path, damagedPath) == 0 else { throw .fileOperation("set aside", path) }
         // These belong to the corrupt file and would corrupt the new one.
         for suffix in ["-wal", "-shm", "-journal"] where access(path + suffix, F_OK) == 0 {
             rename(path + suffix, damagedPath + suffix)

@@ -70,7 +70,7 @@ package final class RequestLog: Sendable {
     private func write() async {
         repeat {
             try? await Task.sleep(for: .milliseconds(Self.batchDelayMilliseconds))
-            settle()
+            flush()
         } while !stopIfEmpty()
     }
 
@@ -82,7 +82,7 @@ package final class RequestLog: Sendable {
     }
 
     /// Writes all queued lines.
-    func settle() {
+    func flush() {
         let (configuration, refusals, dropped) = state.withLock { state in
             defer { (state.refusals, state.dropped) = ([], 0) }
             return (state.configuration, state.refusals, state.dropped)

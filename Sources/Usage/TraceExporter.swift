@@ -76,12 +76,12 @@ final class TraceExporter: Sendable {
     private func export() async {
         repeat {
             try? await Task.sleep(for: .milliseconds(Self.batchDelayMilliseconds))
-            await settle()
+            await flush()
         } while !stopIfIdle()
     }
 
     /// Sends all queued traces.
-    func settle() async {
+    func flush() async {
         while true {
             let batch = nextBatch()
             guard !batch.isEmpty else { return }
@@ -102,7 +102,7 @@ final class TraceExporter: Sendable {
                 response = try await web.send(
                     WebRequest(
                         method: "POST", url: configuration.url, fields: fields,
-                        body: body, timeoutSeconds: Self.sendTimeoutSeconds, answerBytes: 65_536))
+                        body: body, timeoutSeconds: Self.sendTimeoutSeconds, maxResponseBytes: 65_536))
             } catch {
                 logFailure("\(error)")
                 guard let pause else { break }

@@ -42,7 +42,7 @@ package struct UsageCapability: Capability {
 
     private func addMetrics(to page: inout MetricsPage) {
         recorder.metrics.addEntered(to: &page)
-        recorder.metrics.addServed(router.ownModels, to: &page)
+        recorder.metrics.addServed(router.localModels, to: &page)
         recorder.accounts.addMetrics(to: &page)
         reconciler.addMetrics(to: &page)
         recorder.traces?.addMetrics(to: &page)
@@ -50,7 +50,7 @@ package struct UsageCapability: Capability {
 
     package func start() {
         reconciler.start()
-        recorder.accounts.start { api.inFlightCount > 0 || router.ownModels.contains { $0.gate.counts.running > 0 } }
+        recorder.accounts.start { api.inFlightCount > 0 || router.localModels.contains { $0.gate.counts.running > 0 } }
     }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { recorder.requestLog.adopt(next.log) } }
@@ -58,10 +58,10 @@ package struct UsageCapability: Capability {
     package func stop() {
         Signals.finish {
             await recorder.accounts.end()
-            await recorder.requests?.settle()
+            await recorder.requests?.flush()
             await recorder.receipts?.flush()
-            await recorder.traces?.settle()
+            await recorder.traces?.flush()
         }
-        recorder.requestLog.settle()
+        recorder.requestLog.flush()
     }
 }

@@ -5,8 +5,8 @@ import Testing
 /// The path of the invalid field; nil if the request is valid.
 private func fault(_ body: String, requiresMaxTokens: Bool = true) -> String? {
     Array(body.utf8).withUnsafeBytes { text in
-        do throws(MessagesFault) {
-            try MessagesFault.check(text, requiresMaxTokens: requiresMaxTokens)
+        do throws(MessagesValidationError) {
+            try MessagesValidationError.check(text, requiresMaxTokens: requiresMaxTokens)
             return nil
         } catch { return error.place }
     }

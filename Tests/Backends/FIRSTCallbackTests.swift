@@ -76,7 +76,7 @@ import Testing
             Self.base + kind, fields: Self.fields(callback, secret: secret, token: token),
             body: Self.data(callback, "data: x"))
         #expect(reply.hasPrefix("\(status) "), "\(name): \(reply)")
-        #expect(!callback.response.hasBegun)
+        #expect(!callback.response.hasHead)
     }
 
     @Test func rejectsOversizedOrInvalidBodies() async throws {

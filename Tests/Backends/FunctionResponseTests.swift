@@ -14,7 +14,7 @@ import Testing
         return [kind.rawValue] + (0..<4).map { UInt8(truncatingIfNeeded: count >> (24 - $0 * 8)) } + Array(payload.utf8)
     }
 
-    private static func path(_ name: String) -> String { GlobusBackend.answerPath + name }
+    private static func path(_ name: String) -> String { GlobusBackend.responsePath + name }
     private static func token(_ callback: Callback) -> [(StaticString, String)] {
         [("Authorization", "Bearer \(callback.secret)")]
     }
@@ -51,7 +51,7 @@ import Testing
             #expect(reply.hasPrefix("401 "), "\(wrong.prefix(8))")
         }
         #expect(await node.post(Self.path(callback.name), fields: [], chunks: body).hasPrefix("401 "))
-        #expect(!callback.response.hasBegun)
+        #expect(!callback.response.hasHead)
     }
 
     @Test func acceptsOnlyOneResponse() async throws {

@@ -61,7 +61,7 @@ private let token = SHA256Digest.of("the token ci")
         // A batch transferred from another node waits until this node has the token.
         let transferred = BatchJob(
             try manifest(of: robot, by: token, at: NodeID(site: "argonne", node: "a2")), BatchState(), removed)
-        #expect(code(transferred, removed) == LineVerdict.waitingForCreatorCode)
+        #expect(code(transferred, removed) == BatchLineOutcome.waitingForCreatorCode)
         #expect(code(transferred, present) == nil && code(transferred, replaced) == "key_owner_gone")
     }
 
@@ -87,13 +87,14 @@ private let token = SHA256Digest.of("the token ci")
         let job = BatchJob(try manifest(of: alice), BatchState(), keys)
         #expect(code(job, keys, at: now + 20 * day - 1) == nil)
         // The role requires a more recent login.
-        #expect(code(job, keys, at: now + 21 * day) == LineVerdict.waitingForCreatorCode)
+        #expect(code(job, keys, at: now + 21 * day) == BatchLineOutcome.waitingForCreatorCode)
         alice.authenticatedAt = now + 21 * day
         keys.recordIdentity(alice, nowSeconds: now + 21 * day)
         #expect(code(job, keys, at: now + 51 * day - 1) == nil)
-        #expect(code(job, keys, at: now + 51 * day) == LineVerdict.waitingForCreatorCode)
+        #expect(code(job, keys, at: now + 51 * day) == BatchLineOutcome.waitingForCreatorCode)
         #expect(
-            LineVerdict(status: 503, code: LineVerdict.waitingForCreatorCode, retryAfterSeconds: nil, isFinal: false)
+            BatchLineOutcome(
+                status: 503, code: BatchLineOutcome.waitingForCreatorCode, retryAfterSeconds: nil, isFinal: false)
                 == .pause(60))
     }
 

@@ -71,14 +71,14 @@ private let second: UInt64 = 1_000_000_000
     @Test(
         arguments: [
             (200, nil, nil, false, .answered), (400, "invalid_value", nil, false, .failed),
-            (503, "mesh_overloaded", 5, false, .notNow),
-            (404, "model_not_found", nil, false, .notNow), (404, "site_not_allowed", nil, false, .failed),
+            (503, "mesh_overloaded", 5, false, .noCapacity),
+            (404, "model_not_found", nil, false, .noCapacity), (404, "site_not_allowed", nil, false, .failed),
             (429, "rate_limit_exceeded", 7, false, .pause(7)), (429, "insufficient_quota", nil, true, .failed),
             (502, "mesh_upstream_failed", nil, false, .broken), (500, nil, nil, false, .broken),
             (403, "user_blocked", nil, false, .failed),
-        ] as [(Int, String?, Int?, Bool, LineVerdict)])
-    func classifiesResponses(_ status: Int, _ code: String?, _ seconds: Int?, _ isFinal: Bool, _ verdict: LineVerdict) {
-        #expect(LineVerdict(status: status, code: code, retryAfterSeconds: seconds, isFinal: isFinal) == verdict)
+        ] as [(Int, String?, Int?, Bool, BatchLineOutcome)])
+    func classifiesResponses(_ status: Int, _ code: String?, _ seconds: Int?, _ isFinal: Bool, _ verdict: BatchLineOutcome) {
+        #expect(BatchLineOutcome(status: status, code: code, retryAfterSeconds: seconds, isFinal: isFinal) == verdict)
     }
 }
 
@@ -104,8 +104,9 @@ private let second: UInt64 = 1_000_000_000
                     case .send(let work, let isQueued):
                         let number = work.position.line
                         attempts[number, default: 0] += 1
-                        let verdict: LineVerdict =
-                            number % 3 == attempts[number] ? .notNow : number % 5 == attempts[number] ? .broken : .answered
+                        let verdict: BatchLineOutcome =
+                            number % 3 == attempts[number]
+                            ? .noCapacity : number % 5 == attempts[number] ? .broken : .answered
                         let result =
                             verdict == .answered ? (BatchRecord(line: number), [UInt8(truncatingIfNeeded: number)]) : nil
                         if run.finishAttempt(work, verdict, wasQueued: isQueued, result, now: now) {
@@ -180,7 +181,7 @@ private let second: UInt64 = 1_000_000_000
         let again = try #require(next(second + BatchRun.minStragglerNanoseconds + second))
         #expect(again.position == straggler.position && next(8 * second) == nil)
         // After a rejection it is not resent immediately.
-        #expect(!run.finishAttempt(again, .notNow, wasQueued: false, nil, now: 8 * second))
+        #expect(!run.finishAttempt(again, .noCapacity, wasQueued: false, nil, now: 8 * second))
         #expect(next(9 * second) == nil)
         #expect(try #require(next(19 * second)).position == straggler.position)
         #expect(!finish(again, 20 * second) && run.isComplete && run.isStopped)

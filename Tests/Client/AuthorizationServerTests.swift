@@ -24,12 +24,12 @@ import Testing
     func authorizationURL() {
         let server = AuthorizationServer(origin: "https://auth.example", clientID: "app")
         let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk"
-        func url(signInAnew: Bool) -> String {
+        func url(forcesLogin: Bool) -> String {
             server.authorizationURL(
                 scopes: ["https://x/a", "https://x/b"], redirect: server.codePageURL, state: "st", verifier: verifier,
-                signInAnew: signInAnew)
+                forcesLogin: forcesLogin)
         }
-        let page = url(signInAnew: false)
+        let page = url(forcesLogin: false)
         #expect(page.hasPrefix("https://auth.example/v2/oauth2/authorize?"))
         for field in [
             "client_id=app", "redirect_uri=https%3A%2F%2Fauth.example%2Fv2%2Fweb%2Fauth-code", "response_type=code",
@@ -39,7 +39,7 @@ import Testing
             #expect(page.split(whereSeparator: { "?&".contains($0) }).contains(Substring(field)), "\(field)")
         }
         #expect(!page.contains(verifier) && !page.contains("prompt="))
-        #expect(url(signInAnew: true).contains("prompt=login"))
+        #expect(url(forcesLogin: true).contains("prompt=login"))
     }
 
     @Test(

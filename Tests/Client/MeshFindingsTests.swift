@@ -29,7 +29,7 @@ private func read<Value: Decodable>(_ text: String) throws -> Value {
 
 private func findings(replacing old: String = "", with new: String = "") throws -> [Finding] {
     func changed(_ text: String) -> String { old.isEmpty ? text : text.replacing(old, with: new) }
-    let mesh: TopologyAnswer = try read(changed(mesh))
+    let mesh: TopologyResponse = try read(changed(mesh))
     return MeshFindings(
         mesh: mesh, catalog: try read(changed(catalog)), health: try read(changed(health))
     ).all
@@ -92,7 +92,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
         -> [Finding]
     {
         var health: HealthResponse = try read(health)
-        var catalog: CatalogAnswer = try read(catalog)
+        var catalog: CatalogResponse = try read(catalog)
         catalog.models = [.init(id: "m", sites: catalog.models.flatMap(\.sites))]
         var total = RequestCounts(model: "m")
         (total.answered, total.failures, total.users, total.reason) = (100, failedRequests, 2, "it is full")
@@ -155,7 +155,7 @@ private func findings(replacing old: String = "", with new: String = "") throws 
     }
 
     @Test func statusStripsControlCharacters() throws {
-        let topology: TopologyAnswer = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
+        let topology: TopologyResponse = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
         let text = StatusCommand.text(topology, [.fail("node", "x\u{1B}[2J")], .plain)
         #expect(!text.unicodeScalars.contains { $0.value == 0x1B || $0.value == 0x9B })
         #expect(text.contains("2 sites, 2 nodes alive, 3 of 6 slots busy"))

@@ -63,7 +63,7 @@ import Testing
             ("slot", ["slots"]), ("slost", ["slots"]), ("idd", ["id"]), ("url", []), ("", []),
         ])
     func nearMisses(word: String, expected: [String]) {
-        #expect(NearMisses.of(word, among: ["tokensPerSecond", "slots", "id"]) == expected)
-        #expect(NearMisses.of(String(repeating: "a", count: 65), among: ["a"]).isEmpty)
+        #expect(Suggestions.of(word, among: ["tokensPerSecond", "slots", "id"]) == expected)
+        #expect(Suggestions.of(String(repeating: "a", count: 65), among: ["a"]).isEmpty)
     }
 }

@@ -23,11 +23,11 @@ struct StateTests {
             (.running, 200, 200, 1, 200), (.starting, 503, 503, 0, 503), (.queued, 503, 503, 0, 503),
             (.stopped, 200, 200, 0, 503),
             (.maintenance, 200, 200, 0, 503), (.failed, 500, 500, 0, 500),
-        ] as [(SimulatedServerSettings.FirstState, Int, Int, Int, Int)])
+        ] as [(SimulatedServerSettings.InitialState, Int, Int, Int, Int)])
     func states(
-        _ state: SimulatedServerSettings.FirstState, _ health: Int, _ list: Int, _ count: Int, _ completion: Int
+        _ state: SimulatedServerSettings.InitialState, _ health: Int, _ list: Int, _ count: Int, _ completion: Int
     ) async throws {
-        let harness = try Harness(Harness.settings { $0.firstState = state })
+        let harness = try Harness(Harness.settings { $0.initialState = state })
         #expect(try await harness.get("/health").status == health)
         let models = try await harness.get("/v1/models")
         #expect(models.status == list)
@@ -47,7 +47,7 @@ struct StateTests {
 
     @Test("an offline server closes connections without a response")
     func offline() async throws {
-        let harness = try Harness(Harness.settings { $0.firstState = .offline })
+        let harness = try Harness(Harness.settings { $0.initialState = .offline })
         for _ in 0..<3 {
             await #expect(throws: TransportError.self) { try await harness.get("/health") }
         }
@@ -56,11 +56,11 @@ struct StateTests {
 
     @Test(
         "a starting server responds once it has started",
-        arguments: [SimulatedServerSettings.FirstState.running, .starting, .queued])
-    func startup(_ state: SimulatedServerSettings.FirstState) async throws {
+        arguments: [SimulatedServerSettings.InitialState.running, .starting, .queued])
+    func startup(_ state: SimulatedServerSettings.InitialState) async throws {
         let harness = try Harness(
             Harness.settings {
-                $0.firstState = state
+                $0.initialState = state
                 $0.startupSeconds = 0.2
             })
         while try await harness.get("/health").status == 503 { await Task.yield() }

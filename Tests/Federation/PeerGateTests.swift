@@ -182,7 +182,7 @@ import Trust
         let next = try rollover.switchIssuer(key: try PrivateKey(pemFile: folder + "/federation/root.next.key"))
         issuing.reload(gate)
         #expect(issuing.issuer?.certificate.thumbprint == first)
-        let both = try rollover.bundleOfBoth(
+        let both = try rollover.bundleWithBothRoots(
             key: try PrivateKey(pemFile: folder + "/federation/root.key"), present: nil, serial: 0)
         _ = try gate.ledger.take(both, now: now)
         gate.refresh()

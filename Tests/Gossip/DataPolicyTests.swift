@@ -24,15 +24,15 @@ struct PolicyCase: Sendable, CustomTestStringConvertible {
     var classes: [String]
     var accepts: [String]
     var path: DataPath?
-    var isAway: Bool
+    var isRemote: Bool
     var expected: DataRefusal?
-    var testDescription: String { "\(classes) to \(accepts) by \(path?.rawValue ?? "?"), away: \(isAway)" }
+    var testDescription: String { "\(classes) to \(accepts) by \(path?.rawValue ?? "?"), away: \(isRemote)" }
 
     init(_ classes: [String], _ accepts: [String], _ path: DataPath?, away: Bool = false, _ expected: DataRefusal?) {
         self.classes = classes
         self.accepts = accepts
         self.path = path
-        isAway = away
+        isRemote = away
         self.expected = expected
     }
 }
@@ -59,10 +59,10 @@ private let testCases: [PolicyCase] = [
 @Test(arguments: testCases) func dataGoesWhereItsClassesAllow(_ testCase: PolicyCase) throws {
     let model = variant(testCase.accepts, testCase.path)
     let demands = try policy.demands(of: user(), requested: testCase.classes, nowSeconds: 1)
-    #expect(demands.refusal(by: model, at: "gamma", isAway: testCase.isAway) == testCase.expected)
+    #expect(demands.refusal(by: model, at: "gamma", isRemote: testCase.isRemote) == testCase.expected)
     // The serving site reaches the same result from the forwarded classes.
     #expect(
-        policy.demands(forwarded: testCase.classes).refusal(by: model, at: "gamma", isAway: testCase.isAway)
+        policy.demands(forwarded: testCase.classes).refusal(by: model, at: "gamma", isRemote: testCase.isRemote)
             == testCase.expected)
 }
 
@@ -78,13 +78,15 @@ private let testCases: [PolicyCase] = [
 /// A peer may forward any class. An unknown one is refused even if the model's catalog lists it.
 @Test func aServingSiteRefusesClassesThatItDoesNotKnow() {
     let restrictions = policy.demands(forwarded: ["secret"])
-    #expect(restrictions.refusal(by: variant([], .onSite), at: "beta", isAway: true) == .classNotAccepted("secret"))
-    #expect(restrictions.refusal(by: variant(["secret"], .onSite), at: "beta", isAway: false) == .path(.onSite, ["secret"]))
+    #expect(restrictions.refusal(by: variant([], .onSite), at: "beta", isRemote: true) == .classNotAccepted("secret"))
+    #expect(
+        restrictions.refusal(by: variant(["secret"], .onSite), at: "beta", isRemote: false) == .path(.onSite, ["secret"]))
 }
 
 @Test func residencyRulesRestrictSites() throws {
     func refusal(_ user: UserIdentity?, at site: String) throws -> DataRefusal? {
-        try policy.demands(of: user, requested: [], nowSeconds: 1).refusal(by: variant([], .onSite), at: site, isAway: true)
+        try policy.demands(of: user, requested: [], nowSeconds: 1).refusal(
+            by: variant([], .onSite), at: site, isRemote: true)
     }
     #expect(try refusal(user(), at: "gamma") == nil)
     #expect(try refusal(user("anl.gov"), at: "beta") == nil)

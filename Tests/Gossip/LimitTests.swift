@@ -44,7 +44,7 @@ import Testing
                 #expect(Double(sum) <= 65_536 + 8192 * seconds + 1)
             }
         }
-        #expect(harness.machine.counters.deltasCut > 0)
+        #expect(harness.machine.counters.deltasTruncated > 0)
     }
 
     @Test func urgentTrafficOutlastsTheRest() {

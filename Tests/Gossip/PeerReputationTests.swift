@@ -56,14 +56,14 @@ import Testing
     @Test func aForgeryIsVerifiedOncePerPeer() {
         var harness = harness()
         let item = forged(harness, "victim")
-        let before = harness.machine.counters.recordsOpened
+        let before = harness.machine.counters.recordsVerified
         _ = harness.receive(item)
         _ = harness.receive(item)
-        #expect(harness.machine.counters.recordsOpened == before + 1)
+        #expect(harness.machine.counters.recordsVerified == before + 1)
         #expect(harness.refusals(.badSignature) == 2)
         // The cache is per peer: the same token from another peer is verified again.
         _ = harness.receive(.delta(Delta(items: [item])), from: "other")
-        #expect(harness.machine.counters.recordsOpened == before + 2)
+        #expect(harness.machine.counters.recordsVerified == before + 2)
     }
 
     @Test func equivocationIsBlamedOnTheOriginNotOnTheMessenger() {
@@ -151,10 +151,10 @@ import Testing
 
     @Test func verificationsAreRateLimited() {
         var harness = harness("peer") { $0.requestsPerPeer = 1000 }
-        let before = harness.machine.counters.recordsOpened
+        let before = harness.machine.counters.recordsVerified
         let items = (0..<256).map { harness.item("x\($0)", .identity(identity(of: node("x"))), issuedAt: .max) }
         for _ in 0..<20 { _ = harness.receive(.delta(Delta(items: items))) }
-        #expect(harness.machine.counters.recordsOpened - before <= 1024)
+        #expect(harness.machine.counters.recordsVerified - before <= 1024)
         #expect(harness.machine.counters.verificationsDeferred > 0)
     }
 
@@ -201,7 +201,7 @@ import Testing
     @Test func undecodableMessagesGreylistTheSender() {
         var harness = harness("peer")
         for _ in 0..<4 {
-            _ = harness.machine.onGarbage(from: node("peer"), now: harness.now, wallSeconds: harness.wallSeconds)
+            _ = harness.machine.onUndecodableMessage(from: node("peer"), now: harness.now, wallSeconds: harness.wallSeconds)
         }
         #expect(harness.machine.isGreylisted(node("peer")))
     }

@@ -48,10 +48,10 @@ import Testing
         var harness = Harness()
         let first = harness.item("x", Self.body)
         _ = harness.receive(first)
-        let opened = harness.machine.counters.recordsOpened
+        let opened = harness.machine.counters.recordsVerified
         // Identical bytes are not verified again.
         _ = harness.receive(first)
-        #expect(harness.machine.counters.recordsOpened == opened)
+        #expect(harness.machine.counters.recordsVerified == opened)
         #expect(harness.machine.counters.recordsKnown == 1)
         // The same content with a new signature is not a violation.
         _ = harness.receive(harness.item("x", Self.body, by: FakeAuthority(signer: node("x"), salt: 9)))

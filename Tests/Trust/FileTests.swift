@@ -45,9 +45,9 @@ import Trust
 
     @Test func ownFilesAreRead() throws {
         let path = try scratch.write("secret", [1])
-        #expect(try SecretFile.readOwn(path) == [1])
+        #expect(try SecretFile.readOwnedByCurrentUser(path) == [1])
         chmod(path, 0o640)
-        let error = #expect(throws: TrustError.self) { try SecretFile.readOwn(path) }
+        let error = #expect(throws: TrustError.self) { try SecretFile.readOwnedByCurrentUser(path) }
         #expect(error?.code == .exposedFile && error?.message.contains("chmod 600 \(path)") == true)
     }
 
@@ -55,7 +55,7 @@ import Trust
     func filesOfOthersAreRefused() throws {
         let path = try scratch.write("secret", [1])
         #expect(chown(path, 12345, 12345) == 0)
-        let error = #expect(throws: TrustError.self) { try SecretFile.readOwn(path) }
+        let error = #expect(throws: TrustError.self) { try SecretFile.readOwnedByCurrentUser(path) }
         #expect(error?.code == .exposedFile && error?.message.contains("belongs to user 12345") == true)
     }
 

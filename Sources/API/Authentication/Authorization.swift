@@ -224,7 +224,7 @@ extension NodeAPI {
     /// Validates the number and length of a caller's data class labels.
     package func checked(_ names: [String], _ parameter: String) throws(APIError) -> [String] {
         guard (1...DataClass.perRequest).contains(names.count),
-            names.allSatisfy({ $0.utf8.count <= DataClass.nameBytesAllowed })
+            names.allSatisfy({ $0.utf8.count <= DataClass.maxNameBytes })
         else {
             throw APIError(
                 400, code: "invalid_data_class", parameter: parameter,

@@ -63,7 +63,7 @@ struct PolicyVerdict {
     var reason: String {
         if let refusal { return refusal }
         let path = candidate.variant.path?.phrase ?? "takes a path that its site does not disclose"
-        return "a request there \(path)" + (candidate.isAway ? ", through the mesh" : "")
+        return "a request there \(path)" + (candidate.isRemote ? ", through the mesh" : "")
     }
 
     func write(to list: inout JSONWriter) {
@@ -74,7 +74,7 @@ struct PolicyVerdict {
             $0.field("reason", reason)
             $0.field("state", candidate.state.rawValue)
             $0.field("path", candidate.variant.path?.rawValue)
-            $0.field("viaPeer", candidate.isAway)
+            $0.field("viaPeer", candidate.isRemote)
             $0.field("dataClasses", candidate.variant.dataClasses)
             $0.field("highAssurance", candidate.variant.highAssurance)
             $0.field("api", candidate.api)

@@ -16,22 +16,22 @@ extension NodeAPI {
                     .init(name: "order", text: "of input items", schema: .word(["asc", "desc"])),
                     .init(name: "after", text: "start after the item with this id"),
                 ],
-                answer: .anything))
+                response: .anything))
         registry.route(
             "storedResponse", .post, "/v1/responses/{id}/cancel", role: .user, handler: storedResponse,
             .init(
                 .storedData, "Cancel a response", text: "Returns 400: background responses are not supported.",
-                answer: .anything))
+                response: .anything))
         registry.route(
             "storedResponse", .get, "/v1/responses/{id}", role: .user, handler: storedResponse,
             .init(
                 .storedData, "Get a stored response",
                 text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.",
-                answer: .anything))
+                response: .anything))
         registry.route(
             "storedResponse", .delete, "/v1/responses/{id}", role: .user, handler: storedResponse,
             .init(
-                .storedData, "Delete a response", answer: ["id": .text, "object": .text, "deleted": .boolean]))
+                .storedData, "Delete a response", response: ["id": .text, "object": .text, "deleted": .boolean]))
         registry.resources[.response] = handleResponseQuery
         if let responses { registry.personalData.append(responses) }
     }

@@ -106,7 +106,7 @@ extension NodeAPI {
         call.kind = run.kind
         call.canonicalRoute = run.canonicalRoute
         call.isShared = true
-        await answer(call, run.work)
+        await serve(call, run.work)
     }
 }
 

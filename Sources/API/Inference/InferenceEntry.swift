@@ -18,7 +18,7 @@ extension NodeAPI {
     }
 
     /// Runs an already authorized inference request that has no connection of its own, and always sends a response.
-    package func answer(_ call: Call, _ work: InferenceWork) async {
+    package func serve(_ call: Call, _ work: InferenceWork) async {
         do throws(APIError) {
             try await infer(call, work)
         } catch {
@@ -189,7 +189,7 @@ extension NodeAPI {
             needs.capabilities.remove(.images)
         }
         needs.contextTokens = routes.contextNeeded(
-            prompt: promptTokens(scan, bytes, route), answer: scan.maxTokens ?? 0, for: needs, router.choice)
+            prompt: promptTokens(scan, bytes, route), output: scan.maxTokens ?? 0, for: needs, router.choice)
         needs.promptTokens = scan.estimatedPromptTokens
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
         let typicalTokens = router.lengths.upperEstimate(of: lengths)
@@ -219,7 +219,7 @@ extension NodeAPI {
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .rejectWhenFull
         if call.batch != nil {
-            request.isRetried = { [isLast = call.isLastTry] in LineVerdict($0).retries(isLastTry: isLast) }
+            request.isRetried = { [isLast = call.isLastTry] in BatchLineOutcome($0).retries(isLastTry: isLast) }
         }
         request.resumes = draft.resumes
         request.isShared = call.isShared
@@ -244,7 +244,7 @@ extension NodeAPI {
     /// Passes a backend's final error response on to the client, or throws the mesh's own error.
     @inline(never)
     private func report(_ failure: RoutingFailure, _ call: Call) async throws(APIError) {
-        guard let response = failure.answer else { throw APIError(failure) }
+        guard let response = failure.upstreamResponse else { throw APIError(failure) }
         await call.sink.respond(
             status: response.status, contentType: "application/json",
             body: call.dialect.reshaped(response.body, status: response.status)

@@ -18,7 +18,7 @@ extension NodeAPI {
             .init(
                 .models, "List the models you may use",
                 query: [.init(name: "all", text: "include models whose sites are all offline", schema: .boolean)],
-                answer: ["object": .text, "data": [.named("Model")]]))
+                response: ["object": .text, "data": [.named("Model")]]))
         registry.route(
             "model", .get, "/v1/models/{id}", role: .user, handler: showModel,
             .init(
@@ -26,13 +26,13 @@ extension NodeAPI {
                 query: [
                     .init(name: "continues", text: "a site; `continuation` says how each site can resume its responses")
                 ],
-                answer: .named("Model")))
+                response: .named("Model")))
         registry.route(
             "inputTokens", .post, "/v1/responses/input_tokens", role: .user, handler: runTokenCount,
             .init(
                 .inference, "Count the input tokens of a Responses API request (OpenAI)",
                 body: .init(schema: .responsesRequest, example: #"{"model":"llama-8b","input":"Hello."}"#),
-                answer: ["object": .text, "input_tokens": .integer]))
+                response: ["object": .text, "input_tokens": .integer]))
         registry.route(
             "compact", .post, "/v1/responses/compact", role: .user, handler: runCompaction,
             .init(
@@ -40,7 +40,7 @@ extension NodeAPI {
                 text:
                     "The model summarizes it. Use the `output` (the user's messages and the summary) as the next request's input.",
                 body: .init(schema: .responsesRequest, example: #"{"model":"llama-8b","input":"Hello."}"#),
-                answer: ["id": .text, "object": .text, "created_at": .integer, "output": [.anything], "usage": .anything]))
+                response: ["id": .text, "object": .text, "created_at": .integer, "output": [.anything], "usage": .anything]))
         registerStoredResponses(in: &registry)
         registry.peerRoutes.append(storedObjectRoute)
         if let idempotency { registry.personalData.append(idempotency) }
@@ -82,7 +82,7 @@ extension InferenceRoute {
     private static let table = RouteTable(paths.map { Route($0.metricLabel, $1, role: .user, kind: RouteKind($0)) })
 
     /// The route for a request path, after correcting the same common mistakes as the API port does.
-    package init?(meantBy path: String) {
+    package init?(correcting path: String) {
         guard let route = Self.table.correct(path)?.route.kind.inference else { return nil }
         self = route
     }

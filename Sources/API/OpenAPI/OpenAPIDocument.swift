@@ -66,7 +66,7 @@ enum OpenAPIDocument {
         operation.field("x-role", route.role?.name)
         write(description.parameters, of: route, to: &operation)
         if let body = description.body { write(body, to: &operation) }
-        operation.object("responses") { write(description.answers, of: route, to: &$0) }
+        operation.object("responses") { write(description.responses, of: route, to: &$0) }
     }
 
     /// A unique operation ID, even for a route with several paths.
@@ -130,13 +130,13 @@ extension OpenAPIDocument {
     ]
 
     /// Writes the responses, with errors in the route's dialect.
-    static func write(_ answers: [OperationDescription.Answer], of route: Route, to responses: inout JSONWriter) {
-        for status in answers.map(\.status).uniqued {
-            responses.object("\(status)") {
+    static func write(_ responses: [OperationDescription.Response], of route: Route, to json: inout JSONWriter) {
+        for status in responses.map(\.status).uniqued {
+            json.object("\(status)") {
                 $0.field("description", status < 300 ? "Success" : "Status \(status)")
                 if route.kind.inference != nil { writeOrigin(to: &$0) }
                 $0.object("content") { content in
-                    for response in answers where response.status == status {
+                    for response in responses where response.status == status {
                         content.object(response.type) {
                             guard let schema = response.schema else { return }
                             $0.field("schema", schema: schema)
@@ -152,8 +152,8 @@ extension OpenAPIDocument {
         }
         if route.kind.inference != nil { errors += inferenceErrors.map { ("\($0.0)", $0.1) } }
         errors.append(("default", "Any other error"))
-        for (status, text) in errors where !answers.contains(where: { "\($0.status)" == status }) {
-            responses.object(status) {
+        for (status, text) in errors where !responses.contains(where: { "\($0.status)" == status }) {
+            json.object(status) {
                 $0.field("description", text)
                 $0.object("content") {
                     $0.object("application/json") {

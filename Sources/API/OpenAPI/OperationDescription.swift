@@ -51,7 +51,7 @@ package struct OperationDescription: Sendable {
         }
     }
 
-    package struct Answer: Sendable {
+    package struct Response: Sendable {
         package var status = 200
         package var type = "application/json"
         var schema: Schema?
@@ -71,27 +71,27 @@ package struct OperationDescription: Sendable {
     package var parameters: [Parameter] = []
     package var body: Body?
 
-    package var answers: [Answer]
+    package var responses: [Response]
 
     package init(
         _ group: Group, _ summary: String, text: String? = nil, query: [Parameter] = [],
-        body: Body? = nil, answer: Schema, status: Int = 200
+        body: Body? = nil, response: Schema, status: Int = 200
     ) {
         self.init(
             group, summary, text: text, query: query, body: body,
-            answers: [Answer(status: status, schema: answer)])
+            responses: [Response(status: status, schema: response)])
     }
 
     package init(
         _ group: Group, _ summary: String, text: String? = nil, query: [Parameter] = [],
-        body: Body? = nil, answers: [Answer]
+        body: Body? = nil, responses: [Response]
     ) {
         self.group = group
         self.summary = summary
         self.text = text
         parameters = query
         self.body = body
-        self.answers = answers
+        self.responses = responses
     }
 }
 
@@ -151,7 +151,7 @@ extension InferenceRoute {
             body: .init(
                 type: isForm ? "multipart/form-data" : "application/json", schema: isForm ? Self.form : schema,
                 example: example),
-            answers: answers)
+            responses: responses)
         operation.parameters = .inference
         return operation
     }
@@ -197,7 +197,7 @@ extension InferenceRoute {
         return rest.map { #"{"model":"llama-8b",\#($0)}"# }
     }
 
-    private var answers: [OperationDescription.Answer] {
+    private var responses: [OperationDescription.Response] {
         switch self {
         case .chat, .completions, .responses, .messages:
             [.init(schema: [:]), .init(type: "text/event-stream")]

@@ -126,7 +126,7 @@ extension Schema {
         ],
     ]
 
-    package static let candidate: Schema = [
+    package static let seen: Schema = [
         "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),
         "excluded": .maybe(.text), "expectedSeconds": .maybe(.number),
     ]
@@ -135,7 +135,7 @@ extension Schema {
         "id": .integer, "requestId": .text, "at": .time, "model": .text, "user": .text, "entry": .text,
         "site": .maybe(.text),
         "reason": .maybe(.enumeration(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
-        "candidates": [candidate], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
+        "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
     ]
 
 }

@@ -12,7 +12,7 @@ extension AccessCapability {
         registry.route(
             "blocks", .get, "/mesh/blocks", role: .operate, handler: listBlocks,
             .init(
-                .operators, "List active blocks", answer: ["at": .time, "isolated": .boolean, "blocks": [.block]]))
+                .operators, "List active blocks", response: ["at": .time, "isolated": .boolean, "blocks": [.block]]))
         registry.route(
             "blocks", .post, "/mesh/blocks", role: .operate, handler: block,
             .init(
@@ -20,17 +20,17 @@ extension AccessCapability {
                 body: .init(
                     schema: .blockRequest,
                     example: #"{"kind":"user","subject":"eve@example.org","reason":"stolen laptop","seconds":86400}"#),
-                answer: .block, status: 201))
+                response: .block, status: 201))
         registry.route(
             "unblock", .delete, "/mesh/blocks/{id}", role: .operate, handler: unblock,
-            .init(.operators, "Remove a block", answer: .block))
+            .init(.operators, "Remove a block", response: .block))
         registry.route(
             "isolate", .post, "/mesh/isolate", role: .operate, handler: isolate,
             .init(
                 .operators, "Start or end isolation: only this node's own users, on its own models",
                 body: .init(
                     schema: .isolation, example: #"{"isolated":false}"#),
-                answers: [
+                responses: [
                     .init(schema: ["isolated": .boolean]), .init(status: 201, schema: .block),
                 ]))
     }

@@ -18,13 +18,13 @@ extension AccessCapability {
                         name: "challenge",
                         text: "sent by `meshnode connect`; `proof` shows that the node knows a static token")
                 ],
-                answer: .wellKnown))
+                response: .wellKnown))
         registry.route(
             "protectedResource", .get, "/.well-known/oauth-protected-resource", role: nil, handler: showProtectedResource,
             .init(
                 .node, "The authorization servers that issue tokens for this node (RFC 9728)",
                 text: "Returns 404 if no login is configured.",
-                answer: ["resource": .text, "authorization_servers": [.text], "scopes_supported": .optional([.text])]))
+                response: ["resource": .text, "authorization_servers": [.text], "scopes_supported": .optional([.text])]))
     }
 
     /// `GET /.well-known/meshnode`: what a client needs to know before it has a token. Other sites' scopes come from their nodes' signed records.

@@ -15,14 +15,14 @@ extension AccessCapability {
             .init(
                 .login, "Redirect to the identity provider, or list the providers if there are several",
                 query: [.init(name: "issuer", text: "the provider's name")],
-                answers: [.init(status: 302, type: "text/plain", schema: .text)] + .pages))
+                responses: [.init(status: 302, type: "text/plain", schema: .text)] + .pages))
         registry.route(
             "loginCallback", .get, "/login/callback", role: nil, handler: finishLogin,
             .init(
                 .login, "OAuth redirect endpoint",
                 query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "see RFC 6749") }
                     + [.init(name: "issuer", text: "the provider's name; none for Globus")],
-                answers: .pages))
+                responses: .pages))
         registry.route(
             "loginKey", .post, "/login/key", role: nil, handler: makeKeyByForm,
             .init(
@@ -30,7 +30,7 @@ extension AccessCapability {
                 body: .init(
                     type: "application/x-www-form-urlencoded",
                     schema: ["ticket": .text, "name": .text, "days": .optional(.text)]),
-                answers: .pages))
+                responses: .pages))
     }
 
     private static let cookie = "meshnode_login"
@@ -186,7 +186,7 @@ extension AccessCapability {
     }
 }
 
-extension [OperationDescription.Answer] {
+extension [OperationDescription.Response] {
     /// HTML responses. Errors are pages too, since a person reads them.
     fileprivate static let pages = [200, 400, 403, 503].map { Element(status: $0, type: "text/html", schema: .text) }
 }

@@ -20,7 +20,7 @@ struct IdentityProviders: Sendable {
             settings.rules.clients = [configured.clientID, configured.nativeClientID].compactMap(\.self)
             settings.rules.reservedDomains = all.filter { $0.name != configured.name }.flatMap(\.rules.domains)
             settings.client = try configured.client()
-            settings.asksUserinfo = configured.asksUserinfo
+            settings.queriesUserinfo = configured.queriesUserinfo
             settings.cacheSeconds = UInt64(configured.cacheSeconds)
             settings.staleSeconds = UInt64(configured.staleSeconds)
             var services = GlobusServicesConfiguration.initial

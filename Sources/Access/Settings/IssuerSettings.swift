@@ -17,7 +17,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
     var nativeClientID: String?
     var nativePort: Int?
     var scopes = defaultScopes
-    var asksUserinfo = false
+    var queriesUserinfo = false
     var hasLoginPage = false
     var sharedWith: [String] = []
     package var caFile: String?
@@ -49,9 +49,9 @@ package struct IssuerConfiguration: Equatable, Sendable {
         table.integer("nativePort", &nativePort, in: 1024...65_535)
         table.list("scopes", &scopes, atMost: 32) { $0.word("a scope") }
         if scopes.isEmpty { scopes = Self.defaultScopes }
-        table.flag("userinfo", &asksUserinfo)
+        table.flag("userinfo", &queriesUserinfo)
         table.flag("loginPage", &hasLoginPage)
-        table.list("sharedWith", &sharedWith, atMost: Vouching.sitesAllowed) { $0.label() }
+        table.list("sharedWith", &sharedWith, atMost: Vouching.maxSites) { $0.label() }
         table.file("caFile", &caFile)
         table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsRange)
         table.seconds("staleSeconds", &staleSeconds, in: GlobusConfiguration.staleSecondsRange)
@@ -82,10 +82,10 @@ extension ClaimRules {
                 length: 1...Names.maxIssuerBytes,
                 allowed: "the issuer's https URL as its tokens spell it, without /.well-known/…", where: Names.isIssuer)
         }
-        table.list("domains", &domains, atLeast: 1, atMost: Vouching.domainsAllowed) { item in
+        table.list("domains", &domains, atLeast: 1, atMost: Vouching.maxDomains) { item in
             let domain = item.domainOrAny()
             claimed.claim(domain, by: item)
-            if Self.isOfGlobus(domain: domain) {
+            if Self.isGlobusDomain(domain: domain) {
                 item.fail("found \(item.found), which belongs to Globus; allowed: other domains")
             }
             return domain

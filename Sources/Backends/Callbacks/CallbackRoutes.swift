@@ -27,7 +27,7 @@ struct CallbackRoutes: Sendable {
             handler: receiveFunctionResponse,
             .init(
                 .callbacks, "Receive a task's response", text: "In the frames of MeshNode's own functions.",
-                body: .init(type: "application/octet-stream", schema: .text), answer: .anything))
+                body: .init(type: "application/octet-stream", schema: .text), response: .anything))
     }
 
     private func addMetrics(to page: inout MetricsPage) {
@@ -41,7 +41,7 @@ struct CallbackRoutes: Sendable {
     /// takes.
     func receiveFunctionResponse(_ call: HTTPCall) async {
         let exchange = call.exchange
-        let name = String(exchange.path.dropFirst(GlobusBackend.answerPath.utf8.count))
+        let name = String(exchange.path.dropFirst(GlobusBackend.responsePath.utf8.count))
         guard let callback = await authenticate(exchange, name) else { return }
         guard callback.claim() else {
             return await exchange.refuse(409, "callback_taken", "this task's response was already delivered")

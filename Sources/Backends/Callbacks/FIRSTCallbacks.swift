@@ -25,7 +25,7 @@ extension CallbackRoutes {
                 handler: { await receiveFIRSTCallback($0, kind) },
                 .init(
                     .callbacks, "Receive \(what) from FIRST's functions", body: .init(schema: [:]),
-                    answer: ["status": .text]))
+                    response: ["status": .text]))
         }
     }
 
@@ -97,7 +97,7 @@ extension CallbackRoutes {
     /// Turns lines back into events and holds back `[DONE]`. Returns false if the client has gone.
     private func forwardEvents(_ text: String, to callback: Callback, _ exchange: HTTPExchange) async -> Bool {
         let channel = callback.response
-        if !channel.hasBegun { _ = channel.begin(ResponseChannel.Head(status: 200, contentType: "text/event-stream")) }
+        if !channel.hasHead { _ = channel.begin(ResponseChannel.Head(status: 200, contentType: "text/event-stream")) }
         var events: [UInt8] = []
         var name = ""
         for line in text.split(whereSeparator: { $0 == "\n" || $0 == "\r\n" || $0 == "\r" }) {

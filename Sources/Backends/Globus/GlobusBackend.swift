@@ -213,7 +213,7 @@ extension GlobusBackend {
     /// The JSON request for our function: protocol version 1, described in docs/internals/protocol.md.
     private func json(of request: TaskOrder, for callback: Callback) -> String {
         let (path, isStream) = (request.path, request.isStream)
-        let url = settings.callbackURL + Self.answerPath + callback.name
+        let url = settings.callbackURL + Self.responsePath + callback.name
         var text = #"{"version":1,"task":"\#(callback.name)","request":{"path":"\#(path)","stream":\#(isStream),"body":""#
         text += jsonEscaped(request.body)
         text += #"","headers":{"X-Request-Id":"\#(jsonEscaped(request.requestID))""#
@@ -231,7 +231,7 @@ extension GlobusBackend {
     private static let maxResultBytes = 8 << 20
 
     /// The path to which our function posts its response, followed by the task's name.
-    package static let answerPath = "/resource_server/api/meshnode/answer/"
+    package static let responsePath = "/resource_server/api/meshnode/answer/"
 }
 
 /// Scheme, host and port of the address that functions call back.
@@ -301,7 +301,7 @@ extension GlobusBackend.Run: SubmittedTask {
         callback.isStalled ? backend.noWorker(at: site, requestID: requestID) : nil
     }
 
-    func didAnswer() {
+    func didComplete() {
         backend.changeHistory { $0.onWorkerSeen(now: mesh_monotonic_ns()) }
         task.settled()
     }
@@ -309,6 +309,6 @@ extension GlobusBackend.Run: SubmittedTask {
     func abandon() {
         response.abandon()
         // `watchStart` decides about an accepted task that has not started.
-        if !isAccepted || !backend.outlivesClients && hasStarted { task.giveUp() }
+        if !isAccepted || !backend.outlivesClients && hasStarted { task.abandon() }
     }
 }

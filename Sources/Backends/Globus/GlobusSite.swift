@@ -280,7 +280,7 @@ extension GlobusSite {
         page.counter("meshnode_globus_resubmissions_total", "Tasks submitted a second time.", counters.resubmissions)
         page.counter("meshnode_globus_throttled_total", "Responses with status 429.", counters.throttled)
         page.gauge("meshnode_globus_window_used", "Requests in the last ten seconds.", figures.windowUsed)
-        page.gauge("meshnode_globus_window_allowed", "Requests allowed in ten seconds.", figures.windowAllowed)
+        page.gauge("meshnode_globus_window_allowed", "Requests allowed in ten seconds.", figures.windowLimit)
         page.gauge("meshnode_globus_callbacks", "Tasks whose function may call back.", callbacks.count)
         let rows: [(String, String, (EndpointStatistics) -> Double?)] = [
             ("queued", "Tasks not yet submitted", { Double($0.queued) }),

@@ -36,7 +36,7 @@ extension GlobusBackend {
             }
             try? await Task.sleep(for: Self.checkInterval)
         }
-        if run.callback.response.isAbandoned, settings.style == .meshnode { run.task.giveUp() }
+        if run.callback.response.isAbandoned, settings.style == .meshnode { run.task.abandon() }
         return false
     }
 
@@ -57,7 +57,7 @@ extension GlobusBackend {
     /// back. A worker answers the probe as soon as its function has given up on the callback.
     private func probeFindsNoWorker(beside run: Run) async -> Bool {
         guard let probe = try? submitWarmUp() else { return false }
-        defer { if !probe.callback.hasStarted { probe.task.giveUp() } }
+        defer { if !probe.callback.hasStarted { probe.task.abandon() } }
         let deadline = mesh_monotonic_ns() + UInt64((settings.startSeconds + settings.connectSeconds) * 1e9)
         while history.callsBack == nil, !run.task.hasEnded, !probe.task.hasEnded {
             if mesh_monotonic_ns() >= deadline { return true }
@@ -73,7 +73,7 @@ extension GlobusBackend {
     private func stall(_ run: Run) {
         let isFirst = changeHistory { $0.onStall() }
         run.callback.didStall()
-        guard isFirst else { return run.task.giveUp() }
+        guard isFirst else { return run.task.abandon() }
         log("no worker has picked up a task: \(fields(request: run.requestID))")
         Task.detached { await self.awaitWorker(keeping: run) }
     }
@@ -96,7 +96,7 @@ extension GlobusBackend {
             }
             try? await Task.sleep(for: Self.checkInterval)
         }
-        for run in runs where !run.callback.hasStarted { run.task.giveUp() }
+        for run in runs where !run.callback.hasStarted { run.task.abandon() }
         // Record their failures first, so that the model is not offered in between.
         for run in runs where run.task.hasEnded { await run.settled.value }
         changeHistory { $0.onStalledTaskEnded() }

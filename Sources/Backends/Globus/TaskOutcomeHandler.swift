@@ -105,7 +105,7 @@ struct TaskOutcomeHandler {
                     : "the function could not send the whole response"
                 return fail(callback, 502, "upstream_truncated", message)
             }
-            guard callback.response.hasBegun else {
+            guard callback.response.hasHead else {
                 return fail(
                     callback, 502, "globus_stream_lost", "the function ended its stream but no data reached this node")
             }

@@ -127,7 +127,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
         var maxAgeSeconds = 300.0
     }
 
-    package static let deadlineSecondsAllowed = 1.0...86_400.0
+    package static let deadlineSecondsRange = 1.0...86_400.0
 }
 
 extension GlobusComputeBackend: ConfigurationSection {
@@ -146,7 +146,7 @@ extension GlobusComputeBackend: ConfigurationSection {
         table.integer("apiPort", &apiPort, in: 1...65535)
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
-        table.seconds("deadlineSeconds", &deadlineSeconds, in: Self.deadlineSecondsAllowed)
+        table.seconds("deadlineSeconds", &deadlineSeconds, in: Self.deadlineSecondsRange)
         table.written(if: startSeconds != Self.initial.startSeconds).seconds("startSeconds", &startSeconds, in: 1...600)
         table.written(if: jobIdleSeconds != Self.initial.jobIdleSeconds)
             .seconds("jobIdleSeconds", &jobIdleSeconds, in: 1...31_536_000)

@@ -6,7 +6,7 @@ import Routing
 
 /// A model that a site offers: its declared properties and its backend.
 package struct ModelConfiguration: Equatable, Sendable {
-    package static let aliasesAllowed = 32
+    package static let maxAliases = 32
 
     package var id: String
     package var aliases: [String] = []
@@ -45,7 +45,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         let names = UniqueNames()
         let initial = Self(id: "", backend: .simulated(url: ""))
         table.comment("What this node offers.").written(if: true)
-            .objects("models", &models, initial: initial, atMost: NodeConfiguration.modelsAllowed) { $0.visit($1, names) }
+            .objects("models", &models, initial: initial, atMost: NodeConfiguration.maxModels) { $0.visit($1, names) }
     }
 
     /// - Parameter names: IDs and aliases share one namespace, because a request may use either.
@@ -53,13 +53,13 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.order(first: ["id", "aliases", "retires", "successor"])
         backend.visit(table, path: data.path)
         table.text("id", &id) { $0.modelName(among: names) }
-        table.list("aliases", &aliases, atMost: Self.aliasesAllowed) { $0.modelName(among: names) }
+        table.list("aliases", &aliases, atMost: Self.maxAliases) { $0.modelName(among: names) }
         description.visit(table)
         table.choice("policy", &policy)
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
-        let needsCommand = !backend.startsByRequest
+        let needsCommand = !backend.startsOnDemand
         table.section("start", &start) { if needsCommand { Starter.Settings.checkCommand($0) } }
         Retirement.visit(&retirement, table)
     }
@@ -240,7 +240,7 @@ extension Starter.Settings: ConfigurationSection {
     package mutating func visit(_ table: SettingsTable) {
         table.order(first: ["command", "commandEnvironment"])
         table.list("command", &command, atLeast: 1, atMost: 64, Self.argument)
-        table.written(if: true).list("sites", &sites, atMost: StartOffer.sitesAllowed, unique: true) {
+        table.written(if: true).list("sites", &sites, atMost: StartOffer.maxSites, unique: true) {
             $0.holds(StartOffer.any) ? StartOffer.any : $0.label()
         }
         table.list("groups", &groups, atMost: 64) { $0.group() }
@@ -279,14 +279,14 @@ extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
     /// server must be started externally, unless a command is given.
     var starter: Starter? {
-        if backend.startsByRequest { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
+        if backend.startsOnDemand { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
         return start.flatMap { $0.command == nil ? nil : Starter($0) }
     }
 }
 
 extension BackendConfiguration {
     /// Whether a first request makes a scheduler start the backend.
-    package var startsByRequest: Bool {
+    package var startsOnDemand: Bool {
         switch self {
         case .globusCompute, .first: true
         case .openAI, .simulated: false

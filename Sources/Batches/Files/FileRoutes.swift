@@ -14,29 +14,30 @@ extension BatchesCapability {
             .init(
                 .storedData, "List your files at this node",
                 query: .page(10_000) + [.init(name: "purpose", text: "only this purpose")],
-                answer: .page(.file)))
+                response: .page(.file)))
         registry.route(
             "files", .post, "/v1/files", role: .user, handler: files,
             .init(
                 .storedData, "Upload a file, for a batch or for storage",
                 text:
                     "With the purpose `batch`, each line is validated during upload; errors include the line number.",
-                body: .init(type: "multipart/form-data", schema: .upload), answer: .file))
+                body: .init(type: "multipart/form-data", schema: .upload), response: .file))
         registry.route(
             "file", .get, "/v1/files/{id}/content", role: .user, handler: file,
             .init(
                 .storedData, "Download a file, or a `Range` of it",
-                answers: ["application/jsonl", "application/octet-stream"].map { .init(type: $0, schema: .text) }))
+                responses: ["application/jsonl", "application/octet-stream"].map { .init(type: $0, schema: .text) }))
         registry.route(
             "file", .get, "/v1/files/{id}", role: .user, handler: file,
             .init(
                 .storedData, "Get a file's metadata",
-                text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.", answer: .file)
+                text: "Any node forwards to the node that stores it. A 503 names that node if it is offline.",
+                response: .file)
         )
         registry.route(
             "file", .delete, "/v1/files/{id}", role: .user, handler: file,
             .init(
-                .storedData, "Delete a file", answer: ["id": .text, "object": .text, "deleted": .boolean]))
+                .storedData, "Delete a file", response: ["id": .text, "object": .text, "deleted": .boolean]))
     }
 
     /// Chunk size for reading a file and for transferring it between nodes.
@@ -79,7 +80,7 @@ extension BatchesCapability {
     }
 
     /// Handles a query about a file stored on this node.
-    func answerOnFile(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func handleFileQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
         let id = query.id

@@ -157,7 +157,7 @@ extension FileStore {
             throw StorageError(.limit, "you have \(count) files here, which is the limit: delete some first")
         }
         let folder = partialPath(id)
-        guard mkdir(folder, 0o700) == 0 else { throw .ofFile("make", folder) }
+        guard mkdir(folder, 0o700) == 0 else { throw .fileOperation("make", folder) }
         uploads[id] = Upload(
             file: try AppendFile("\(folder)/\(Self.contentName)"), countedSubject: isCopy ? nil : owner.subject)
     }
@@ -192,7 +192,7 @@ extension FileStore {
             throw StorageError(.library, "cannot encode the file's metadata")
         }
         try withStorageError { try SecretFile.write("\(partialPath(file.id))/\(Self.metadataFileName)", Array(metadata)) }
-        guard rename(partialPath(file.id), folder) == 0 else { throw .ofFile("make", folder) }
+        guard rename(partialPath(file.id), folder) == 0 else { throw .fileOperation("make", folder) }
         uploads[file.id] = nil
         let part = FilePart(path: "\(folder)/\(Self.contentName)", bytes: file.bytes)
         entries[file.id] = Entry(file: file, parts: [part], folder: folder)

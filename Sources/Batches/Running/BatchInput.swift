@@ -211,7 +211,7 @@ struct BatchLine {
         if let route = routes.first(where: { $0.path.description == url }) { return route }
         // Files written for another service may include its host.
         let path = url.hasPrefix("https://") ? String(url.dropFirst(8).drop { $0 != "/" }) : url
-        return InferenceRoute(meantBy: path).flatMap { routes.contains($0) ? $0 : nil }
+        return InferenceRoute(correcting: path).flatMap { routes.contains($0) ? $0 : nil }
     }
 
     /// - Throws: the validation error. The caller adds the line number.
@@ -252,7 +252,7 @@ struct BatchLine {
                 error.isMissing ? "missing_required_parameter" : "invalid_value", parameter: error.field, error.message)
         }
         if route == .messages {
-            do throws(MessagesFault) { try MessagesFault.check(bytes, requiresMaxTokens: true) } catch {
+            do throws(MessagesValidationError) { try MessagesValidationError.check(bytes, requiresMaxTokens: true) } catch {
                 throw BatchFault("invalid_value", parameter: error.place, "\(error.place): \(error.reason)")
             }
         }

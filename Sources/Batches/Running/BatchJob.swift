@@ -143,7 +143,7 @@ extension NodeAPI {
             return nil
         } catch {
             // Not a failure: the lines will wait for the creator too.
-            if error.code == LineVerdict.waitingForCreatorCode { return nil }
+            if error.code == BatchLineOutcome.waitingForCreatorCode { return nil }
             return BatchFault(error.code ?? "invalid_model", parameter: "model", error.message)
         }
     }

@@ -43,7 +43,7 @@ struct BatchLane: Sendable {
     }
 
     private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async {
-        var verdict = LineVerdict.broken
+        var verdict = BatchLineOutcome.broken
         var result: (BatchRecord, [UInt8])?
         do throws(BatchFault) {
             let line = try BatchLine(work.text)
@@ -145,13 +145,13 @@ final class BatchCaller: Sendable {
             try api.checkBlocks(caller)
             call.caller = caller
         } catch {
-            if error.code == LineVerdict.waitingForCreatorCode, !hasLogged.exchange(true, ordering: .relaxed) {
+            if error.code == BatchLineOutcome.waitingForCreatorCode, !hasLogged.exchange(true, ordering: .relaxed) {
                 api.log.warning("\(job.id) waits: \(error.message)")
             }
             await error.send(sink, .openAI) { call.fields($0) }
             return try sink.response()
         }
-        await api.answer(call, InferenceWork(route: line.route))
+        await api.serve(call, InferenceWork(route: line.route))
         return try sink.response()
     }
 
@@ -261,6 +261,6 @@ extension BatchJob {
     }
 
     private func waitingError(_ message: String) -> APIError {
-        APIError(503, type: "server_error", code: LineVerdict.waitingForCreatorCode, message)
+        APIError(503, type: "server_error", code: BatchLineOutcome.waitingForCreatorCode, message)
     }
 }

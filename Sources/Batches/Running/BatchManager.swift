@@ -111,7 +111,7 @@ package final class BatchManager: Sendable {
     var isLoaded: Bool { hasLoaded.load(ordering: .relaxed) }
 
     /// Whether no batch is being processed.
-    var isQuiet: Bool { activeCount.load(ordering: .relaxed) == 0 }
+    var isIdle: Bool { activeCount.load(ordering: .relaxed) == 0 }
 
     // MARK: Batch list
 

@@ -184,7 +184,7 @@ final class BatchRun: Sendable {
     /// - Parameter result: the result as it will be written; nil if there is none yet.
     /// - Returns: whether the caller must write results until none are pending.
     func finishAttempt(
-        _ work: Work, _ verdict: LineVerdict, wasQueued: Bool, _ result: (BatchRecord, [UInt8])?, now: UInt64
+        _ work: Work, _ verdict: BatchLineOutcome, wasQueued: Bool, _ result: (BatchRecord, [UInt8])?, now: UInt64
     ) -> Bool {
         state.withLock { state in
             if wasQueued { state.limiter.leaveQueue() }
@@ -219,7 +219,7 @@ final class BatchRun: Sendable {
                 return !state.isWriting
             }
             switch verdict {
-            case .notNow:
+            case .noCapacity:
                 state.limiter.recordRejection(now: now)
                 state.ready.append(work)
             case .pause(let seconds):

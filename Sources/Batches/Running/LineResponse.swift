@@ -16,8 +16,8 @@ struct LineResponse: Sendable {
     /// Maximum size of one response. A larger one fails its line.
     static let maxBytes = 64 << 20
 
-    var verdict: LineVerdict {
-        LineVerdict(status: status, code: errorCode, retryAfterSeconds: retryAfterSeconds, isFinal: isFinal)
+    var verdict: BatchLineOutcome {
+        BatchLineOutcome(status: status, code: errorCode, retryAfterSeconds: retryAfterSeconds, isFinal: isFinal)
     }
 
     private var errorCode: String? {

@@ -41,10 +41,10 @@ struct BatchDirectory: Sendable, Equatable {
         let staging = BatchDirectory(path: "\(path).new")
         removeTree(staging.path)
         do throws(StorageError) {
-            guard mkdir(staging.path, 0o700) == 0 else { throw .ofFile("make", staging.path) }
+            guard mkdir(staging.path, 0o700) == 0 else { throw .fileOperation("make", staging.path) }
             try staging.linkInput(input)
             try write("\(staging.path)/\(manifestName)", manifest)
-            guard rename(staging.path, path) == 0 else { throw .ofFile("make", path) }
+            guard rename(staging.path, path) == 0 else { throw .fileOperation("make", path) }
         } catch {
             removeTree(staging.path)
             throw error
@@ -74,7 +74,7 @@ struct BatchDirectory: Sendable, Equatable {
             guard next <= Self.maxEpochs else { throw StorageError(.file, "\(path) has changed owner too many times") }
             if mkdir(folder(next), 0o700) == 0 { return next }
             // Another owner claimed this epoch first; take over from it.
-            guard errno == EEXIST else { throw .ofFile("make", folder(next)) }
+            guard errno == EEXIST else { throw .fileOperation("make", folder(next)) }
         }
     }
 
@@ -86,7 +86,7 @@ struct BatchDirectory: Sendable, Equatable {
         if errno == ENOENT, access(folder(epoch), F_OK) == 0 { return }
         // If the file system is briefly unavailable, the parent directory is missing too.
         let parent = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
-        guard errno == ENOENT, access(parent, F_OK) == 0 else { throw .ofFile("use", folder(epoch)) }
+        guard errno == ENOENT, access(parent, F_OK) == 0 else { throw .fileOperation("use", folder(epoch)) }
         throw StorageError(.taken, "\(path) is gone: it was deleted, or another node has it now")
     }
 

@@ -75,7 +75,7 @@ actor BatchStore {
     func inputBytes(_ id: String) throws(StorageError) -> Int {
         let path = BatchDirectory(path: path(id)).inputPath
         var status = stat()
-        guard stat(path, &status) == 0 else { throw .ofFile("read", path) }
+        guard stat(path, &status) == 0 else { throw .fileOperation("read", path) }
         return Int(status.st_size)
     }
 

@@ -58,7 +58,7 @@ package struct BatchTransfer: Sendable {
     /// The node could not read files that a different user moved in.
     private func checkOwner(of folder: String) throws(StorageError) {
         var status = stat()
-        guard stat(folder, &status) == 0 else { throw .ofFile("read", folder) }
+        guard stat(folder, &status) == 0 else { throw .fileOperation("read", folder) }
         guard status.st_uid == geteuid() else {
             throw StorageError(
                 .file, "\(folder) belongs to user \(status.st_uid): run this as that user, like the node itself")
@@ -74,12 +74,12 @@ package struct BatchTransfer: Sendable {
     private func moveItem(_ from: String, to: String, incompleteSuffix: String) throws(StorageError) {
         // If the target exists, a previous run already moved it.
         if access(to, F_OK) != 0, rename(from, to) != 0 {
-            guard errno == EXDEV else { throw .ofFile("move", from) }
+            guard errno == EXDEV else { throw .fileOperation("move", from) }
             let staging = to + incompleteSuffix
             removeTree(staging)
             do throws(StorageError) {
                 try copyFolder(from, to: staging)
-                guard rename(staging, to) == 0 else { throw .ofFile("make", to) }
+                guard rename(staging, to) == 0 else { throw .fileOperation("make", to) }
             } catch {
                 removeTree(staging)
                 throw error
@@ -91,10 +91,10 @@ package struct BatchTransfer: Sendable {
     }
 
     private func copyFolder(_ from: String, to: String) throws(StorageError) {
-        guard mkdir(to, 0o700) == 0 else { throw .ofFile("make", to) }
+        guard mkdir(to, 0o700) == 0 else { throw .fileOperation("make", to) }
         for name in DirectoryNames.all(in: from) {
             var status = stat()
-            guard lstat("\(from)/\(name)", &status) == 0 else { throw .ofFile("read", "\(from)/\(name)") }
+            guard lstat("\(from)/\(name)", &status) == 0 else { throw .fileOperation("read", "\(from)/\(name)") }
             switch status.st_mode & S_IFMT {
             case S_IFDIR: try copyFolder("\(from)/\(name)", to: "\(to)/\(name)")
             case S_IFREG: try FilePart(path: "\(from)/\(name)", bytes: Int(status.st_size)).copy(to: "\(to)/\(name)")
@@ -106,9 +106,9 @@ package struct BatchTransfer: Sendable {
 
     private func syncFolder(_ path: String) throws(StorageError) {
         let folder = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard folder >= 0 else { throw .ofFile("read", path) }
+        guard folder >= 0 else { throw .fileOperation("read", path) }
         defer { close(folder) }
         // Some file systems do not support fsync on a directory and persist names without it.
-        guard fsync(folder) == 0 || errno == EINVAL else { throw .ofFile("write", path) }
+        guard fsync(folder) == 0 || errno == EINVAL else { throw .fileOperation("write", path) }
     }
 }

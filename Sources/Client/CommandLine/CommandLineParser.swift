@@ -59,7 +59,7 @@ package struct CommandLineParser: Sendable {
             }
         }
         let known = names + Set(CommandSpecification.all.map(\.name.words[0])).subtracting(names).sorted()
-        var suggestion = NearMisses.question(word, among: known, quote: "")
+        var suggestion = Suggestions.question(word, among: known, quote: "")
         if suggestion.isEmpty { suggestion = "; allowed: \(list(names))" }
         throw UsageError(description: "unknown command \(Quoting.excerpt(word))\(suggestion)")
     }
@@ -185,7 +185,7 @@ extension CommandLineParser {
 
         private func unknownOption(_ name: String) -> UsageError {
             let names = specification.options.map(\.name) + ["--help"]
-            var suggestion = NearMisses.question(name, among: names, quote: "")
+            var suggestion = Suggestions.question(name, among: names, quote: "")
             if suggestion.isEmpty { suggestion = "; allowed: \(names.joined(separator: ", "))" }
             return failure("unknown option \(Quoting.excerpt(name))\(suggestion)")
         }

@@ -425,7 +425,7 @@ extension CommandSpecification {
             name: .emulateInference, summary: "a simulated inference server, as used by topologies",
             discussion: "Returns generated text and marks every response as simulated.",
             options: [
-                .address, .port, .readyFile, .model, .firstState, .timeToFirstToken, .tokensPerSecond, .slots, .startup,
+                .address, .port, .readyFile, .model, .initialState, .timeToFirstToken, .tokensPerSecond, .slots, .startup,
                 .failureRate, .contextTokens,
             ],
             isEmulator: true),

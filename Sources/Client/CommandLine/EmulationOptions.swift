@@ -25,11 +25,11 @@ package struct SimulatedServerOptions: Equatable, Sendable {
         self.contextTokens = contextTokens
     }
 
-    package static let timeToFirstTokenSecondsAllowed = 0.0...3600.0
-    package static let tokensPerSecondAllowed = 0.1...1_000_000.0
-    package static let slotsAllowed = 1...100_000
-    package static let startupSecondsAllowed = 0.0...86400.0
-    package static let failureRateAllowed = 0.0...1.0
+    package static let timeToFirstTokenSecondsRange = 0.0...3600.0
+    package static let tokensPerSecondRange = 0.1...1_000_000.0
+    package static let slotsRange = 1...100_000
+    package static let startupSecondsRange = 0.0...86400.0
+    package static let failureRateRange = 0.0...1.0
 }
 
 extension SimulatedServerOptions {

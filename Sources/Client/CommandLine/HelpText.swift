@@ -74,7 +74,7 @@ enum HelpText {
     /// Wraps a text that starts at column `indent`.
     private static func wrap(_ text: String, indent: Int = 0) -> String {
         text.split(separator: "\n", omittingEmptySubsequences: false)
-            .flatMap { String($0).wrapped(at: Width.ofProse - indent) }
+            .flatMap { String($0).wrapped(at: Width.prose - indent) }
             .joined(separator: "\n" + "".padded(to: indent))
     }
 

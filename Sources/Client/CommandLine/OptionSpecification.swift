@@ -374,24 +374,24 @@ extension OptionSpecification {
         isRequired: true)
     package static let model = OptionSpecification(
         name: "--model", value: .text, placeholder: "ID", summary: "the model to serve", isRequired: true)
-    package static let firstState = OptionSpecification(
+    package static let initialState = OptionSpecification(
         name: "--first-state", value: .choice(EmulatedModelState.allCases.map(\.rawValue)), placeholder: "STATE",
         summary: "the model's initial state", fallback: EmulatedModelState.running.rawValue)
     static let timeToFirstToken = OptionSpecification(
-        name: "--time-to-first-token-seconds", value: .number(SimulatedServerOptions.timeToFirstTokenSecondsAllowed),
+        name: "--time-to-first-token-seconds", value: .number(SimulatedServerOptions.timeToFirstTokenSecondsRange),
         placeholder: "SECONDS", summary: "wait before the first token", fallback: "0.2")
     package static let tokensPerSecond = OptionSpecification(
-        name: "--tokens-per-second", value: .number(SimulatedServerOptions.tokensPerSecondAllowed), placeholder: "N",
+        name: "--tokens-per-second", value: .number(SimulatedServerOptions.tokensPerSecondRange), placeholder: "N",
         summary: "speed of one request", fallback: "50")
     package static let slots = OptionSpecification(
-        name: "--slots", value: .integer(SimulatedServerOptions.slotsAllowed), placeholder: "N",
+        name: "--slots", value: .integer(SimulatedServerOptions.slotsRange), placeholder: "N",
         summary: "maximum concurrent requests",
         fallback: "8")
     static let startup = OptionSpecification(
-        name: "--startup-seconds", value: .number(SimulatedServerOptions.startupSecondsAllowed), placeholder: "SECONDS",
+        name: "--startup-seconds", value: .number(SimulatedServerOptions.startupSecondsRange), placeholder: "SECONDS",
         summary: "delay before it starts serving", fallback: "0")
     package static let failureRate = OptionSpecification(
-        name: "--failure-rate", value: .number(SimulatedServerOptions.failureRateAllowed), placeholder: "SHARE",
+        name: "--failure-rate", value: .number(SimulatedServerOptions.failureRateRange), placeholder: "SHARE",
         summary: "share of requests that fail, 0 to 1", fallback: "0")
     package static let contextTokens = OptionSpecification(
         name: "--context-tokens", value: .integer(NodeConfiguration.contextTokensRange), placeholder: "N",

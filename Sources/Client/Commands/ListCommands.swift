@@ -36,11 +36,11 @@ package enum PeersCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/topology")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let mesh = try decode(TopologyAnswer.self, body)
+        let mesh = try decode(TopologyResponse.self, body)
         Output.write(text(mesh, .output))
     }
 
-    static func text(_ mesh: TopologyAnswer, _ palette: Palette) -> String {
+    static func text(_ mesh: TopologyResponse, _ palette: Palette) -> String {
         let now = Timestamp.seconds(mesh.at) ?? Int64(wallSeconds())
         var table = Table([
             "NODE", "STATE", "LINK", "ROUND TRIP", "LAST EXCHANGE", "VERSION", "CERTIFICATE ENDS IN", "MESH",

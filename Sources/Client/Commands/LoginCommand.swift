@@ -78,7 +78,7 @@ package enum LoginCommand {
         let scopes = login.sites.map(\.scope).uniqued
         func url(_ redirect: String) -> String {
             server.authorizationURL(
-                scopes: scopes, redirect: redirect, state: state, verifier: verifier, signInAnew: invocation.flag(.force),
+                scopes: scopes, redirect: redirect, state: state, verifier: verifier, forcesLogin: invocation.flag(.force),
                 policies: policies)
         }
         let (code, redirect): (String, String)

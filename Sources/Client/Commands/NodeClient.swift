@@ -65,7 +65,7 @@ package struct NodeClient {
         if let credential { fields.append((name: "Authorization", value: "Bearer \(credential.token)")) }
         return WebRequest(
             method: method, url: node + path, fields: fields, timeoutSeconds: timeoutSeconds,
-            answerBytes: Self.maxResponseBytes)
+            maxResponseBytes: Self.maxResponseBytes)
     }
 
     /// Returns the body of a 2xx response. Throws a readable error for any other status.

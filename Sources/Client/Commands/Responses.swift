@@ -2,7 +2,7 @@ import Host
 import Routing
 
 /// The fields of a node's topology response that the commands use. As in all these response types, unknown fields are ignored.
-package struct TopologyAnswer: Decodable {
+package struct TopologyResponse: Decodable {
     struct Responder: Decodable {
         var site: String
         var node: String
@@ -50,7 +50,7 @@ package struct TopologyAnswer: Decodable {
     var links: [Link]
 }
 
-package struct CatalogAnswer: Decodable {
+package struct CatalogResponse: Decodable {
     package struct Site: Decodable {
         package var site: String
         package var node: String

@@ -8,7 +8,7 @@ package enum StatusCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
         let body = try client.get("/mesh/topology")
-        let mesh = try decode(TopologyAnswer.self, body)
+        let mesh = try decode(TopologyResponse.self, body)
         if let site = invocation.text(.withoutSite) {
             let loss = try SiteLoss(mesh, site)
             return Output.write(invocation.flag(.json) ? try encode(loss) : loss.text)
@@ -32,13 +32,14 @@ package enum StatusCommand {
         let health = response.status == 404 ? HealthResponse(nodes: []) : try decode(HealthResponse.self, response.body)
         if let findings = health.findings { return findings }
         return MeshFindings(
-            mesh: try decode(TopologyAnswer.self, client.get("/mesh/topology")),
-            catalog: try decode(CatalogAnswer.self, client.get("/mesh/catalog")), health: health
+            mesh: try decode(TopologyResponse.self, client.get("/mesh/topology")),
+            catalog: try decode(CatalogResponse.self, client.get("/mesh/catalog")), health: health
         ).all
     }
 
     /// - Parameter showsAllRows: whether to show all rows instead of one screenful.
-    static func text(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, showsAllRows: Bool = false) -> String
+    static func text(_ mesh: TopologyResponse, _ findings: [Finding], _ palette: Palette, showsAllRows: Bool = false)
+        -> String
     {
         let maxRows = showsAllRows ? Int.max : 12
         let alive = mesh.sites.flatMap(\.nodes).filter { $0.state == "alive" }.count
@@ -53,7 +54,8 @@ package enum StatusCommand {
         return out + "\n" + sites(mesh, findings, palette, maxRows) + "\n" + models(mesh, findings, palette, maxRows)
     }
 
-    private static func sites(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String {
+    private static func sites(_ mesh: TopologyResponse, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String
+    {
         var table = Table(["SITE", "NODES", "VERSION", "ROUND TRIP", "SLOTS BUSY", "WAITING"])
         let affected = Set(findings.map(\.site))
         for site in mesh.sites.movingToFront({ affected.contains($0.site) }).prefix(maxRows) {
@@ -74,7 +76,8 @@ package enum StatusCommand {
         return table.text(palette) + more(mesh.sites.count - maxRows, "meshnode peers")
     }
 
-    private static func models(_ mesh: TopologyAnswer, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String {
+    private static func models(_ mesh: TopologyResponse, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String
+    {
         let places = mesh.sites.flatMap { site in site.models.map { (site: site.site, model: $0) } }
         let byModel = Dictionary(grouping: places) { $0.model.id }.sorted { $0.key < $1.key }
         var table = Table(["MODEL", "SITES"])
@@ -106,7 +109,7 @@ struct ModelLoads: Equatable {
     var running = 0
     var waiting = 0
 
-    init(_ models: [TopologyAnswer.Model]) {
+    init(_ models: [TopologyResponse.Model]) {
         for model in models where model.state == "running" {
             slots += model.slots ?? 0
             running += model.running ?? 0
@@ -133,7 +136,7 @@ struct SiteLoss: Encodable, Equatable {
     /// Nodes that accept no inbound connections and have all their relays at this site.
     var cutOff: [String]
 
-    init(_ mesh: TopologyAnswer, _ name: String) throws(CommandFailure) {
+    init(_ mesh: TopologyResponse, _ name: String) throws(CommandFailure) {
         guard let lost = mesh.sites.first(where: { $0.site == name }) else {
             let known = mesh.sites.map(\.site).joined(separator: ", ")
             throw CommandFailure(
@@ -143,7 +146,7 @@ struct SiteLoss: Encodable, Equatable {
         requests = lost.models.reduce(0) { $0 + ($1.running ?? 0) + ($1.waiting ?? 0) }
         let others = mesh.sites.filter { $0.site != name }
         models = Set(lost.models.map(\.id)).map { id -> Model in
-            func slots(_ sites: [TopologyAnswer.Site]) -> Int {
+            func slots(_ sites: [TopologyResponse.Site]) -> Int {
                 ModelLoads(sites.flatMap(\.models).filter { $0.id == id }).slots
             }
             let remaining = others.filter { $0.models.contains { $0.id == id && $0.state == "running" } }

@@ -192,7 +192,7 @@ struct ConnectService {
             log = files.perMachinePath("log")
             truncate(log, 0)
             child = try ChildProcess.start(
-                "connect", ChildProcess.ownPath, arguments, passing: Self.variables, output: log, isDetached: true)
+                "connect", ChildProcess.executablePath, arguments, passing: Self.variables, output: log, isDetached: true)
         }
         for _ in 0..<300 {
             if (try? ConnectCommand.fetchStatus(files)) != nil { return }
@@ -228,7 +228,7 @@ struct ConnectService {
             Description=MeshNode: one local address for the federation
 
             [Service]
-            ExecStart=\(([ChildProcess.ownPath] + arguments.map { $0.replacing("$", with: "$$") }).map(quoted).joined(separator: " "))
+            ExecStart=\(([ChildProcess.executablePath] + arguments.map { $0.replacing("$", with: "$$") }).map(quoted).joined(separator: " "))
             Environment=\(environment.joined(separator: " "))
             Restart=on-failure
             RestartSec=2

@@ -64,7 +64,7 @@ struct ConnectFiles: Sendable {
     }
 
     private func read<Value: Decodable>(_ path: String) -> Value? {
-        (try? SecretFile.readOwn(path)).flatMap { JSONCoding.decode(Value.self, $0) }
+        (try? SecretFile.readOwnedByCurrentUser(path)).flatMap { JSONCoding.decode(Value.self, $0) }
     }
 
     func prepare() throws(CommandFailure) {

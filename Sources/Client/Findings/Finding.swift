@@ -79,5 +79,5 @@ extension Finding {
     /// Clock skew thresholds for a warning and for a failure. Identity assertions tolerate 30 s of skew.
     package static let (skewWarningSeconds, skewFailureSeconds) = (5.0, 30.0)
     /// Free space thresholds for the state directory, in bytes: for a warning and for a failure.
-    package static let (fewBytes, tooFewBytes): (UInt64, UInt64) = (1 << 30, 64 << 20)
+    package static let (freeSpaceWarningBytes, freeSpaceFailureBytes): (UInt64, UInt64) = (1 << 30, 64 << 20)
 }

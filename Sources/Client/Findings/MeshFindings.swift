@@ -6,15 +6,15 @@ import Routing
 
 /// The problems in a federation as one node sees them, worst first.
 package struct MeshFindings {
-    package let mesh: TopologyAnswer
-    package let catalog: CatalogAnswer
+    package let mesh: TopologyResponse
+    package let catalog: CatalogResponse
     package let health: HealthResponse
     /// The changes of each node and model, by site, node and model.
     private let history: [[String?]: [StateChange]]
     /// Seconds since 1970, by the clock of the node that was asked.
     private let now: Int64
 
-    package init(mesh: TopologyAnswer, catalog: CatalogAnswer, health: HealthResponse, history: [StateChange] = []) {
+    package init(mesh: TopologyResponse, catalog: CatalogResponse, health: HealthResponse, history: [StateChange] = []) {
         self.mesh = mesh
         self.catalog = catalog
         self.health = health
@@ -45,8 +45,8 @@ package struct MeshFindings {
     }
 
     struct Member {
-        let site: TopologyAnswer.Site
-        let node: TopologyAnswer.Node
+        let site: TopologyResponse.Site
+        let node: TopologyResponse.Node
         var name: String { "\(site.site)/\(node.node)" }
         var isReachable: Bool { node.state == "alive" || node.state == "suspect" }
     }
@@ -169,10 +169,10 @@ package struct MeshFindings {
                             "the clock of \(node.name) is \(short(ahead.magnitude)) s \(ahead < 0 ? "behind" : "ahead of") this node's",
                         advice: "correct the wrong clock: meshnode doctor"))
             }
-            if let free = node.stateFreeBytes, free < Finding.fewBytes {
+            if let free = node.stateFreeBytes, free < Finding.freeSpaceWarningBytes {
                 findings.append(
                     Finding(
-                        level: free < Finding.tooFewBytes ? .fail : .warn, name: "disk",
+                        level: free < Finding.freeSpaceFailureBytes ? .fail : .warn, name: "disk",
                         what: "\(node.name) has \(free >> 20) MiB left for its state", advice: "free disk space there"))
             }
             if let queued = node.heldEntries, queued > Self.maxQueuedEntries {
@@ -268,21 +268,21 @@ extension MeshFindings {
         }
     }
 
-    private func brokenBackend(_ model: String, at place: CatalogAnswer.Site) -> Finding {
+    private func brokenBackend(_ model: String, at place: CatalogResponse.Site) -> Finding {
         let reason = place.stateReason.map { ": \($0)" } ?? ""
         return .warn(
             "backend", "\(model) is \(place.state) at \(place.name)\(reason)", "check its server: meshnode doctor, there"
         ).about(site: place.site, node: place.node, model: model, since: since(place.site, place.node, model))
     }
 
-    private func lostModel(_ model: CatalogAnswer.Model) -> Finding {
+    private func lostModel(_ model: CatalogResponse.Model) -> Finding {
         let states = model.sites.map { "\($0.isUsable ? "draining" : $0.state) at \($0.site)" }
         return .fail(
             "model", "\(model.id) is available at no site: \(states.listed)", "requests are refused until a site recovers"
         ).about(model: model.id, since: lastLoss(model.id, model.sites), alert: .modelLost)
     }
 
-    private func lastSite(_ model: CatalogAnswer.Model, _ site: String) -> [Finding] {
+    private func lastSite(_ model: CatalogResponse.Model, _ site: String) -> [Finding] {
         let others = model.sites.filter { $0.site != site }
         guard !others.isEmpty else { return [] }
         let names = Set(others.map(\.site)).sorted().listed
@@ -292,7 +292,7 @@ extension MeshFindings {
         ]
     }
 
-    private func lastLoss(_ model: String, _ places: [CatalogAnswer.Site]) -> String? {
+    private func lastLoss(_ model: String, _ places: [CatalogResponse.Site]) -> String? {
         places.compactMap { since($0.site, $0.node, $0.isUsable ? nil : model) }.max()
     }
 
@@ -332,7 +332,7 @@ extension MeshFindings {
     }
 }
 
-extension CatalogAnswer.Site {
+extension CatalogResponse.Site {
     fileprivate var name: String { "\(site)/\(node)" }
     fileprivate var isUsable: Bool { ["running", "starting", "queued", "stopped"].contains(state) }
     fileprivate var isBroken: Bool { ["failed", "offline", "disconnected"].contains(state) }

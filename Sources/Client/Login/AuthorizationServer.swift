@@ -35,12 +35,12 @@ struct AuthorizationServer: Sendable {
 
     /// The URL that the user opens to log in.
     func authorizationURL(
-        scopes: [String], redirect: String, state: String, verifier: String, signInAnew: Bool, policies: [String] = []
+        scopes: [String], redirect: String, state: String, verifier: String, forcesLogin: Bool, policies: [String] = []
     ) -> String {
         var options = LoginOptions()
         options.offline = true
         options.requiredPolicies = policies
-        if signInAnew { options.prompt = "login" }
+        if forcesLogin { options.prompt = "login" }
         return login(scopes, redirect).authorizationURL(
             state: state, challenge: LoginChallenge.challenge(verifier), options: options)
     }

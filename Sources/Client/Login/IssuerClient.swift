@@ -70,7 +70,7 @@ struct IssuerClient {
             let url = try perform { () async throws(GlobusError) in
                 try login.authorizationURL(
                     scopes: issuer.scopes, redirect: redirect, state: state, challenge: LoginChallenge.challenge(verifier),
-                    signInAnew: isForced)
+                    forcesLogin: isForced)
             }
             LoginCommand.show(url, invocation)
         }

@@ -43,7 +43,7 @@ struct TokenStore: Sendable {
     func read() throws(CommandFailure) -> StoredLogins {
         var status = stat()
         if lstat(path, &status) != 0, errno == ENOENT || errno == ENOTDIR { return StoredLogins() }
-        let bytes = try orFail { try SecretFile.readOwn(path) }
+        let bytes = try orFail { try SecretFile.readOwnedByCurrentUser(path) }
         struct Head: Decodable { var version: Int }
         if let head = JSONCoding.decode(Head.self, bytes), head.version > StoredLogins.currentVersion {
             throw CommandFailure(exitCode: 1, message: "\(path) was written by a newer meshnode than this one")

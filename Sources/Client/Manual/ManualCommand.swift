@@ -16,7 +16,7 @@ package enum ManualCommand {
         }
         guard let name else { return Output.write(ManualPage.overview.text) }
         guard let command = CommandSpecification.all.first(where: { $0.name.rawValue == name }) else {
-            let suggestion = NearMisses.question(name, among: CommandName.allCases.map(\.rawValue), quote: "")
+            let suggestion = Suggestions.question(name, among: CommandName.allCases.map(\.rawValue), quote: "")
             throw CommandFailure(exitCode: 2, message: "manual: there is no command \(Quoting.excerpt(name))\(suggestion)")
         }
         Output.write(ManualPage.page(command).text)

@@ -191,7 +191,7 @@ struct ClientKey {
 
     private func read() throws(CommandFailure) -> [UInt8] {
         guard FileText.exists(path) else { return [] }
-        return try orFail { try SecretFile.readOwn(path) }
+        return try orFail { try SecretFile.readOwnedByCurrentUser(path) }
     }
 
     /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.

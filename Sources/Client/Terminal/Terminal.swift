@@ -66,7 +66,7 @@ package enum Width {
     private static let limit = Locked<Int?>(nil)
 
     /// The width of human-readable prose, regardless of the output device.
-    package static let ofProse = 100
+    package static let prose = 100
 
     /// The width limit. Nil means one line per row, however long, as programs reading a pipe expect.
     package static var columns: Int? { limit.withLock { $0 } }

@@ -53,7 +53,7 @@ package final class ConfigurationFields {
         for (order, member) in members.filter({ !names.contains($0.key) }).enumerated() {
             // Errors past the limit are only counted, so skip suggestions for a hostile file's thousands of keys.
             let isReported = order < ConfigurationErrors.maxReportedErrors
-            var suggestion = isReported ? NearMisses.question(member.key, among: known) : ""
+            var suggestion = isReported ? Suggestions.question(member.key, among: known) : ""
             if suggestion.isEmpty { suggestion = "; allowed: \(known.joined(separator: ", "))" }
             cursor.decoding.record(
                 "unknown key\(suggestion)", field: cursor.path.key(member.key).description, at: member.keyPosition)
@@ -133,7 +133,7 @@ package final class UniqueNames {
 }
 
 /// Suggests corrections for an unknown word.
-package enum NearMisses {
+package enum Suggestions {
     /// Longer words are not compared, which bounds the cost.
     static let maxComparedScalars = 64
 

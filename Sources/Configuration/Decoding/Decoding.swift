@@ -169,7 +169,7 @@ package enum ConfigurationFile {
 
     /// Why a path cannot be a node's state directory; nil if it can, or does not exist yet.
     static func problem(withDirectory path: String) -> String? {
-        if let problem = StateDirectory.obstacle(path) { return problem }
+        if let problem = StateDirectory.problem(path) { return problem }
         var status = stat()
         guard stat(path, &status) == 0 else { return errno == ENOENT ? nil : text(of: errno) }
         guard status.st_mode & S_IFMT == S_IFDIR else { return text(of: ENOTDIR) }

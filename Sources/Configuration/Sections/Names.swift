@@ -62,13 +62,13 @@ extension Names {
     package static func normalized(_ text: String) -> String { isUUID(text) ? text.lowercased() : text }
 
     package static func isPlain(_ text: String) -> Bool {
-        text.utf8.count <= AccessRule.entryBytesAllowed && text.utf8.allSatisfy { $0 >= 32 && $0 != 127 }
+        text.utf8.count <= AccessRule.maxEntryBytes && text.utf8.allSatisfy { $0 >= 32 && $0 != 127 }
     }
 }
 
 extension ConfigurationCursor {
     package func group() -> String {
-        Names.normalized(string(length: 1...AccessRule.entryBytesAllowed, allowed: Names.groupForms, where: Names.isGroup))
+        Names.normalized(string(length: 1...AccessRule.maxEntryBytes, allowed: Names.groupForms, where: Names.isGroup))
     }
 
     package func identityProvider() -> String {
@@ -81,7 +81,7 @@ extension ConfigurationCursor {
     }
 
     func assurance() -> String {
-        string(length: 1...AccessRule.entryBytesAllowed, allowed: "a URL such as https://refeds.org/assurance/IAP/medium") {
+        string(length: 1...AccessRule.maxEntryBytes, allowed: "a URL such as https://refeds.org/assurance/IAP/medium") {
             $0.hasPrefix("https://") && Names.isVisible($0)
         }
     }

@@ -67,7 +67,7 @@ extension OutboundConfiguration {
 
 /// The HTTP CONNECT proxy for outbound connections.
 package struct ProxyConfiguration: Equatable, Sendable {
-    package static let noProxyAllowed = 256
+    package static let maxNoProxyEntries = 256
 
     /// `http://host:port`.
     package var url: String
@@ -123,7 +123,7 @@ extension ProxyConfiguration: ConfigurationSection {
         table.text("url", &url) { $0.webAddress(schemes: ["http"], allowsPath: false) }
         table.file("userFile", &userFile)
         table.file("passwordFile", &passwordFile)
-        table.list("noProxy", &noProxy, atMost: Self.noProxyAllowed) { item in
+        table.list("noProxy", &noProxy, atMost: Self.maxNoProxyEntries) { item in
             item.string(
                 length: 1...253, allowed: "a host, a domain such as .lab.gov, or a block such as 10.0.0.0/8",
                 where: { HTTPProxy.Bypass($0) != nil })
@@ -169,13 +169,13 @@ extension LinkConfiguration {
             link.users.visitUsers(table)
         }
         Self.visitModels("takes", &link.takes, table)
-        table.list("vouches", &link.vouches, atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
+        table.list("vouches", &link.vouches, atMost: Vouching.maxDomains) { $0.domainOrAny() }
         table.text("caFile", &caFile) { $0.uncheckedFile() }
         table.written(if: true).list("gateways", &gateways, atMost: 16) { $0.hostAndPort() }
     }
 
     private static func visitModels(_ key: String, _ models: inout [String], _ table: SettingsTable) {
-        table.list(key, &models, atMost: LinkedFederation.modelsAllowed, unique: true) {
+        table.list(key, &models, atMost: LinkedFederation.maxModels, unique: true) {
             $0.holds(LinkedFederation.any) ? LinkedFederation.any : $0.modelName()
         }
     }

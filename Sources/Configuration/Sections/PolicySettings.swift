@@ -40,13 +40,13 @@ extension AccessConfiguration: ConfigurationSection {
             table.section("user", &roles.user)
         }
         table.written(if: !vouching.isEmpty).object("vouching") { table in
-            let sites = table.keys(vouching.keys.sorted(), atMost: Vouching.sitesAllowed, "sites") {
+            let sites = table.keys(vouching.keys.sorted(), atMost: Vouching.maxSites, "sites") {
                 Names.isLabel($0)
                     ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: a site's name (a-z, 0-9, and - inside)"
             }
             // An empty list is allowed: that site may then vouch for no user.
             for site in sites {
-                table.written(if: true).list(site, &vouching[site, default: []], atMost: Vouching.domainsAllowed) {
+                table.written(if: true).list(site, &vouching[site, default: []], atMost: Vouching.maxDomains) {
                     $0.domainOrAny()
                 }
             }
@@ -74,17 +74,17 @@ extension AccessRule: ConfigurationSection {
 
     /// The users that a rule applies to. Data, project and quota rules have these fields next to their own; none set means everyone.
     package mutating func visitUsers(_ table: SettingsTable, withPolicies: Bool = false) {
-        table.list("domains", &domains, atMost: Self.entriesAllowed) { $0.domain() }
-        table.list("identityProviders", &identityProviders, atMost: Self.entriesAllowed) { $0.identityProvider() }
-        table.list("groups", &groups, atMost: Self.entriesAllowed) { $0.group() }
+        table.list("domains", &domains, atMost: Self.maxEntries) { $0.domain() }
+        table.list("identityProviders", &identityProviders, atMost: Self.maxEntries) { $0.identityProvider() }
+        table.list("groups", &groups, atMost: Self.maxEntries) { $0.group() }
         if withPolicies {
             var (globus, assurance) = (policies.filter(Names.isUUID), policies.filter { !Names.isUUID($0) })
-            table.list("policies", &globus, atMost: Self.entriesAllowed) { $0.uuid() }
-            table.list("assurance", &assurance, atMost: Self.entriesAllowed) { $0.assurance() }
+            table.list("policies", &globus, atMost: Self.maxEntries) { $0.uuid() }
+            table.list("assurance", &assurance, atMost: Self.maxEntries) { $0.assurance() }
             policies = globus + assurance
         }
-        table.list("users", &users, atMost: Self.entriesAllowed) {
-            $0.string(length: 1...Self.entryBytesAllowed, allowed: "a user name or subject", where: Names.isVisible)
+        table.list("users", &users, atMost: Self.maxEntries) {
+            $0.string(length: 1...Self.maxEntryBytes, allowed: "a user name or subject", where: Names.isVisible)
         }
     }
 }
@@ -108,7 +108,7 @@ extension Project {
                 if isName(name) { return nil }
                 return
                     "has the invalid name \(Quoting.excerpt(name)); allowed: a name such as climate-2026 (letters, digits, and -_. "
-                    + "inside), 1 to \(nameBytesAllowed) bytes"
+                    + "inside), 1 to \(maxNameBytes) bytes"
             }
             projects = names.map { name in
                 var project = projects.first { $0.name == name } ?? Project(name: name, members: AccessRule())
@@ -134,13 +134,13 @@ extension DataPolicy: ConfigurationSection {
 
     package mutating func visit(_ table: SettingsTable) {
         table.written(if: !classes.isEmpty).object("classes") { visitClasses($0) }
-        table.objects("residency", &residency, initial: Residency(users: AccessRule(), sites: []), atMost: Self.rulesAllowed)
-        { rule, table in
+        table.objects("residency", &residency, initial: Residency(users: AccessRule(), sites: []), atMost: Self.maxRules) {
+            rule, table in
             rule.users.visitUsers(table)
-            table.list("sites", &rule.sites, atLeast: 1, atMost: Vouching.sitesAllowed, unique: true) { $0.siteName() }
+            table.list("sites", &rule.sites, atLeast: 1, atMost: Vouching.maxSites, unique: true) { $0.siteName() }
         }
         let known = classes.map(\.name)
-        table.objects("assumed", &assumed, initial: Assumed(users: AccessRule(), dataClass: ""), atMost: Self.rulesAllowed) {
+        table.objects("assumed", &assumed, initial: Assumed(users: AccessRule(), dataClass: ""), atMost: Self.maxRules) {
             rule, table in
             table.order(last: ["class"])
             table.text("class", &rule.dataClass) { $0.label() }

@@ -73,12 +73,12 @@ final class InferenceHandler: HTTPHandler {
     }
 
     /// Responds with 503 while the model starts. Unlike vLLM's empty body, this one reports the state.
-    func health(_ exchange: HTTPExchange, _ state: SimulatedServerSettings.FirstState) async {
+    func health(_ exchange: HTTPExchange, _ state: SimulatedServerSettings.InitialState) async {
         let isStarting = state == .starting || state == .queued
         await json(exchange, isStarting ? 503 : 200, "{\"status\":\"\(state.rawValue)\",\"simulated\":true}")
     }
 
-    func models(_ exchange: HTTPExchange, _ server: InferenceServer, _ state: SimulatedServerSettings.FirstState) async {
+    func models(_ exchange: HTTPExchange, _ server: InferenceServer, _ state: SimulatedServerSettings.InitialState) async {
         if state == .starting || state == .queued {
             return await refuse(exchange, .unavailable("model is \(state.rawValue)"))
         }
@@ -92,7 +92,7 @@ final class InferenceHandler: HTTPHandler {
     /// Handles one completion or embedding request.
     func infer(
         _ kind: InferenceRequest.Kind, _ exchange: HTTPExchange, _ server: InferenceServer,
-        _ state: SimulatedServerSettings.FirstState
+        _ state: SimulatedServerSettings.InitialState
     ) async {
         guard state == .running else {
             let isStarting = state == .starting || state == .queued

@@ -22,12 +22,12 @@ final class InferenceServer {
     }
 
     /// What the model is doing now.
-    func state(now: UInt64) -> SimulatedServerSettings.FirstState {
+    func state(now: UInt64) -> SimulatedServerSettings.InitialState {
         let startup = UInt64(settings.startupSeconds * 1e9)
-        switch settings.firstState {
+        switch settings.initialState {
         case .running: return now &- startedAt >= startup ? .running : .starting
-        case .starting, .queued: return startup > 0 && now &- startedAt >= startup ? .running : settings.firstState
-        default: return settings.firstState
+        case .starting, .queued: return startup > 0 && now &- startedAt >= startup ? .running : settings.initialState
+        default: return settings.initialState
         }
     }
 

@@ -59,7 +59,7 @@ public struct SimulatedServerHandle: Sendable {
 /// How a simulated inference server behaves.
 public struct SimulatedServerSettings: Sendable, Equatable {
     /// The model's initial state, named as in the catalog.
-    public enum FirstState: String, Sendable, CaseIterable {
+    public enum InitialState: String, Sendable, CaseIterable {
         /// Serves requests once `startupSeconds` have passed.
         case running
         /// `/health` returns 503 until `startupSeconds` have passed, or forever if that is 0.
@@ -82,7 +82,7 @@ public struct SimulatedServerSettings: Sendable, Equatable {
     public var port: UInt16 = 0
     /// The only model that the server serves.
     public var model: String
-    public var firstState = FirstState.running
+    public var initialState = InitialState.running
     /// Time from acquiring a slot to the first token.
     public var timeToFirstTokenSeconds = 0.2
     /// The generation rate of one request after its first token.

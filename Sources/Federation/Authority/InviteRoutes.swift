@@ -8,19 +8,19 @@ extension FederationCapability {
         registry.route(
             "invites", .get, "/mesh/federation/invites", role: .operate, handler: listInvites,
             .init(
-                .federation, "List open invitations", answer: ["invites": [.openInvitation]]))
+                .federation, "List open invitations", response: ["invites": [.openInvitation]]))
         registry.route(
             "invites", .post, "/mesh/federation/invites", role: .operate, handler: inviteSite,
             .init(
                 .federation, "Invite a site", text: "The invitation's token is returned in this response only.",
                 body: .init(schema: .invitation, example: #"{"site":"site-c","nodes":2,"domains":["example.org"]}"#),
-                answer: [
+                response: [
                     "token": .text, "site": .text, "nodes": .integer, "domains": [.text], "expiresAt": .time,
                     "address": .text,
                 ], status: 201))
         registry.route(
             "invite", .delete, "/mesh/federation/invites/{id}", role: .operate, handler: withdrawInvite,
-            .init(.federation, "Withdraw an invitation", answer: .openInvitation))
+            .init(.federation, "Withdraw an invitation", response: .openInvitation))
     }
 
     /// `POST /mesh/federation/invites`: invites a site. The token is returned only in this response.

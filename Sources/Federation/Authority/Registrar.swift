@@ -208,7 +208,7 @@ final class Registrar: Enrolment {
         let others = mesh().nodes.filter { $0.state == .alive && $0.identity?.via == nil }.compactMap { node in
             node.identity.flatMap { HostAndPort(meshURL: $0.mesh)?.description }
         }
-        return Array(([address] + others.filter { $0 != address }).prefix(JoinResponse.seedsAllowed / 2))
+        return Array(([address] + others.filter { $0 != address }).prefix(JoinResponse.maxSeeds / 2))
     }
 
     // MARK: Checks and certificates
@@ -313,7 +313,7 @@ final class Registrar: Enrolment {
         var remainingBytes = JoinResponse.maximumBytes / 2
         var chosen: [String] = []
         for entry in first + rest {
-            guard entry.token.count + 4 <= remainingBytes, chosen.count < JoinResponse.statementsAllowed else { break }
+            guard entry.token.count + 4 <= remainingBytes, chosen.count < JoinResponse.maxStatements else { break }
             remainingBytes -= entry.token.count + 4
             chosen.append(String(decoding: entry.token, as: UTF8.self))
         }

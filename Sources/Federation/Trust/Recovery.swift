@@ -74,7 +74,7 @@ package struct Recovery: Sendable {
                     keyID: Digest.hex(identity.certificate.thumbprint))
                 let response = try await context.pool.request(
                     Upstream(target: address, tls: try .enrolment(), dialPath: dialPath(address.host)), method: "POST",
-                    target: EnrolmentRoutes.recoveryPath.description, body: token, limit: EnrolmentRoutes.answerBytes,
+                    target: EnrolmentRoutes.recoveryPath.description, body: token, limit: EnrolmentRoutes.maxResponseBytes,
                     deadline: context.loop.now &+ 10_000_000_000)
                 if response.status == 200, let decoded = JSONCoding.decode(Response.self, response.body) {
                     return .success(decoded)
@@ -91,10 +91,10 @@ package struct Recovery: Sendable {
     }
 
     /// Handles another node's message.
-    package func answer(_ token: [UInt8], _ trustService: TrustService) async -> EnrolmentResponse {
+    package func handle(_ token: [UInt8], _ trustService: TrustService) async -> EnrolmentResponse {
         guard let parsed = try? JWS.parse(token, maxBytes: EnrolmentRoutes.bodyBytes), parsed.type == Self.messageType,
             let message = JSONCoding.decode(Message.self, parsed.payload),
-            let chain = try? EncodedCertificates.decode(message.certificates, atMost: JoinResponse.certificatesAllowed),
+            let chain = try? EncodedCertificates.decode(message.certificates, atMost: JoinResponse.maxCertificates),
             let leaf = chain.first, (try? JWS.verify(parsed, certificate: leaf)) != nil
         else { return .refusal(400, "bad_request", "the message is not signed by its certificate's key") }
         let (ledger, now) = (trustService.ledger, PeerGate.now)

@@ -173,7 +173,7 @@ extension TrustService {
                 }
                 if let bundle = response.bundle { _ = await importStatements([Array(bundle.utf8)], from: nil) }
                 try adopt(
-                    try EncodedCertificates.decode(response.certificates ?? [], atMost: JoinResponse.certificatesAllowed),
+                    try EncodedCertificates.decode(response.certificates ?? [], atMost: JoinResponse.maxCertificates),
                     key)
                 return "\(address)"
             } catch { reasons.append("\(error)") }

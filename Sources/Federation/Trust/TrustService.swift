@@ -151,7 +151,7 @@ package actor TrustService {
 
     /// Why this node was revoked; nil if it was not.
     nonisolated var ownRevocation: String? {
-        guard let refusal = trust.ownRefusal, case .revoked = refusal else { return nil }
+        guard let refusal = trust.localCertificateError, case .revoked = refusal else { return nil }
         return "\(refusal)"
     }
 

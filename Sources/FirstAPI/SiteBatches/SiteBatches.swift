@@ -309,7 +309,7 @@ extension SiteBatches {
             guard let known = batch.secretDigest, constantTimeEqual(Digest.sha256(token), known) else { return .wrongToken }
             if !batch.state.isFinal, let reason = refusal(batch) {
                 await end(id, .failed, failure: reason)
-                task(of: id)?.giveUp()
+                task(of: id)?.abandon()
                 return .stop
             }
             if report["ended"]?.truth == true { task(of: id)?.ending() }
@@ -337,7 +337,7 @@ extension SiteBatches {
                     + "cannot end it: ask the site's operators.")
         }
         await end(batch.id, .cancelled)
-        task(of: batch.id)?.giveUp()
+        task(of: batch.id)?.abandon()
         do throws(StorageError) {
             return try await store.find(batch.id) ?? batch
         } catch { throw unavailable(error) }

@@ -6,7 +6,7 @@ public struct ComputeStatistics: Sendable, Equatable {
     public var counters = ComputeCounters()
     /// Requests of any kind in the current rate limit window, and the number allowed.
     public var windowUsed = 0
-    public var windowAllowed = 0
+    public var windowLimit = 0
 
 }
 

@@ -30,7 +30,7 @@ public struct ClaimRules: Sendable, Equatable {
     static let maxAssuranceValues = 32
 
     /// Whether Globus uses this domain for its own users and service accounts.
-    public static func isOfGlobus(domain: String) -> Bool {
+    public static func isGlobusDomain(domain: String) -> Bool {
         domain == "globusid.org" || domain == "globus.org" || domain.hasSuffix(".globus.org")
     }
 
@@ -108,7 +108,7 @@ public struct ClaimRules: Sendable, Equatable {
             isVisibleASCII(domain, atMost: 253)
         else { return .failure(GlobusRefusal(.identity, "\(issuer) sent a user name that is not of the form NAME@DOMAIN")) }
         // A domain without a dot could be confused with a site, as in the name of that site's static token.
-        let isUnreserved = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isOfGlobus(domain: domain)
+        let isUnreserved = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isGlobusDomain(domain: domain)
         guard domains.contains("*") && isUnreserved || domain != "*" && domains.contains(domain) else {
             return .failure(GlobusRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
         }

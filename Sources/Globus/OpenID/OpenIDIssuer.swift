@@ -9,7 +9,7 @@ public struct OpenIDIssuer: Sendable {
         /// The node's confidential client; without it there is no introspection.
         public var client: GlobusClient?
         /// Whether the userinfo endpoint is also queried for JWTs.
-        public var asksUserinfo = false
+        public var queriesUserinfo = false
         /// How long keys and results are cached, normally and at most during an outage, in seconds.
         public var cacheSeconds: UInt64 = 300
         public var staleSeconds: UInt64 = 3600
@@ -98,7 +98,7 @@ private struct TokenCheck: Sendable {
                 GlobusRefusal(.inactive, "the token is not signed with a key and algorithm that \(service.issuer) publishes")
             )
         }
-        guard settings.asksUserinfo else { return settings.rules.identity(token.claims, userinfo: nil) }
+        guard settings.queriesUserinfo else { return settings.rules.identity(token.claims, userinfo: nil) }
         return try await identity(token.claims, withUserinfoFor: text)
     }
 

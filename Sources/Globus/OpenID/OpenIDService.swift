@@ -94,7 +94,7 @@ struct OpenIDService: Sendable {
         let request = WebRequest(
             method: body == nil ? "GET" : "POST", url: url,
             fields: (fields + [("Accept", "application/json")]).map { (name: $0.0, value: $0.1) }, body: body,
-            timeoutSeconds: AuthService.timeoutSeconds, answerBytes: AuthService.maxResponseBytes)
+            timeoutSeconds: AuthService.timeoutSeconds, maxResponseBytes: AuthService.maxResponseBytes)
         let response: WebResponse
         do throws(WebError) { response = try await web.send(request) } catch { throw GlobusError(error, issuer) }
         guard (200..<300).contains(response.status) else { throw GlobusError(response, issuer) }
@@ -194,7 +194,7 @@ public struct OpenIDLogin: Sendable {
     public var offersDeviceCode: Bool { metadata.has(.device) }
 
     public func authorizationURL(
-        scopes: [String], redirect: String, state: String, challenge: String, signInAnew: Bool = false
+        scopes: [String], redirect: String, state: String, challenge: String, forcesLogin: Bool = false
     ) throws(GlobusError) -> String {
         // The ID token is not used, but some providers demand a nonce.
         var query = [
@@ -202,7 +202,7 @@ public struct OpenIDLogin: Sendable {
             ("scope", scopes.joined(separator: " ")), ("state", state), ("nonce", Random.token()),
             ("code_challenge", challenge), ("code_challenge_method", "S256"),
         ]
-        if signInAnew { query.append(("prompt", "login")) }
+        if forcesLogin { query.append(("prompt", "login")) }
         let url = try metadata.url(.authorization)
         return url + (url.contains("?") ? "&" : "?") + FormBody.encode(query)
     }

@@ -70,7 +70,7 @@ public struct Counters: Sendable, Equatable {
     /// Tokens identical to one already held, which are not verified again.
     public var recordsKnown: UInt64 = 0
     /// Tokens passed to the authority for verification.
-    public var recordsOpened: UInt64 = 0
+    public var recordsVerified: UInt64 = 0
     public var recordsSent: UInt64 = 0
     /// Bytes of all requests and replies, including their HTTP headers.
     public var bytesSent: UInt64 = 0
@@ -78,9 +78,9 @@ public struct Counters: Sendable, Equatable {
     /// Exchanges not started because the budget or the per-tick limit was exhausted.
     public var exchangesDeferred: UInt64 = 0
     /// Replies reduced to an acknowledgement, or dropped, because the budget was exhausted.
-    public var repliesCut: UInt64 = 0
+    public var repliesTruncated: UInt64 = 0
     /// Deltas truncated before all requested records were included.
-    public var deltasCut: UInt64 = 0
+    public var deltasTruncated: UInt64 = 0
     /// Requests rejected because the peer exceeded its rate limit or sent an invalid message.
     public var requestsRefused: UInt64 = 0
     public var peersGreylisted: UInt64 = 0

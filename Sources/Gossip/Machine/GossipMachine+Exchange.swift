@@ -359,7 +359,7 @@ extension GossipMachine {
                 guard isFirst || (bytes <= allowance && delta.items.count < settings.deltaRecords) else {
                     // If nothing fits, an immediate retry is pointless.
                     delta.hasMore = !delta.items.isEmpty
-                    counters.deltasCut += 1
+                    counters.deltasTruncated += 1
                     return delta
                 }
                 delta.items.append(

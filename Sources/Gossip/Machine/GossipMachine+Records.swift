@@ -125,7 +125,7 @@ extension GossipMachine {
         // Each kind has a fixed share, so that acceptance does not depend on arrival order.
         let maxBytes = min(settings.maximumRecordBytes, settings.bytesPerOrigin / RecordKind.allCases.count)
         guard token.count <= maxBytes else { throw .oversized }
-        counters.recordsOpened += 1
+        counters.recordsVerified += 1
         let signed = try authority.openShared(token, identity: identity)
         guard signed.record.federation == federation else { throw .foreignFederation }
         guard signed.record.origin.isValid, (1...DigestEntry.maximumGeneration).contains(signed.record.version.generation),

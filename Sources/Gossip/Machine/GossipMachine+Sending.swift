@@ -65,7 +65,7 @@ extension GossipMachine {
             let isWithinShare =
                 candidate.body == .ack || reputations[peer.digestHash]?.admitReply(bytes, settings, now: now) ?? true
             guard isWithinShare, budget.take(bytes, candidate.body.urgency, settings) else {
-                counters.repliesCut += 1
+                counters.repliesTruncated += 1
                 continue
             }
             counters.bytesSent += UInt64(bytes)
@@ -135,7 +135,7 @@ extension GossipMachine {
     }
 
     /// Penalises a peer that sent an undecodable message.
-    public mutating func onGarbage(from peer: NodeID, now: Instant, wallSeconds: UInt64) -> [Directive] {
+    public mutating func onUndecodableMessage(from peer: NodeID, now: Instant, wallSeconds: UInt64) -> [Directive] {
         begin(now, wallSeconds)
         counters.requestsRefused += 1
         penalise(peer, RecordRefusal.malformed.penalty)

@@ -20,8 +20,8 @@ public struct AccessRule: Sendable, Hashable {
     public internal(set) var isUnderstood = true
 
     /// Maximum entries per list, and bytes per entry, in a peer's rule.
-    public static let entriesAllowed = 64
-    public static let entryBytesAllowed = 256
+    public static let maxEntries = 64
+    public static let maxEntryBytes = 256
 
     public init(
         domains: [String] = [], identityProviders: [String] = [], groups: [String] = [], policies: [String] = [],
@@ -47,7 +47,7 @@ public struct NamedRule: Codable, Sendable, Hashable {
     /// Maximum rules on one model: the federation's, the site's, its own, and one spare for future use.
     public static let allowed = 4
     /// Maximum bytes of a name: enough for the longest model name, a site and the connecting words.
-    public static let nameBytesAllowed = 512
+    public static let maxNameBytes = 512
 
     public init(name: String, rule: AccessRule) {
         self.name = name
@@ -171,12 +171,12 @@ extension AccessRule: Codable {
 
     /// Decodes a peer's rule. Missing lists are empty. An unknown field makes the rule admit nobody.
     ///
-    /// - Throws: if a list exceeds `entriesAllowed` or an entry exceeds `entryBytesAllowed`.
+    /// - Throws: if a list exceeds `maxEntries` or an entry exceeds `maxEntryBytes`.
     public init(from decoder: any Decoder) throws {
         let container = try decoder.container(keyedBy: Key.self)
         func list(_ name: String) throws -> [String] {
             let entries = try container.decodeIfPresent([String].self, forKey: Key(stringValue: name)) ?? []
-            guard entries.count <= Self.entriesAllowed, entries.allSatisfy({ $0.utf8.count <= Self.entryBytesAllowed })
+            guard entries.count <= Self.maxEntries, entries.allSatisfy({ $0.utf8.count <= Self.maxEntryBytes })
             else {
                 throw DecodingError.dataCorrupted(
                     DecodingError.Context(codingPath: container.codingPath, debugDescription: "an access rule is too long"))
@@ -214,7 +214,7 @@ public struct Project: Sendable, Hashable {
 
     /// Maximum projects per site, and bytes of a name.
     public static let allowed = 256
-    public static let nameBytesAllowed = 64
+    public static let maxNameBytes = 64
 
     public init(name: String, members: AccessRule, isDefault: Bool = false) {
         self.name = name
@@ -230,7 +230,7 @@ public struct Project: Sendable, Hashable {
             (UInt8(ascii: "a")...UInt8(ascii: "z")).contains(byte | 0x20)
                 || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
         }
-        guard (1...nameBytesAllowed).contains(bytes.count), let first = bytes.first, let last = bytes.last else {
+        guard (1...maxNameBytes).contains(bytes.count), let first = bytes.first, let last = bytes.last else {
             return false
         }
         return isLetterOrDigit(first) && isLetterOrDigit(last)

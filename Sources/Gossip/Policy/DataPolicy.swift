@@ -29,7 +29,7 @@ public struct DataPolicy: Sendable, Hashable {
     public var assumed: [Assumed]
 
     /// Maximum rules of each kind per site.
-    public static let rulesAllowed = 64
+    public static let maxRules = 64
 
     public init(classes: [DataClass] = [], residency: [Residency] = [], assumed: [Assumed] = []) {
         self.classes = classes
@@ -138,7 +138,7 @@ public struct DataClass: Sendable, Hashable {
     /// Maximum classes per site, classes per request, and bytes of a name.
     public static let allowed = 64
     public static let perRequest = 8
-    public static let nameBytesAllowed = 63
+    public static let maxNameBytes = 63
 
     public init(name: String, paths: Set<DataPath>, description: String? = nil) {
         self.name = name
@@ -176,13 +176,13 @@ public struct DataRestrictions: Sendable, Hashable {
     /// - Parameters:
     ///   - site: the variant's site.
     ///   - isAway: whether the data must leave its own site to reach the variant.
-    public func refusal(by variant: Variant, at site: String, isAway: Bool) -> DataRefusal? {
+    public func refusal(by variant: Variant, at site: String, isRemote: Bool) -> DataRefusal? {
         if let sites, !sites.contains(site) { return .residency(sites.sorted()) }
         guard let paths else { return nil }
         if let missing = classes.first(where: { !variant.dataClasses.contains($0) }) { return .classNotAccepted(missing) }
         guard let path = variant.path else { return .pathUnknown(classes) }
         if !paths.contains(path) { return .path(path, classes) }
-        return isAway && !paths.contains(.peer) ? .path(.peer, classes) : nil
+        return isRemote && !paths.contains(.peer) ? .path(.peer, classes) : nil
     }
 }
 

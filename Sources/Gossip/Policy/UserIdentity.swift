@@ -109,8 +109,8 @@ public struct Vouching: Sendable, Hashable {
     /// The domain of service accounts.
     public static let serviceAccountDomain = "clients.auth.globus.org"
     /// Maximum domains that a serving site may list per entry site, and maximum sites that it may list.
-    public static let domainsAllowed = 256
-    public static let sitesAllowed = 256
+    public static let maxDomains = 256
+    public static let maxSites = 256
 
     public init(site: String, isOwn: Bool = false, admitted: [String]?, narrowed: [String]? = nil) {
         self.site = site

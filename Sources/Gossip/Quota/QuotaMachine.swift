@@ -143,7 +143,7 @@ extension QuotaMachine {
         _ ticket: UInt64, for amount: Int, of key: QuotaKey, limit: Int, deadline: Instant, wall: UInt64
     ) -> [QuotaDirective] {
         guard waitingCount < settings.maxWaiting, key.isSendable else {
-            return [.answer(ticket: ticket, .refused(status(of: key, limit: limit, wall: wall)))]
+            return [.decide(ticket: ticket, .refused(status(of: key, limit: limit, wall: wall)))]
         }
         let isFirst = queues[key] == nil
         queues[key, default: []].append(
@@ -211,7 +211,7 @@ extension QuotaMachine {
         while served < queue.count {
             let first = queue[served]
             if let decision = take(first.amount, of: key, limit: first.limit, wall: wall) {
-                directives.append(.answer(ticket: first.ticket, decision))
+                directives.append(.decide(ticket: first.ticket, decision))
                 served += 1
             } else if !hasRequested {
                 hasRequested = true
@@ -235,7 +235,7 @@ extension QuotaMachine {
             guard remaining.count < queue.count else { continue }
             for expired in queue where expired.deadline <= self.now {
                 directives.append(
-                    .answer(ticket: expired.ticket, .refused(status(of: key, limit: expired.limit, wall: wall))))
+                    .decide(ticket: expired.ticket, .refused(status(of: key, limit: expired.limit, wall: wall))))
             }
             waitingCount -= queue.count - remaining.count
             queues[key] = remaining.isEmpty ? nil : remaining

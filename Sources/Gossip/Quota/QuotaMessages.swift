@@ -59,5 +59,5 @@ public enum QuotaDirective: Sendable, Equatable {
     /// Send the request, then call exactly one of `onReply` with the reply and `onFailure` after any error.
     case ask(NodeID, QuotaLoanRequest)
     /// Deliver the result to the caller that waits with this ticket.
-    case answer(ticket: UInt64, QuotaDecision)
+    case decide(ticket: UInt64, QuotaDecision)
 }

@@ -1,9 +1,9 @@
 /// A site's offer to start a model that is not running. A start consumes the site's node-hours, so the site makes the final decision.
 public struct StartOffer: Codable, Sendable, Equatable {
     public static let any = "*"
-    public static let sitesAllowed = 64
+    public static let maxSites = 64
     static let maxSiteBytes = 190
-    public static let secondsAllowed = 0.0...604_800.0
+    public static let secondsRange = 0.0...604_800.0
     /// The assumed startup time in seconds if none is known.
     public static let defaultSeconds = 600.0
 
@@ -41,8 +41,8 @@ public struct StartOffer: Codable, Sendable, Equatable {
         seconds = try container.decode(Double.self, forKey: .seconds)
         isGuess = try container.decodeIfPresent(Bool.self, forKey: .isGuess) ?? false
         isKept = try container.decodeIfPresent(Bool.self, forKey: .isKept) ?? false
-        guard sites.count <= Self.sitesAllowed, sites.allSatisfy({ $0.utf8.count <= Self.maxSiteBytes }),
-            Self.secondsAllowed.contains(seconds)
+        guard sites.count <= Self.maxSites, sites.allSatisfy({ $0.utf8.count <= Self.maxSiteBytes }),
+            Self.secondsRange.contains(seconds)
         else {
             throw DecodingError.dataCorruptedError(
                 forKey: .sites, in: container, debugDescription: "invalid start offer")

@@ -289,13 +289,13 @@ extension Variant {
         let container = try decoder.container(keyedBy: Key.self)
         let access = try container.decodeIfPresent([NamedRule].self, forKey: .access) ?? []
         guard access.count <= NamedRule.allowed,
-            access.allSatisfy({ $0.name.utf8.count <= NamedRule.nameBytesAllowed })
+            access.allSatisfy({ $0.name.utf8.count <= NamedRule.maxNameBytes })
         else {
             throw DecodingError.dataCorruptedError(forKey: .access, in: container, debugDescription: "too many rules")
         }
         let dataClasses = try container.decodeIfPresent([String].self, forKey: .dataClasses) ?? []
         guard dataClasses.count <= DataClass.allowed,
-            dataClasses.allSatisfy({ $0.utf8.count <= DataClass.nameBytesAllowed })
+            dataClasses.allSatisfy({ $0.utf8.count <= DataClass.maxNameBytes })
         else {
             throw DecodingError.dataCorruptedError(
                 forKey: .dataClasses, in: container, debugDescription: "too many classes of data")

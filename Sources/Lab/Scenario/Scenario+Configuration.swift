@@ -244,7 +244,7 @@ final class ScenarioNames {
     private func existingName(_ cursor: ConfigurationCursor, _ names: [String], what: String) -> String {
         guard case .string(let text) = cursor.value?.content, names.contains(text) else {
             var guess = ""
-            if case .string(let text) = cursor.value?.content { guess = NearMisses.question(text, among: names) }
+            if case .string(let text) = cursor.value?.content { guess = Suggestions.question(text, among: names) }
             if guess.isEmpty { guess = names.isEmpty ? " (there is none)" : ": \(names.joined(separator: ", "))" }
             cursor.refuse(allowed: "the name of \(what)\(guess)")
             return ""

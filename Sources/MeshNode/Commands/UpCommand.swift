@@ -119,7 +119,7 @@ enum DemoCommand {
             "Console: \(a.api)/mesh/console with the token \(files.tokens.viewer)\n\nPaste these, one after the other, into another terminal:\n\n"
         text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n\(curlCommand)\n\n"
         text += "# 2. See how A decides:\n"
-        text += "MESHNODE_TOKEN=\(files.tokens.viewer) \(ChildProcess.ownPath) route \(model) --node \(a.api)\n\n"
+        text += "MESHNODE_TOKEN=\(files.tokens.viewer) \(ChildProcess.executablePath) route \(model) --node \(a.api)\n\n"
         text += "# 3. Kill B, without a warning:\nkill -9 \(pids[files.nodes[1].id] ?? 0)\n\n"
         text += "# 4. Ask again; C answers:\n\(curlCommand)\n\nCtrl-C here stops everything.\n"
         return text
@@ -137,7 +137,7 @@ struct RealModel {
 
     /// Searches upward from the executable's directory. Returns nil if the model is not installed.
     static func find() -> RealModel? {
-        var folder = ChildProcess.ownPath[...]
+        var folder = ChildProcess.executablePath[...]
         for _ in 0..<6 {
             guard let slash = folder.lastIndex(of: "/") else { return nil }
             folder = folder[..<slash]

@@ -22,7 +22,7 @@ extension Doctor {
             add([.fail("certificate", error.message, Self.advice(for: error.message, files))])
             return nil
         }
-        if let refusal = trust.ownRefusal, case .expired = refusal {
+        if let refusal = trust.localCertificateError, case .expired = refusal {
             let recoveryAdvice = Recovery.advice(site: configuration.site, certificateFile: files.certificateFile)
             add([
                 .fail(
@@ -31,7 +31,7 @@ extension Doctor {
                 )
             ])
             return nil
-        } else if let refusal = trust.ownRefusal {
+        } else if let refusal = trust.localCertificateError {
             add([.fail("certificate", "\(files.certificateFile): \(refusal)", "ask the federation's operator")])
         } else {
             add([Self.checkAge(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])

@@ -71,7 +71,7 @@ extension Doctor {
 
     /// The other nodes in this node's saved view of the mesh, from its current or last run.
     private var knownPeers: [(address: HostAndPort, site: String)] {
-        let path = configuration.stateDirectory + "/" + MeshMemoryWriter.fileName
+        let path = configuration.stateDirectory + "/" + KnownPeerWriter.fileName
         let nodes = (try? KnownPeerStore.readOnly(at: path, now: Int64(wallSeconds()))) ?? []
         return nodes.filter {
             $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)

@@ -24,7 +24,7 @@ enum DoctorCommand {
         let asJSON = invocation.flag(.json)
         if invocation.flag(.firewall) {
             let request = FirewallRequest(configuration)
-            let columns: Int? = invocation.flag(.wide) ? nil : min(Width.columns ?? .max, Width.ofProse)
+            let columns: Int? = invocation.flag(.wide) ? nil : min(Width.columns ?? .max, Width.prose)
             return Output.write(asJSON ? try encode(request) : request.text(columns: columns))
         }
         let palette = Palette.output
@@ -184,8 +184,8 @@ extension Doctor {
         }
         let free = mesh_free_bytes(path)
         let summary = "\(path) has \(free >> 20) MiB left"
-        if free < Finding.tooFewBytes { return [.fail("state", summary, "free disk space there")] }
-        if free < Finding.fewBytes { return [.warn("state", summary, "free disk space there")] }
+        if free < Finding.freeSpaceFailureBytes { return [.fail("state", summary, "free disk space there")] }
+        if free < Finding.freeSpaceWarningBytes { return [.warn("state", summary, "free disk space there")] }
         return [.ok("state", "\(path) is writable, \(free >> 20) MiB free")]
     }
 

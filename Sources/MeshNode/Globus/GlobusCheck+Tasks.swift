@@ -28,7 +28,7 @@ extension GlobusCheck {
     private func callbackJSON(_ settings: GlobusBackendSettings, name: String, token: String) -> String {
         guard WebAddress(settings.callbackURL).map({ $0.port > 0 }) == true else { return "null" }
         func text(_ value: String?) -> String { value.map(Quoting.json) ?? "null" }
-        return #"{"url":\#(text(settings.callbackURL + GlobusBackend.answerPath + name)),"token":"\#(token)","#
+        return #"{"url":\#(text(settings.callbackURL + GlobusBackend.responsePath + name)),"token":"\#(token)","#
             + #""ca":\#(text(settings.callbackCA)),"proxy":\#(text(settings.callbackProxy)),"connectSeconds":5}"#
     }
 

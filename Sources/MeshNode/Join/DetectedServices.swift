@@ -64,7 +64,7 @@ struct DetectedServices: Sendable {
         var server = Server(url: url)
         let request = WebRequest(
             url: url + "/models", fields: [(name: "Accept", value: "application/json")], timeoutSeconds: 3,
-            answerBytes: maxResponseBytes)
+            maxResponseBytes: maxResponseBytes)
         do throws(WebError) {
             let response = try BlockingHTTP.send(request)
             switch response.status {

@@ -75,7 +75,7 @@ struct JoinClient: Sendable {
             JoinRequest(
                 secret: Base64.encodeURL(token.secret), request: Base64.encode(request.der), node: node, names: allNames))
         let joinReply = try await send(
-            worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.answerBytes, deadline
+            worker, upstream, EnrolmentRoutes.joinPath, body, EnrolmentRoutes.maxResponseBytes, deadline
         ) { (stream) throws(TransportError) in try check.verifyServer(stream, ledger) }
         let response = try check.verifiedResponse(
             joinReply, ledger, request: request, node: acceptsEarlierName ? nil : node)
@@ -137,7 +137,7 @@ struct JoinCheck {
         }
         let roots: [Certificate]
         do throws(TrustError) {
-            roots = try EncodedCertificates.decode(bundle.roots, atMost: JoinResponse.rootsAllowed)
+            roots = try EncodedCertificates.decode(bundle.roots, atMost: JoinResponse.maxRoots)
         } catch { throw JoinFailure("\(token.address) sent roots that cannot be read: \(error)") }
         guard bundle.federation == token.federation else {
             throw JoinFailure(
@@ -198,13 +198,13 @@ struct JoinCheck {
 
     /// Validates a join response against the trusted roots and our own key.
     func validate(_ response: JoinResponse, _ ledger: TrustLedger, key: PublicKey) throws(JoinFailure) {
-        guard response.statements.count <= JoinResponse.statementsAllowed, response.seeds.count <= JoinResponse.seedsAllowed,
+        guard response.statements.count <= JoinResponse.maxStatements, response.seeds.count <= JoinResponse.maxSeeds,
             response.seeds.allSatisfy({ HostAndPort($0) != nil }), Names.isLabel(response.site), Names.isLabel(response.node)
         else { throw JoinFailure("the response is not valid for this version of meshnode") }
         // Skip statements that do not verify against the roots. The node gets the valid ones from its peers.
         for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
         do throws(TrustError) {
-            let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.certificatesAllowed)
+            let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.maxCertificates)
             guard let leaf = chain.first, leaf.publicKey.subjectPublicKeyInfo == key.subjectPublicKeyInfo else {
                 throw TrustError(.unusableCertificate, "it is not for this node's key")
             }

@@ -64,7 +64,7 @@ struct NodeSetup {
     }
 
     private func report(_ unit: SystemdUnit, _ invocation: Invocation) -> Report {
-        let leaf = (try? EncodedCertificates.decode(response.certificates, atMost: JoinResponse.certificatesAllowed))?.first
+        let leaf = (try? EncodedCertificates.decode(response.certificates, atMost: JoinResponse.maxCertificates))?.first
         let scheme = addresses.api.isLoopback ? "http" : "https"
         return Report(
             federation: response.federation, site: response.site, node: response.node, directory: folder.path,
@@ -79,7 +79,7 @@ struct NodeSetup {
     /// The command for this program: its bare name if it was invoked that way, otherwise its path.
     fileprivate static var program: String {
         let invokedAs = CommandLine.arguments.first ?? ""
-        return invokedAs.contains("/") || invokedAs.isEmpty ? ChildProcess.ownPath : invokedAs
+        return invokedAs.contains("/") || invokedAs.isEmpty ? ChildProcess.executablePath : invokedAs
     }
 
     private func text(_ report: Report) -> String {
@@ -119,7 +119,7 @@ struct NodeSetup {
         }
         return ProxyConfiguration(
             url: "http://\(HostAndPort(host: address.host, port: address.port))",
-            noProxy: hosts.isEmpty ? nil : Array(hosts.prefix(ProxyConfiguration.noProxyAllowed)))
+            noProxy: hosts.isEmpty ? nil : Array(hosts.prefix(ProxyConfiguration.maxNoProxyEntries)))
     }
 
     private static func withScheme(_ url: String) -> String { url.contains("://") ? url : "http://\(url)" }
@@ -159,8 +159,8 @@ struct SystemdUnit {
 
         [Service]
         Type=notify
-        ExecStart=\(Self.quoted(ChildProcess.ownPath)) serve --config \(Self.quoted(folder.configurationFile))
-        ExecReload=\(Self.quoted(ChildProcess.ownPath)) check \(Self.quoted(folder.configurationFile))
+        ExecStart=\(Self.quoted(ChildProcess.executablePath)) serve --config \(Self.quoted(folder.configurationFile))
+        ExecReload=\(Self.quoted(ChildProcess.executablePath)) check \(Self.quoted(folder.configurationFile))
         ExecReload=/bin/kill -HUP $MAINPID
         Restart=on-failure
         RestartSec=5

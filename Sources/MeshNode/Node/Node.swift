@@ -73,7 +73,7 @@ final class Node {
             parts.meshPort(list.federation, routes: registry.peerRoutes), securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
-        ports.openAPI(server, once: { list.backends.knowsOwnModels || mesh_monotonic_ns() > deadline })
+        ports.openAPI(server, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })
         for capability in capabilities { capability.start() }
         list.mesh.maintainLinks(meshService)
         log.info(

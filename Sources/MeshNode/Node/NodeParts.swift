@@ -47,7 +47,7 @@ struct NodeParts {
         let choice = Choice()
         recorder = try UsageRecorder(environment, choice: choice, proxy: links.proxy)
         let router = Self.router(environment, choice, trust, access, quotas, recorder)
-        let (memory, remembered) = MeshMemoryWriter.open(
+        let (memory, remembered) = KnownPeerWriter.open(
             directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
         recovery = Recovery(configuration, remembered: remembered, dialPath: links.dialPath)
         let expectsOthers = !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil)
@@ -145,7 +145,7 @@ struct NodeParts {
             gate.certificate(of: $0, keyID: $1)
         }
         return MeshPort(
-            router: router, models: local.served, identities: identities, carrier: links.broker, data: configuration.data,
+            router: router, models: local.served, identities: identities, broker: links.broker, data: configuration.data,
             federation: configuration.federation, linked: linked,
             bodyLimit: configuration.limits.bodyBytes, keepAlive: links.keepAlive,
             gossip: { await mesh.exchange(from: $0, $1, isShort: $2) },
@@ -171,7 +171,7 @@ struct NodeParts {
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
             enrolment: federation.role.enrolment,
-            recovery: { await trustService.recovery.answer($0, trustService) },
+            recovery: { await trustService.recovery.handle($0, trustService) },
             dialBack: DialBack(securedBy: trust.clientTLS, dialPath: links.dialPath), trustRound: { gate.round })
     }
 }

@@ -153,13 +153,13 @@ final class Supervisor {
         switch role {
         case .node(let node, let configuration):
             child = try ChildProcess.start(
-                "node \(node.id)", ChildProcess.ownPath, ["serve", "--config", configuration],
+                "node \(node.id)", ChildProcess.executablePath, ["serve", "--config", configuration],
                 // The variables from which the topology's nodes read keys.
                 passing: [FIPSRequirement.variable] + ProgramEnvironment.secretVariables,
                 output: node.directory + "/node.log")
         case .server(let name, let arguments):
             child = try ChildProcess.start(
-                name, ChildProcess.ownPath, arguments, passing: [FIPSRequirement.variable],
+                name, ChildProcess.executablePath, arguments, passing: [FIPSRequirement.variable],
                 output: directory + "/simulated.log")
         case .companion: return 0
         }
@@ -294,7 +294,7 @@ struct ReadyCheck {
             }
             guard allStarted else { return nil }
             let catalog = try client.fetch("/mesh/catalog")
-            guard catalog.status == 200, let found = JSONCoding.decode(CatalogAnswer.self, catalog.body)
+            guard catalog.status == 200, let found = JSONCoding.decode(CatalogResponse.self, catalog.body)
             else { return "node \(node.id) returned no catalog" }
             if let missing = missing(in: found) { return "at node \(node.id): \(missing)" }
             return try missingRelay(client).map { "at node \(node.id): \($0)" }
@@ -305,7 +305,7 @@ struct ReadyCheck {
         let outboundSites = files.topology.sites.filter(\.outboundOnly)
         guard !outboundSites.isEmpty else { return nil }
         let response = try client.fetch("/mesh/topology")
-        let found = JSONCoding.decode(TopologyAnswer.self, response.body)
+        let found = JSONCoding.decode(TopologyResponse.self, response.body)
         for site in outboundSites {
             let knownNodes = found?.sites.first { $0.site == site.site }?.nodes ?? []
             for node in site.nodes {
@@ -318,7 +318,7 @@ struct ReadyCheck {
         return nil
     }
 
-    private func missing(in catalog: CatalogAnswer) -> String? {
+    private func missing(in catalog: CatalogResponse) -> String? {
         for site in files.topology.sites {
             for node in site.nodes {
                 for model in site.models where model.retirement?.at ?? .max > wallSeconds() {

@@ -27,7 +27,7 @@ extension Topology {
             description: fields["description"].optional { $0.string(length: 0...4096) },
             tokens: fields["tokens"].optional(Tokens.decode),
             timing: Timing.decode(fields["timing"]),
-            loops: fields["loops"].integer(in: 0...NodeConfiguration.loopsAllowed, default: 0),
+            loops: fields["loops"].integer(in: 0...NodeConfiguration.maxLoops, default: 0),
             limits: LimitConfiguration.decode(fields["limits"]),
             routing: RoutingPolicies.decode(fields["routing"]),
             authentication: AuthenticationConfiguration.decode(fields["authentication"]),
@@ -107,7 +107,7 @@ extension Topology.Site {
                 },
                 links: SettingsTable.read([], from: fields) { LinkConfiguration.visit(&$0, $1, own: federation) },
                 vouches: fields["vouches"].optional { cursor in
-                    cursor.list(atMost: Vouching.domainsAllowed) { $0.domainOrAny() }
+                    cursor.list(atMost: Vouching.maxDomains) { $0.domainOrAny() }
                 } ?? [Vouching.any])
         }
     }
@@ -141,7 +141,7 @@ extension Topology.Model {
                 globusCompute: { EmulatedEndpoint.decode($0, description).map { .emulatedGlobus($0) } })
             return Topology.Model(
                 id: fields["id"].modelName(among: names),
-                aliases: fields["aliases"].list(atMost: ModelConfiguration.aliasesAllowed) { $0.modelName(among: names) },
+                aliases: fields["aliases"].list(atMost: ModelConfiguration.maxAliases) { $0.modelName(among: names) },
                 state: fields["state"].enumeration(EmulatedModelState.self, default: .running),
                 backend: backend,
                 description: description,
@@ -152,7 +152,7 @@ extension Topology.Model {
                 start: fields["start"].optional { cursor in
                     cursor.object { fields in
                         let start = Starter.Settings.decode(fields)
-                        if !backend.startsByRequest { Starter.Settings.checkCommand(fields) }
+                        if !backend.startsOnDemand { Starter.Settings.checkCommand(fields) }
                         return start
                     }
                 },
@@ -192,7 +192,7 @@ extension EmulatedEndpoint {
                 $0.string(length: 1...512, allowed: "a model's name")
             }
             backend.deadlineSeconds = fields["deadlineSeconds"].duration(
-                in: GlobusComputeBackend.deadlineSecondsAllowed, default: 3600)
+                in: GlobusComputeBackend.deadlineSecondsRange, default: 3600)
             if fields["status"].isPresent { backend.status = GlobusComputeBackend.Status.decode(fields["status"]) }
             backend.direct = fields["direct"].optional(GlobusComputeBackend.Direct.decode)
             backend.batch = fields["batch"].optional(GlobusComputeBackend.Batch.decode)
@@ -219,20 +219,20 @@ extension SimulatedServerOptions {
         let defaults = SimulatedServerOptions()
         return SimulatedServerOptions(
             timeToFirstTokenSeconds: fields["timeToFirstTokenSeconds"].duration(
-                in: timeToFirstTokenSecondsAllowed, default: defaults.timeToFirstTokenSeconds),
-            tokensPerSecond: fields["tokensPerSecond"].number(in: tokensPerSecondAllowed, default: defaults.tokensPerSecond),
-            slots: fields["slots"].integer(in: slotsAllowed, default: defaults.slots),
-            startupSeconds: fields["startupSeconds"].duration(in: startupSecondsAllowed, default: defaults.startupSeconds),
-            failureRate: fields["failureRate"].number(in: failureRateAllowed, default: defaults.failureRate),
+                in: timeToFirstTokenSecondsRange, default: defaults.timeToFirstTokenSeconds),
+            tokensPerSecond: fields["tokensPerSecond"].number(in: tokensPerSecondRange, default: defaults.tokensPerSecond),
+            slots: fields["slots"].integer(in: slotsRange, default: defaults.slots),
+            startupSeconds: fields["startupSeconds"].duration(in: startupSecondsRange, default: defaults.startupSeconds),
+            failureRate: fields["failureRate"].number(in: failureRateRange, default: defaults.failureRate),
             contextTokens: fields["contextTokens"].integer(
                 in: NodeConfiguration.contextTokensRange, default: contextTokens ?? defaults.contextTokens))
     }
 }
 
 extension Topology.Backend {
-    var startsByRequest: Bool {
+    var startsOnDemand: Bool {
         switch self {
-        case .external(let backend): backend.startsByRequest
+        case .external(let backend): backend.startsOnDemand
         case .emulatedGlobus: true
         case .simulated: false
         }

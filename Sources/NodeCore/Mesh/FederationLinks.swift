@@ -107,7 +107,7 @@ actor FederationLinks {
             do throws(TransportError) {
                 guard let upstream = links.upstream(at: address) else { continue }
                 let response = try await pool.request(
-                    upstream, method: "POST", target: LinkList.path.description, body: [], limit: LinkList.bytesAllowed,
+                    upstream, method: "POST", target: LinkList.path.description, body: [], limit: LinkList.maxBytes,
                     deadline: mesh_monotonic_ns() &+ UInt64(Self.timeoutSeconds * 1e9)
                 ) { (stream) throws(TransportError) in
                     guard (stream.peerIdentity as? NodeID)?.federation == federation else {

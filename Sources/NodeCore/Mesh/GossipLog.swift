@@ -100,11 +100,11 @@ package struct GossipMetrics: Sendable {
             (
                 "meshnode_gossip_replies_cut_total",
                 "Replies reduced to an acknowledgement, or omitted, because the budget was exhausted.",
-                counters.repliesCut
+                counters.repliesTruncated
             ),
             (
                 "meshnode_gossip_deltas_cut_total", "Messages truncated to fewer records than were requested.",
-                counters.deltasCut
+                counters.deltasTruncated
             ),
             (
                 "meshnode_gossip_greylisted_total", "Times that a peer was greylisted, so that its messages are ignored.",
@@ -116,7 +116,7 @@ package struct GossipMetrics: Sendable {
                 counters.bytesReceived
             ),
             ("meshnode_gossip_records_total", "Records accepted from other nodes.", counters.recordsAccepted),
-            ("meshnode_gossip_records_opened_total", "Records whose signatures were checked.", counters.recordsOpened),
+            ("meshnode_gossip_records_opened_total", "Records whose signatures were checked.", counters.recordsVerified),
             ("meshnode_gossip_records_sent_total", "Records sent, including those of other nodes.", counters.recordsSent),
         ]
     }

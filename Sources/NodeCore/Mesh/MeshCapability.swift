@@ -34,18 +34,18 @@ package struct MeshCapability: Capability {
         for worker in workers { warmer.start(on: worker) }
         guard let outbound = configuration.outbound else { return }
         var settings = ReverseConnectionPool.Settings()
-        settings.perCarrier = outbound.parkedPerCarrier
+        settings.perRelay = outbound.parkedPerCarrier
         settings.keepAlive = links.keepAlive
         let mesh = mesh
         let reversePool = ReverseConnectionPool(
             me: router.me,
-            carriers: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
+            relays: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
             settings: settings, workers: workers, service: meshService,
-            changed: { carriers in
+            changed: { relays in
                 log.info(
-                    "inbound connections are relayed by \(carriers.isEmpty ? "no carrier" : carriers.map(\.description).joined(separator: ", "))"
+                    "inbound connections are relayed by \(relays.isEmpty ? "no carrier" : relays.map(\.description).joined(separator: ", "))"
                 )
-                await mesh.update { $0.via = carriers }
+                await mesh.update { $0.via = relays }
             }, log: { log.warnThrottled("park \($0.prefix(120))", $0) })
         if outbound.carriers.count == 1 {
             log.warning(

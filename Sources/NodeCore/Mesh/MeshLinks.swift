@@ -50,15 +50,15 @@ package struct MeshLinks: Sendable {
 
     /// - Parameter known: the node's previous upstream. It is reused, with its connections, if the node is still reached through relays.
     package func upstream(to place: MeshLocation, known: Upstream? = nil) -> Upstream? {
-        guard let locations = place.carriers else { return upstream(at: place.address) }
+        guard let locations = place.relays else { return upstream(at: place.address) }
         let relays = locations.compactMap { relay in
-            upstream(at: relay.address).map { RelayDialer.Carrier(node: relay.node, upstream: $0) }
+            upstream(at: relay.address).map { RelayDialer.RelayNode(node: relay.node, upstream: $0) }
         }
         if let known, case .over(let dialer) = known.dialPath, let relayDialer = dialer as? RelayDialer {
-            relayDialer.setCarriers(relays)
+            relayDialer.setRelays(relays)
             return known
         }
-        let dialPath = DialPath.over(RelayDialer(to: place.node, me: me, carriers: relays, broker: broker))
+        let dialPath = DialPath.over(RelayDialer(to: place.node, me: me, relays: relays, broker: broker))
         var settings = upstreamSettings
         settings.connectTimeout = RelayDialer.connectNanoseconds
         return Upstream(
@@ -95,7 +95,7 @@ struct PeerUpstreams {
     /// - Parameter view: shows which nodes are reached through relays.
     /// - Returns: nil if the address is invalid.
     mutating func upstream(for contact: Contact, in view: RoutingView) -> Upstream? {
-        if let node = contact.node, let place = view.mesh.place(of: node), place.carriers != nil {
+        if let node = contact.node, let place = view.mesh.place(of: node), place.relays != nil {
             return relayedUpstream(to: place)
         }
         if let known = byAddress[contact.address] { return known }

@@ -23,7 +23,7 @@ extension MeshShell {
             message = try Message.decode(bytes)
         } catch {
             gossipLog.decodingFailed(peer, error)
-            perform(machine.onGarbage(from: peer, now: now, wallSeconds: wallSeconds))
+            perform(machine.onUndecodableMessage(from: peer, now: now, wallSeconds: wallSeconds))
             return .notUnderstood
         }
         let answered = machine.onExchange(

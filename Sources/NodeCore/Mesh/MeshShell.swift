@@ -23,7 +23,7 @@ package actor MeshShell {
         let identity: Identity
         let generationStore: GenerationStore
         /// If nil, nothing is saved across restarts.
-        package let memory: MeshMemoryWriter?
+        package let memory: KnownPeerWriter?
         package let links: MeshLinks
         package let audit: AuditLog
         package let log: Logger
@@ -37,7 +37,7 @@ package actor MeshShell {
 
         package init(
             machine: GossipMachine, authority: RecordSigner, router: Router, local: [LocalModel], identity: Identity,
-            generationStore: GenerationStore, memory: MeshMemoryWriter?, links: MeshLinks, audit: AuditLog, log: Logger,
+            generationStore: GenerationStore, memory: KnownPeerWriter?, links: MeshLinks, audit: AuditLog, log: Logger,
             makeDirect: @escaping @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?,
             vouches: @escaping @Sendable (String) -> [String]?, narrowing: [String: [String]],
             linkedFederations: [LinkedFederation], withholdsModels: Bool
@@ -65,7 +65,7 @@ package actor MeshShell {
     package let router: Router
     package var local: [LocalModel]
     let generationStore: GenerationStore
-    package let memory: MeshMemoryWriter?
+    package let memory: KnownPeerWriter?
     package nonisolated let log: Logger
     let gossipLog: GossipLog
     /// The exchanges that continue after their timeout, with their addresses.

@@ -84,7 +84,7 @@ package final class MeshTrust: Sendable {
     }
 
     /// Why peers would reject our own certificate; nil if it is valid.
-    package var ownRefusal: PeerRefusal? {
+    package var localCertificateError: PeerRefusal? {
         do throws(PeerRefusal) {
             _ = try Self.check(current, me, gate.current)
             return nil

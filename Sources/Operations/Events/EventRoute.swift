@@ -21,7 +21,7 @@ extension OperationsCapability {
                         name: "follow", text: "`false` sends the retained events and ends the stream",
                         schema: .word(["true", "false"])),
                 ],
-                answers: [.init(type: "text/event-stream", schema: .text)]))
+                responses: [.init(type: "text/event-stream", schema: .text)]))
     }
 
     /// Interval for keep-alives on an idle stream and for re-checking the reader's access, in nanoseconds.

@@ -60,8 +60,8 @@ struct HealthExchange {
     func findings(topology: String, catalog: String, health: String, history: [StateChange]) -> [Finding] {
         do throws(CommandFailure) {
             return MeshFindings(
-                mesh: try decode(TopologyAnswer.self, Array(topology.utf8)),
-                catalog: try decode(CatalogAnswer.self, Array(catalog.utf8)),
+                mesh: try decode(TopologyResponse.self, Array(topology.utf8)),
+                catalog: try decode(CatalogResponse.self, Array(catalog.utf8)),
                 health: try decode(HealthResponse.self, Array(health.utf8)), history: history
             ).all
         } catch { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }

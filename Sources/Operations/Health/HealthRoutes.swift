@@ -22,13 +22,13 @@ extension OperationsCapability {
                 .mesh, "Current problems, most severe first, and each node's health",
                 text:
                     "This node queries up to \(HealthExchange.maxNodesQueried) live nodes. `problem`: why a node did not report.",
-                answer: .health))
+                response: .health))
         registry.route(
             "history", .get, "/mesh/history", role: .viewer, handler: showHistory,
             .init(
                 .mesh, "State changes of nodes and models in the last week, oldest first",
                 query: [.init(name: "site", text: "only this site"), .init(name: "model", text: "only this model")],
-                answer: .history))
+                response: .history))
     }
 
     /// `GET /mesh/health`: the findings, and the live nodes' health reports.

@@ -13,7 +13,7 @@ extension OperationsCapability {
             "metrics", .get, "/metrics", role: .viewer, handler: serveMetrics,
             .init(
                 .node, "Metrics, in Prometheus' text format or as OpenMetrics",
-                answers: [.init(type: "text/plain", schema: .text)]))
+                responses: [.init(type: "text/plain", schema: .text)]))
     }
 
     /// `GET /metrics`: Prometheus' text format, or OpenMetrics if the client requests it.

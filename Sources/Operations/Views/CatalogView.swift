@@ -10,10 +10,10 @@ extension OperationsCapability {
     func registerCatalog(in registry: inout Registry) {
         registry.route(
             "catalog", .get, "/mesh/catalog", role: .viewer, handler: showCatalog,
-            .init(.mesh, "The variants of each model, and the sites that offer them", answer: .catalog))
+            .init(.mesh, "The variants of each model, and the sites that offer them", response: .catalog))
         registry.route(
             "load", .get, "/mesh/load", role: .viewer, handler: showLoad,
-            .init(.mesh, "The load of each model, as known to this node", answer: .load))
+            .init(.mesh, "The load of each model, as known to this node", response: .load))
     }
 
     private func showCatalog(_ call: HTTPCall) async { await call.json(catalog(now: call.worker.loop.now)) }

@@ -13,7 +13,7 @@ extension OperationsCapability {
                 .mesh, "Where a request for a model would go now, and why",
                 query: .policy + [.init(name: "tokens", text: "prompt plus output tokens", schema: .count(0...100_000_000))]
                     + .described(by: "user", isRequired: false),
-                answer: .explanation))
+                response: .explanation))
     }
 
     /// `GET /mesh/route?model=M[&user=U&tokens=N][&class=C]`: the current routing decision, for no particular user or for one described as in

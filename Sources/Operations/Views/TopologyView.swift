@@ -10,7 +10,7 @@ extension OperationsCapability {
     func registerTopology(in registry: inout Registry) {
         registry.route(
             "topology", .get, "/mesh/topology", role: .viewer, handler: showTopology,
-            .init(.mesh, "Sites, nodes, models and links, as this node sees them", answer: .topology))
+            .init(.mesh, "Sites, nodes, models and links, as this node sees them", response: .topology))
     }
 
     private func showTopology(_ call: HTTPCall) async { await call.json(topology(now: call.worker.loop.now)) }

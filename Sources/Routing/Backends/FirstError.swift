@@ -114,7 +114,7 @@ enum GatewayErrorAction {
             let seconds = retryAfterSeconds ?? error.retryAfterSeconds ?? Self.retryAfterSeconds
             var failure = RoutingFailure(.overloaded, status: 429, summary, retryAfterSeconds: seconds)
             // A failure that carries a body does not end the search for another site.
-            failure.answer = (429, "application/json", Array(Self.body(error, type: "rate_limit_error").utf8))
+            failure.upstreamResponse = (429, "application/json", Array(Self.body(error, type: "rate_limit_error").utf8))
             self = .failure(failure, operatorMessage: nil)
         case 503:
             self = .failure(
@@ -137,13 +137,13 @@ enum GatewayErrorAction {
             self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 429:
             var failure = RoutingFailure(.overloaded, status: 429, summary, retryAfterSeconds: Self.retryAfterSeconds)
-            failure.answer = (429, "application/json", Array(upstream.body.utf8))
+            failure.upstreamResponse = (429, "application/json", Array(upstream.body.utf8))
             self = .failure(failure, operatorMessage: nil)
         case 400..<500:
             self = .respond(status: upstream.status, body: upstream.body)
         default:
             var failure = RoutingFailure(.unreachable, status: upstream.status, summary)
-            failure.answer = (upstream.status, "application/json", Array(upstream.body.utf8))
+            failure.upstreamResponse = (upstream.status, "application/json", Array(upstream.body.utf8))
             self = .failure(failure, operatorMessage: nil)
         }
     }

@@ -39,7 +39,7 @@ extension TaskOrder {
     }
 }
 
-/// An in-flight task. The router ends its use with `didAnswer` or `abandon`.
+/// An in-flight task. The router ends its use with `didComplete` or `abandon`.
 package protocol SubmittedTask: Sendable {
     /// Delivers the response, whether it comes by callback or in the task's result.
     var response: ResponseChannel { get }
@@ -56,7 +56,7 @@ package protocol SubmittedTask: Sendable {
     /// The message for a task that no worker has picked up; nil for any other.
     func stallReason(at site: String) -> String?
     /// The client has received the whole response.
-    func didAnswer()
+    func didComplete()
     /// Nobody reads the response any more.
     func abandon()
 }

@@ -18,7 +18,7 @@ public final class Candidate: Sendable {
     /// The URL of the node's own API, if known.
     public let api: String?
     /// Whether using this candidate sends request data to another site.
-    public let isAway: Bool
+    public let isRemote: Bool
     /// Whether the candidate belongs to this node's federation.
     let isOwn: Bool
     /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
@@ -37,7 +37,7 @@ public final class Candidate: Sendable {
     ) {
         self.vouching = vouching
         self.api = api
-        isAway = !isLocal && vouching?.isOwn != true
+        isRemote = !isLocal && vouching?.isOwn != true
         self.node = node
         self.isLocal = isLocal
         self.nodeState = nodeState

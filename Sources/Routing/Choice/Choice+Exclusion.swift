@@ -83,7 +83,8 @@ extension Choice {
     /// the final decision on all but residency.
     public func policyExclusion(of candidate: Candidate, for needs: RequestNeeds) -> Exclusion? {
         if !needs.data.isEmpty,
-            let refusal = needs.data.refusal(by: candidate.variant, at: candidate.node.siteName, isAway: candidate.isAway)
+            let refusal = needs.data.refusal(
+                by: candidate.variant, at: candidate.node.siteName, isRemote: candidate.isRemote)
         {
             return .data(refusal)
         }

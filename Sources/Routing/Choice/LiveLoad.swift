@@ -8,7 +8,6 @@ public final class LiveLoad: Sendable {
     private let waitingCount = Atomic<Int>(0)
     private let reportReceivedAt = Atomic<UInt64>(0)
     private let sentSinceReport = Atomic<Int>(0)
-    private let inFlight = Atomic<Int>(0)
     private let failedNanoseconds = Atomic<UInt64>(0)
     private let failureCount = Atomic<Int>(0)
     private let triedNanoseconds = Atomic<UInt64>(0)
@@ -73,14 +72,12 @@ public final class LiveLoad: Sendable {
     public func recordStart(now: UInt64 = 0) {
         if failureCount.load(ordering: .relaxed) > 0 { triedNanoseconds.store(now, ordering: .relaxed) }
         sentSinceReport.add(1, ordering: .relaxed)
-        inFlight.add(1, ordering: .relaxed)
     }
 
     /// Records that a request has ended.
     ///
     /// - Parameter reported: whether its response carried a load report, which counted it as running. Otherwise it was counted as sent.
     public func ended(reported: Bool) {
-        inFlight.subtract(1, ordering: .relaxed)
         if reported { Self.decrement(runningCount) } else { Self.decrement(sentSinceReport) }
     }
 

@@ -56,7 +56,7 @@ enum ColdPlan: Equatable {
 
     /// Clamps an estimate, because a peer may send any number.
     private static func clamped(_ seconds: Double) -> Double {
-        seconds > 0 ? min(seconds, StartOffer.secondsAllowed.upperBound) : 0
+        seconds > 0 ? min(seconds, StartOffer.secondsRange.upperBound) : 0
     }
 
     private static func isFor(_ site: String, _ candidate: Candidate, _ offer: StartOffer) -> Bool {
@@ -152,7 +152,7 @@ extension RoutingFailure {
             failure.site = site
             return failure
         }
-        let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsAllowed.upperBound))
+        let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsRange.upperBound))
         var failure = RoutingFailure(
             .noneRunning, status: 503, "\(model) is being started at site \(site) and is expected in \(wholeSeconds) s",
             retryAfterSeconds: max(1, min(wholeSeconds, 600)))

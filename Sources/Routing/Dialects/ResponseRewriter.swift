@@ -66,7 +66,7 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     }
 
     private func passEvents() async {
-        let completeBytes = boundaries.wholeEvents(buffer.readable)
+        let completeBytes = boundaries.completeEvents(buffer.readable)
         guard completeBytes > 0 else { return }
         var events = Array(buffer.readable[..<completeBytes])
         buffer.consume(completeBytes)

@@ -18,7 +18,7 @@ public struct LinkedFederation: Sendable, Equatable {
     public static let any = "*"
     /// Maximum number of linked federations per node, and of models in one list.
     public static let allowed = 16
-    public static let modelsAllowed = 256
+    public static let maxModels = 256
 
     public init(
         federation: String, offers: [String] = [], users: AccessRule = AccessRule(), vouches: [String] = [],
@@ -75,8 +75,8 @@ public struct LinkList: Codable, Sendable, Equatable {
     public var nodes: [Node]
 
     /// Limits on the size of a list, the number of its nodes, and the length of an address.
-    public static let bytesAllowed = 1 << 20
-    public static let nodesAllowed = 256
+    public static let maxBytes = 1 << 20
+    public static let maxNodes = 256
     static let addressBytes = 512
 
     /// The path of the list on the mesh port.
@@ -86,12 +86,12 @@ public struct LinkList: Codable, Sendable, Equatable {
 
     /// Returns nil if the bytes are not a list of this federation or exceed the limits.
     public static func decode(_ bytes: [UInt8], of federation: String) -> LinkList? {
-        guard bytes.count <= bytesAllowed, let list = try? JSONDecoder().decode(LinkList.self, from: Data(bytes)),
-            list.federation == federation, list.nodes.count <= nodesAllowed,
-            list.vouches.count <= Vouching.domainsAllowed,
+        guard bytes.count <= maxBytes, let list = try? JSONDecoder().decode(LinkList.self, from: Data(bytes)),
+            list.federation == federation, list.nodes.count <= maxNodes,
+            list.vouches.count <= Vouching.maxDomains,
             list.nodes.allSatisfy({ node in
                 NodeID(site: node.site, node: node.node).isValid && node.mesh.utf8.count <= addressBytes
-                    && node.models.count <= LinkedFederation.modelsAllowed
+                    && node.models.count <= LinkedFederation.maxModels
             })
         else { return nil }
         return list
@@ -132,7 +132,7 @@ extension LinkedFederation {
                 site: node.id.site, node: node.id.node, mesh: identity.mesh, models: models, load: load)
         }
         return LinkList(
-            federation: federation, vouches: vouches, nodes: Array(nodes.prefix(LinkList.nodesAllowed)))
+            federation: federation, vouches: vouches, nodes: Array(nodes.prefix(LinkList.maxNodes)))
     }
 
     /// The nodes and models of a list that this node accepts.

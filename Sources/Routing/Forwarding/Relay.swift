@@ -41,7 +41,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         } else {
             startResponse(isStream: isStream, decorate)
             guard isStream else {
-                guard let body = source.takeWholeBody(limit: RelayLimits.maxBufferedBodyBytes) else {
+                guard let body = source.takeCompleteBody(limit: RelayLimits.maxBufferedBodyBytes) else {
                     return await relayBody()
                 }
                 if let failure = endHead(before: body) { return failure }
@@ -354,14 +354,14 @@ final class EventCutter {
     /// - Parameter part: nil to cut what the scratch buffer holds.
     @inline(never)
     func cut(_ part: UnsafeRawBufferPointer?) -> Bool {
-        if let part, !holdsBytes, boundaries.wholeEvents(part) == part.count {
+        if let part, !holdsBytes, boundaries.completeEvents(part) == part.count {
             boundaries.consumed(part.count)
             (events, cutBytes) = (part, 0)
         } else {
-            // `wholeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
+            // `completeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
             if part == nil || !holdsBytes { boundaries = EventBoundaryScanner() }
             if let part { inFlight.scratch.append(part) }
-            cutBytes = boundaries.wholeEvents(inFlight.scratch.readable)
+            cutBytes = boundaries.completeEvents(inFlight.scratch.readable)
             guard cutBytes > 0 else { return false }
             events = UnsafeRawBufferPointer(rebasing: inFlight.scratch.readable[..<cutBytes])
         }
@@ -417,7 +417,7 @@ final class EventForwarder: BodyForwarder {
 
     func forward(_ part: UnsafeRawBufferPointer) -> Forwarding {
         var boundaries = EventBoundaryScanner()
-        guard boundaries.wholeEvents(part) == part.count else { return .declined }
+        guard boundaries.completeEvents(part) == part.count else { return .declined }
         let observer = stream.observer
         var after = observer
         after.observe(part)

@@ -14,7 +14,7 @@ protocol ResponseSource {
     /// - Parameter deadline: the deadline for this chunk, in monotonic nanoseconds.
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer?
     /// The whole body, if it has arrived and has at most `limit` bytes. Otherwise nil, and `nextBodyPart` delivers it.
-    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer?
+    func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer?
     /// Passes body chunks, possibly none, to `forwarder` for as long as it accepts them. `nextBodyPart` continues from there.
     func forward(to forwarder: any BodyForwarder) async
     /// Called when the last event of a stream, or a whole non-streamed response, has arrived and is about to be sent to the client.
@@ -24,7 +24,7 @@ protocol ResponseSource {
 }
 
 extension ResponseSource {
-    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? { nil }
+    func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? { nil }
     func forward(to forwarder: any BodyForwarder) async {}
     func didReceiveLastChunk() {}
     func ended(tokens: Int) {}
@@ -106,8 +106,8 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
         return part
     }
 
-    func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? {
-        guard let body = source.takeWholeBody(limit: limit) else { return nil }
+    func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? {
+        guard let body = source.takeCompleteBody(limit: limit) else { return nil }
         if source.status < 300 {
             clock?.firstToken(now: loop.now)
             inFlight.tap.observe(whole: body, now: loop.now)

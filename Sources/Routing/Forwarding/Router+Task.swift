@@ -34,7 +34,7 @@ extension Router {
             return .failed(error)
         }
         let attempt = await relay(task, request, model, fields: fields)
-        if case .answered = attempt { task.didAnswer() } else { task.abandon() }
+        if case .answered = attempt { task.didComplete() } else { task.abandon() }
         withExtendedLifetime(held) {}
         return attempt
     }

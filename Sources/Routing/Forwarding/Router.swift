@@ -327,7 +327,7 @@ extension Router {
             return .end(.deadline)
         }
         // The request has reached the queue timeout, and another queue would not be shorter.
-        if plan.queues, failure.kind == .overloaded, failure.answer == nil { return .end(failure) }
+        if plan.queues, failure.kind == .overloaded, failure.upstreamResponse == nil { return .end(failure) }
         progress.attemptPlan.failed(index, isUnreached: failure.isUnreached)
         if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
         if failure.isStale {
@@ -337,7 +337,7 @@ extension Router {
             return .tryAnother
         }
         progress.failed(failure)
-        if failure.kind == .contextTooShort, failure.answer != nil {
+        if failure.kind == .contextTooShort, failure.upstreamResponse != nil {
             // The candidate is healthy. Retry once at one with a longer context.
             progress.retriedWithLongerContext = true
             progress.rejectedBy.append(candidate.node)
@@ -345,7 +345,7 @@ extension Router {
             return .tryAnother
         }
         // The request would fail the same way everywhere.
-        if failure.kind == .unsupported, failure.answer != nil { return .end(failure) }
+        if failure.kind == .unsupported, failure.upstreamResponse != nil { return .end(failure) }
         // A server with a full queue is healthy. This request goes elsewhere, and the next may find room.
         if failure.kind == .overloaded {
             progress.rejectedBy.append(candidate.node)
@@ -385,7 +385,7 @@ extension Router.Progress {
     mutating func failed(_ failure: RoutingFailure) {
         failures += 1
         if let last = lastFailure, last.kind == .overloaded || last.kind.isQuota, failure.kind == .unreachable,
-            failure.answer == nil
+            failure.upstreamResponse == nil
         {
             return
         }

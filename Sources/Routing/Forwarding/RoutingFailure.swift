@@ -58,7 +58,7 @@ public struct RoutingFailure: Error, Sendable {
         /// Seconds until the model is expected to run, or nil if unknown.
         public var etaSeconds: Double?
         /// A backend's error response, which is relayed unchanged if this failure is final.
-        public var answer: (status: Int, contentType: String, body: [UInt8])?
+        public var upstreamResponse: (status: Int, contentType: String, body: [UInt8])?
     }
 
     private final class Box: Sendable {
@@ -159,7 +159,7 @@ extension RoutingFailure {
             let text = Dialect.openAI.error(
                 status: 400, type: "invalid_request_error", code: Kind.unsupported.rawValue, parameter: nil,
                 message: upstreamError.message)
-            self.answer = (400, "application/json", Array(text.utf8))
+            self.upstreamResponse = (400, "application/json", Array(text.utf8))
         case .busy, .broken:
             // Show operators the message only if it comes from a node. A server's message could quote the prompt.
             let general = "the server at site \(site) answered \(status)"
@@ -169,7 +169,7 @@ extension RoutingFailure {
             self.init(
                 fault == .busy ? .overloaded : .unreachable, status: status,
                 isFromNode ? String(upstreamError.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
-            self.answer = (status, contentType, body)
+            self.upstreamResponse = (status, contentType, body)
         }
     }
 }
@@ -201,7 +201,7 @@ enum ContextLengthError {
         let status = status < 500 ? status : 400
         var failure = RoutingFailure(
             .contextTooShort, status: status, "the prompt is too long for the variant at site \(site)")
-        failure.answer = (status, "application/json", Array(body))
+        failure.upstreamResponse = (status, "application/json", Array(body))
         return failure
     }
 }
@@ -225,9 +225,9 @@ extension ModelRoutes {
     ///   - prompt: prompt tokens, estimated from its size.
     ///   - answer: the output token limit, or 0 if there is none.
     ///   - needs: the request's needs, without a context length.
-    public func contextNeeded(prompt: Int, answer: Int, for needs: RequestNeeds, _ choice: Choice) -> Int {
+    public func contextNeeded(prompt: Int, output: Int, for needs: RequestNeeds, _ choice: Choice) -> Int {
         let likely = max(prompt / Self.likelyExcess, 1)
-        if candidates.contains(where: { likely + answer <= $0.maxContextTokens }) { return likely + answer }
+        if candidates.contains(where: { likely + output <= $0.maxContextTokens }) { return likely + output }
         if candidates.contains(where: { likely <= $0.maxContextTokens }) { return likely }
         let capable = candidates.filter { choice.exclusion(of: $0, for: needs) == nil }
         guard let maximum = capable.map(\.maxContextTokens).max(), prompt / Self.maxExcess <= maximum else { return likely }
@@ -272,9 +272,9 @@ struct LateFailure: Equatable {
         status = failure.status
         code = failure.kind.rawValue
         message = failure.message
-        if let answer = failure.answer {
-            status = answer.status
-            message = Self.message(FirstError(status: status, body: answer.body, otherwise: failure.message))
+        if let response = failure.upstreamResponse {
+            status = response.status
+            message = Self.message(FirstError(status: status, body: response.body, otherwise: failure.message))
         }
         self.site = failure.site ?? site
         retryAfterSeconds = failure.retryAfterSeconds

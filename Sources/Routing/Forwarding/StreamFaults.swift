@@ -23,7 +23,7 @@ extension Relay {
                 retract()
                 return failed(error)
             }
-            let completeBytes = boundaries.wholeEvents(request.inFlight.scratch.readable)
+            let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
             if completeBytes == 0, request.inFlight.scratch.count <= RelayLimits.maxEventBytes { continue }
             guard let first = StreamValidator(validator.rules) else { return nil }
             _ = first.validate(UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<completeBytes]))

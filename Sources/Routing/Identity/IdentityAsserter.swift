@@ -213,7 +213,7 @@ extension Router {
         switch kind {
         case .userBlocked:
             var failure = RoutingFailure(.userBlocked, status: 403, "site \(site) refuses this user")
-            failure.answer = (status, "application/json", body)
+            failure.upstreamResponse = (status, "application/json", body)
             return failure
         case .modelBlocked, .isolated, .peerBlocked:
             let what =
@@ -238,7 +238,7 @@ extension Router {
                 .unreachable, status: 502, "site \(site) rejected this node's identity assertion: \(reason)")
         }
         var failure = RoutingFailure(kind, status: status, "site \(site) refuses this user: \(reason)")
-        failure.answer = (status, "application/json", body)
+        failure.upstreamResponse = (status, "application/json", body)
         return failure
     }
 }

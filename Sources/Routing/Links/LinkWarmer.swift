@@ -128,17 +128,17 @@ public struct MeshLocation: Hashable, Sendable {
     /// `host:port` or URL.
     public let address: String
     /// The relays of an outbound-only node, or nil if the node is dialed at its own address.
-    public let carriers: [Carrier]?
+    public let relays: [RelayNode]?
 
-    public struct Carrier: Hashable, Sendable {
+    public struct RelayNode: Hashable, Sendable {
         public let node: NodeID
         public let address: String
     }
 
-    public init(node: NodeID, address: String, carriers: [Carrier]? = nil) {
+    public init(node: NodeID, address: String, relays: [RelayNode]? = nil) {
         self.node = node
         self.address = address
-        self.carriers = carriers
+        self.relays = relays
     }
 }
 
@@ -159,8 +159,8 @@ extension MeshView {
         let liveLinks = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
         return MeshLocation(
             node: node.id, address: identity.mesh,
-            carriers: (liveLinks.isEmpty ? known : liveLinks).map {
-                MeshLocation.Carrier(node: $0.node.id, address: $0.mesh)
+            relays: (liveLinks.isEmpty ? known : liveLinks).map {
+                MeshLocation.RelayNode(node: $0.node.id, address: $0.mesh)
             })
     }
 }
@@ -180,7 +180,7 @@ public final class LinkMetrics: Sendable {
     public func watch(_ reversePool: ReverseConnectionPool) { self.reversePool.withLock { $0 = reversePool } }
 
     /// The idle reverse connections per relay if this node is outbound-only, otherwise nil.
-    public var idleConnections: [(carrier: HostPort, node: NodeID?, idleConnections: Int)]? {
+    public var idleConnections: [(relay: HostPort, node: NodeID?, idleConnections: Int)]? {
         reversePool.withLock { $0 }?.figures()
     }
 
@@ -195,7 +195,7 @@ public final class LinkMetrics: Sendable {
         if let broker { add(broker.figures(), to: &page) }
         guard let reversePool = reversePool.withLock({ $0 }) else { return }
         page.family(.gauge, "meshnode_parked", "Idle reverse connections to a carrier.") { series in
-            for (carrier, _, count) in reversePool.figures() { series.add(["carrier": "\(carrier)"], count) }
+            for (relay, _, count) in reversePool.figures() { series.add(["carrier": "\(relay)"], count) }
         }
     }
 

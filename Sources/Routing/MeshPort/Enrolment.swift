@@ -41,7 +41,7 @@ public enum EnrolmentRoutes {
     /// Maximum size of a join request, in bytes.
     public static let bodyBytes = 65_536
     /// Maximum size of a join response, in bytes.
-    public static let answerBytes = 1 << 20
+    public static let maxResponseBytes = 1 << 20
 }
 
 /// Rate-limits enrolment requests with one token bucket per address and one for all addresses.

@@ -80,7 +80,7 @@ extension MeshPort {
         // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
         return data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1))).refusal(
-            by: served.variant, at: router.me.site, isAway: peer.siteName != router.me.site)
+            by: served.variant, at: router.me.site, isRemote: peer.siteName != router.me.site)
     }
 
     private func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {

@@ -212,7 +212,7 @@ extension MeshPort {
     @inline(never)
     private func report(_ failure: RoutingFailure, _ exchange: HTTPExchange, _ model: LocalModel) async {
         if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
-        guard let upstream = failure.answer else {
+        guard let upstream = failure.upstreamResponse else {
             return await sendError(exchange, failure.status, failure.kind.rawValue, failure.message, model)
         }
         await exchange.respond(status: upstream.status, contentType: "application/json", body: upstream.body) {

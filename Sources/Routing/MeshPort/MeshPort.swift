@@ -50,7 +50,7 @@ public final class MeshPort: HTTPHandler {
     ///   - trustRound: a counter that rises whenever trust changes, so that connected peers are checked again.
     public init(
         router: Router, models: Snapshot<[String: LocalModel]>, identities: IdentityVerifier? = nil,
-        carrier: RelayBroker? = nil,
+        broker: RelayBroker? = nil,
         data: DataPolicy = .none, federation: String = "", linked: [LinkedFederation] = [], bodyLimit: Int,
         keepAlive: UInt64 = 25_000_000_000,
         gossip: @escaping @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipResponse,
@@ -71,7 +71,7 @@ public final class MeshPort: HTTPHandler {
         self.federation = federation
         self.linked = linked
         self.routes = routes
-        self.broker = carrier
+        self.broker = broker
         self.keepAlive = keepAlive
         self.router = router
         self.identities = identities
@@ -185,7 +185,7 @@ public final class MeshPort: HTTPHandler {
         }
         do throws(HTTPSyntaxError) {
             let range = try await exchange.readBody(limit: route.bodyLimit)
-            let response = await route.answer(
+            let response = await route.handler(
                 MeshCall(
                     peer: peer, certificate: exchange.stream.peerCertificate ?? [], body: Array(exchange.headBytes[range]),
                     user: user))

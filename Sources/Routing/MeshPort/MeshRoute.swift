@@ -51,16 +51,16 @@ public struct MeshRoute: Sendable {
     public let bodyLimit: Int
     /// Whether each message needs a valid identity assertion for a user.
     public let isForUsers: Bool
-    public let answer: @Sendable (MeshCall) async -> MeshResponse
+    public let handler: @Sendable (MeshCall) async -> MeshResponse
 
     public init(
         _ path: StaticString, bodyLimit: Int, isForUsers: Bool = false,
-        answer: @escaping @Sendable (MeshCall) async -> MeshResponse
+        handler: @escaping @Sendable (MeshCall) async -> MeshResponse
     ) {
         self.path = path
         self.bodyLimit = bodyLimit
         self.isForUsers = isForUsers
-        self.answer = answer
+        self.handler = handler
     }
 }
 

@@ -165,7 +165,7 @@ extension VerifiedRecord {
     }
 
     private static func certificates(_ encoded: [WireValue]) throws(RecordFault) -> [Certificate] {
-        guard (1...PeerVerifier.maximumIntermediatesShown + 1).contains(encoded.count) else {
+        guard (1...PeerVerifier.maxPresentedIntermediates + 1).contains(encoded.count) else {
             throw .wrong("its chain has \(encoded.count) certificates")
         }
         var chain: [Certificate] = []

@@ -114,7 +114,7 @@ extension QuotaLedger {
     public var route: MeshRoute {
         MeshRoute(Self.path, bodyLimit: Self.messageBytes) { call in
             guard let request = try? JSONDecoder().decode(QuotaLoanRequest.self, from: Data(call.body)),
-                let reply = self.shared.answer(request, from: call.peer, wall: Self.wall),
+                let reply = self.shared.reply(request, from: call.peer, wall: Self.wall),
                 let body = try? JSONEncoder().encode(reply)
             else { return .refusal(400, "bad_body", "invalid quota request") }
             return MeshResponse(200, "application/json", Array(body))
@@ -258,7 +258,7 @@ final class SharedQuotas: Sendable {
         state.withLock { $0.machine.status(of: key, limit: limit, wall: wall) }
     }
 
-    func answer(_ request: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
+    func reply(_ request: QuotaLoanRequest, from peer: NodeID, wall: UInt64) -> QuotaReply? {
         state.withLock { $0.machine.onQuery(request, from: peer, wall: wall) }
     }
 
@@ -289,7 +289,7 @@ final class SharedQuotas: Sendable {
             for directive in event(&state.machine) {
                 switch directive {
                 case .ask(let node, let request): requests.append((node, request))
-                case .answer(let ticket, let decision):
+                case .decide(let ticket, let decision):
                     if let waiting = state.waiting.removeValue(forKey: ticket) { decisions.append((waiting, decision)) }
                 }
             }

@@ -30,7 +30,7 @@ public final class EventRelay {
     public func take(_ part: UnsafeRawBufferPointer) throws(TransportError) -> [UInt8] {
         guard !hasFailed else { return [] }
         buffer += part
-        let complete = Array(buffer.prefix(buffer.withUnsafeBytes { boundaries.wholeEvents($0) }))
+        let complete = Array(buffer.prefix(buffer.withUnsafeBytes { boundaries.completeEvents($0) }))
         buffer.removeFirst(complete.count)
         boundaries.consumed(complete.count)
         guard buffer.count <= RelayLimits.maxEventBytes else {

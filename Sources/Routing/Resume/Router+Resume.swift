@@ -226,7 +226,7 @@ extension Relay {
             }
             isFirst = false
             hasBufferedBytes = false
-            let completeBytes = boundaries.wholeEvents(request.inFlight.scratch.readable)
+            let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
             var fault: ReportedStreamFault?
             if completeBytes > 0 {
                 var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<completeBytes])

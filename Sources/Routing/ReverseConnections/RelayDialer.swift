@@ -5,7 +5,7 @@ import Transport
 
 /// Dials an outbound-only node through its relay nodes, trying each in turn until one has a reverse connection to it.
 public final class RelayDialer: StreamDialer {
-    public struct Carrier: Sendable {
+    public struct RelayNode: Sendable {
         public let node: NodeID
         /// The relay's mesh port.
         public let upstream: Upstream
@@ -20,7 +20,7 @@ public final class RelayDialer: StreamDialer {
     private let me: NodeID
     /// Set if this node is itself a relay.
     private let broker: RelayBroker?
-    private let carriers: Locked<[Carrier]>
+    private let relays: Locked<[RelayNode]>
     private let turn = Atomic<Int>(0)
 
     /// Connect timeout for one relay.
@@ -28,18 +28,18 @@ public final class RelayDialer: StreamDialer {
     /// Connect timeout for all relays together.
     public static let connectNanoseconds: UInt64 = 12_000_000_000
 
-    public init(to target: NodeID, me: NodeID, carriers: [Carrier], broker: RelayBroker?) {
+    public init(to target: NodeID, me: NodeID, relays: [RelayNode], broker: RelayBroker?) {
         self.target = target
         self.me = me
         self.broker = broker
-        self.carriers = Locked(carriers)
+        self.relays = Locked(relays)
     }
 
     /// Updates the relays to those that the target last announced. Existing connections are not affected.
-    public func setCarriers(_ carriers: [Carrier]) { self.carriers.withLock { $0 = carriers } }
+    public func setRelays(_ relays: [RelayNode]) { self.relays.withLock { $0 = relays } }
 
-    private func rotatedRelays() -> [Carrier] {
-        let all = carriers.withLock { $0 }
+    private func rotatedRelays() -> [RelayNode] {
+        let all = relays.withLock { $0 }
         guard !all.isEmpty else { return [] }
         let first = Int(truncatingIfNeeded: UInt(bitPattern: turn.add(1, ordering: .relaxed).oldValue) % UInt(all.count))
         return Array(all[first...] + all[..<first])
@@ -65,7 +65,7 @@ public final class RelayDialer: StreamDialer {
     }
 
     private func dial(
-        over relay: Carrier, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
+        over relay: RelayNode, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
     ) async throws(TransportError) -> Stream {
         if relay.node == me {
             guard let broker,

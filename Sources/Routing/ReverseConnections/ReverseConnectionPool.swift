@@ -7,14 +7,14 @@ import Transport
 public final class ReverseConnectionPool: Sendable {
     public struct Settings: Sendable {
         /// Number of idle reverse connections per relay.
-        public var perCarrier = 4
+        public var perRelay = 4
         /// Keep-alive interval of a relay, in nanoseconds. A connection is dropped after three silent intervals.
         public var keepAlive: UInt64 = 20_000_000_000
         public init() {}
     }
 
     private let me: NodeID
-    private let carriers: [Upstream]
+    private let relays: [Upstream]
     private let settings: Settings
     private let workers: [Worker]
     private let service: HTTPService
@@ -41,22 +41,22 @@ public final class ReverseConnectionPool: Sendable {
     ///   - changed: called with the sorted list of usable relays whenever it changes.
     ///   - log: called with the reason why a relay cannot be used.
     public init(
-        me: NodeID, carriers: [Upstream], settings: Settings, workers: [Worker], service: HTTPService,
+        me: NodeID, relays: [Upstream], settings: Settings, workers: [Worker], service: HTTPService,
         changed: @escaping @Sendable ([NodeID]) async -> Void, log: @escaping @Sendable (String) -> Void
     ) {
         self.me = me
-        self.carriers = carriers
+        self.relays = relays
         self.settings = settings
         self.workers = workers
         self.service = service
         self.changed = changed
         self.log = log
-        relayStates = Locked(carriers.map { _ in RelayState() })
+        relayStates = Locked(relays.map { _ in RelayState() })
     }
 
     public func start() {
-        for relay in carriers.indices {
-            for slot in 0..<settings.perCarrier {
+        for relay in relays.indices {
+            for slot in 0..<settings.perRelay {
                 let worker = workers[(relay + slot) % workers.count]
                 worker.spawn { context in await self.maintainConnection(relay, context, worker) }
             }
@@ -85,7 +85,7 @@ public final class ReverseConnectionPool: Sendable {
                 let wasRegistered = isRegistered.isUp
                 recordState(relay, isRegistered, isIdle: false, now: context.loop.now)
                 if wasRegistered { backoff = Self.initialBackoff }
-                log("carrier \(carriers[relay].target): \(error.message)")
+                log("carrier \(relays[relay].target): \(error.message)")
                 await alarm.sleep(nanoseconds: UInt64(Double(backoff) * Double.random(in: 0.5...1.5)))
                 backoff = min(backoff * 2, Self.maxBackoff)
             }
@@ -106,7 +106,7 @@ public final class ReverseConnectionPool: Sendable {
         let me = me
         var node: NodeID?
         return try await context.pool.dialer.switched(
-            over: carriers[relay], target: MeshPort.reverseConnectionPath.description,
+            over: relays[relay], target: MeshPort.reverseConnectionPath.description,
             interimTimeout: settings.keepAlive * 3,
             deadline: context.loop.now &+ Self.connectNanoseconds,
             checkPeer: { (stream) throws(TransportError) in
@@ -141,7 +141,7 @@ public final class ReverseConnectionPool: Sendable {
                 announced = now
                 await changed(now)
             }
-            await alarm.sleep(nanoseconds: announced.count < carriers.count ? 50_000_000 : 500_000_000)
+            await alarm.sleep(nanoseconds: announced.count < relays.count ? 50_000_000 : 500_000_000)
         }
     }
 
@@ -157,7 +157,7 @@ public final class ReverseConnectionPool: Sendable {
     }
 
     /// The current number of idle reverse connections per relay, for metrics and `doctor`.
-    public func figures() -> [(carrier: HostPort, node: NodeID?, idleConnections: Int)] {
-        relayStates.withLock { relayStates in zip(carriers, relayStates).map { ($0.target, $1.node, $1.idleConnections) } }
+    public func figures() -> [(relay: HostPort, node: NodeID?, idleConnections: Int)] {
+        relayStates.withLock { relayStates in zip(relays, relayStates).map { ($0.target, $1.node, $1.idleConnections) } }
     }
 }

@@ -306,7 +306,7 @@ extension StudyWorld {
     func needs(of request: Int) -> RequestNeeds {
         var needs = RequestNeeds(model: Self.model)
         needs.promptTokens = Int(inputs.requests[request].input)
-        needs.answerTokens = Self.defaultAnswerTokens
+        needs.answerTokens = Self.defaultOutputTokens
         needs.affinity = affinity(request)
         if needs.affinity != 0, placement == .best {
             needs.servedBy = affinities[inputs.requests[request].entry].place(of: needs.affinity)
@@ -321,7 +321,7 @@ extension StudyWorld {
     }
 
     /// The response length that nodes assume if a request sets no limit.
-    private static let defaultAnswerTokens = 512
+    private static let defaultOutputTokens = 512
 
     func candidate(_ site: Int, for entry: Int) -> Candidate {
         let status = statuses[site]

@@ -16,7 +16,7 @@ public struct FilePart: Sendable, Equatable {
     public func read(_ range: Range<Int>) throws(StorageError) -> [UInt8] {
         precondition(range.lowerBound >= 0 && range.upperBound <= bytes, "a range outside the part")
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-        guard descriptor >= 0 else { throw .ofFile("read", path) }
+        guard descriptor >= 0 else { throw .fileOperation("read", path) }
         defer { close(descriptor) }
         return try Self.read(descriptor, range, path)
     }
@@ -36,7 +36,7 @@ public struct FilePart: Sendable, Equatable {
     /// Reads several byte ranges into separate arrays.
     public func read(_ ranges: [Range<Int>]) throws(StorageError) -> [[UInt8]] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-        guard descriptor >= 0 else { throw .ofFile("read", path) }
+        guard descriptor >= 0 else { throw .fileOperation("read", path) }
         defer { close(descriptor) }
         var chunks: [[UInt8]] = []
         for range in ranges { chunks.append(try Self.read(descriptor, range, path)) }
@@ -54,7 +54,8 @@ public struct FilePart: Sendable, Equatable {
                 guard bytesRead > 0 else {
                     failure =
                         bytesRead < 0
-                        ? .ofFile("read", path) : StorageError(.file, "\(path) is shorter than expected: it was modified")
+                        ? .fileOperation("read", path)
+                        : StorageError(.file, "\(path) is shorter than expected: it was modified")
                     return
                 }
                 count += bytesRead
@@ -93,11 +94,11 @@ public final class AppendFile {
     /// Opens or creates the file.
     public init(_ path: String) throws(StorageError) {
         descriptor = open(path, O_WRONLY | O_APPEND | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .ofFile("write", path) }
+        guard descriptor >= 0 else { throw .fileOperation("write", path) }
         self.path = path
         var status = stat()
         guard fstat(descriptor, &status) == 0 else {
-            let error = StorageError.ofFile("read", path)
+            let error = StorageError.fileOperation("read", path)
             close(descriptor)
             throw error
         }
@@ -117,7 +118,7 @@ public final class AppendFile {
             }
             if count < 0, errno == EINTR { continue }
             guard count > 0 else {
-                let error = StorageError.ofFile("write", path)
+                let error = StorageError.fileOperation("write", path)
                 ftruncate(descriptor, off_t(bytes))
                 throw error
             }
@@ -137,14 +138,14 @@ public final class AppendFile {
     /// - Parameter evenIfClean: sync even without local writes, because another process may have written to the file.
     public func sync(evenIfClean: Bool = false) throws(StorageError) {
         guard !isSynced || evenIfClean else { return }
-        guard fdatasync(descriptor) == 0 else { throw .ofFile("write", path) }
+        guard fdatasync(descriptor) == 0 else { throw .fileOperation("write", path) }
         isSynced = true
     }
 }
 
 extension StorageError {
     /// An error for a failed file operation, described by the current `errno`.
-    public static func ofFile(_ verb: String, _ path: String) -> StorageError {
+    public static func fileOperation(_ verb: String, _ path: String) -> StorageError {
         StorageError(.file, "cannot \(verb) \(path): \(String(cString: strerror(errno)))")
     }
 }

@@ -137,7 +137,7 @@ public final class ResponseChannel: Sendable {
     /// Whether more of the response may arrive.
     public var isOpen: Bool { state.withLock { if case .open = $0.phase { true } else { false } } }
 
-    public var hasBegun: Bool { state.withLock { $0.head != nil } }
+    public var hasHead: Bool { state.withLock { $0.head != nil } }
 
     // MARK: Consumer
 

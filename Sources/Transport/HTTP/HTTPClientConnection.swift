@@ -283,7 +283,7 @@ public final class HTTPClientConnection {
 
     /// The whole body, if it has a declared length of at most `limit` bytes and has arrived. It is valid until the connection is released, and
     /// calling this invalidates the head.
-    public func takeWholeBody(limit: Int) -> UnsafeRawBufferPointer? {
+    public func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? {
         guard case .length(let length) = body, length == head.contentLength, length <= limit,
             stream.input.count - handedOut >= length
         else { return nil }

@@ -26,12 +26,12 @@ public struct StreamObserver: Sendable {
     public init() {}
 
     /// Processes complete events, as delimited by `EventBoundaryScanner`.
-    public mutating func observe(_ wholeEvents: UnsafeRawBufferPointer) {
-        guard let pointer = wholeEvents.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
+    public mutating func observe(_ completeEvents: UnsafeRawBufferPointer) {
+        guard let pointer = completeEvents.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         var start = 0
-        while start < wholeEvents.count {
-            let found = memchr(pointer + start, 10, wholeEvents.count &- start)
-            let end = found.map { UnsafeRawPointer($0) - UnsafeRawPointer(pointer) } ?? wholeEvents.count
+        while start < completeEvents.count {
+            let found = memchr(pointer + start, 10, completeEvents.count &- start)
+            let end = found.map { UnsafeRawPointer($0) - UnsafeRawPointer(pointer) } ?? completeEvents.count
             lines(pointer + start, end &- start)
             start = end &+ 1
         }
@@ -167,7 +167,7 @@ public struct EventBoundaryScanner: Sendable {
 
     /// The length of the leading complete events, including their blank lines; 0 if there are none yet. An incomplete tail is not rescanned, so
     /// the next call must pass the same bytes plus any new ones, minus those reported to `consumed`.
-    public mutating func wholeEvents(_ bytes: UnsafeRawBufferPointer) -> Int {
+    public mutating func completeEvents(_ bytes: UnsafeRawBufferPointer) -> Int {
         guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), bytes.count > scanned else {
             return boundary
         }

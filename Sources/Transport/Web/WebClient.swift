@@ -106,18 +106,18 @@ public struct WebRequest: Sendable {
     /// Timeout for the whole call, up to the last byte of the response.
     public var timeoutSeconds: Double
     /// Maximum size of the response body.
-    public var answerBytes: Int
+    public var maxResponseBytes: Int
 
     public init(
         method: String = "GET", url: String, fields: [(name: String, value: String)] = [], body: [UInt8]? = nil,
-        timeoutSeconds: Double = 30, answerBytes: Int = 16 << 20
+        timeoutSeconds: Double = 30, maxResponseBytes: Int = 16 << 20
     ) {
         self.method = method
         self.url = url
         self.fields = fields
         self.body = body
         self.timeoutSeconds = timeoutSeconds
-        self.answerBytes = answerBytes
+        self.maxResponseBytes = maxResponseBytes
     }
 }
 

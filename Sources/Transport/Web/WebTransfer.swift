@@ -21,7 +21,7 @@ final class WebTransfer {
         self.call = call
         handle = created
         reason.initialize(repeating: 0, count: Int(CURL_ERROR_SIZE))
-        response.limit = call.request.answerBytes
+        response.limit = call.request.maxResponseBytes
     }
 
     deinit {

@@ -65,7 +65,7 @@ public struct RootRollover: Sendable {
     ///   - key: the old root's key.
     ///   - present: the current bundle, whose site roots are preserved.
     ///   - serial: the current bundle's serial; 0 if there is none.
-    public func bundleOfBoth(
+    public func bundleWithBothRoots(
         key: PrivateKey, present: BundleStatement?, serial: UInt64, renewBefore: Int64? = nil,
         now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> [UInt8] {
@@ -150,7 +150,7 @@ public struct RootRollover: Sendable {
     /// Signs a bundle that contains only the new root, with the new root.
     ///
     /// - Parameter key: the new root's key.
-    public func bundleOfNew(
+    public func bundleWithNewRoot(
         key: PrivateKey, present: BundleStatement?, serial: UInt64, now: Int64 = FederationAuthority.currentSeconds()
     ) throws(TrustError) -> [UInt8] {
         let root = try next

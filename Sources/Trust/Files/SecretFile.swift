@@ -19,7 +19,7 @@ public enum SecretFile {
     /// Like `read`, but the file must also belong to the current user, since another owner could read it or choose its content.
     ///
     /// - Throws: also `.exposedFile` if it belongs to another user.
-    public static func readOwn(_ path: String) throws(TrustError) -> [UInt8] {
+    public static func readOwnedByCurrentUser(_ path: String) throws(TrustError) -> [UInt8] {
         let file = try OpenFile(reading: path)
         let (mode, owner) = (try file.regularFileMode(), try file.owner())
         guard owner == geteuid() else {

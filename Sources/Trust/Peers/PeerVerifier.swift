@@ -23,7 +23,7 @@ public struct PeerVerifier: Sendable {
     private let revoked: @Sendable (SPIFFEID, Certificate) -> PeerRefusal?
 
     /// Maximum number of intermediates that a peer may present. Longer chains are rejected unexamined.
-    public static let maximumIntermediatesShown = 8
+    public static let maxPresentedIntermediates = 8
 
     /// - Parameter roots: the federation's roots; two during a rollover.
     public init(federation: String, roots: [Certificate]) {
@@ -72,8 +72,8 @@ public struct PeerVerifier: Sendable {
         if let reason = leaf.usageViolation { throw .wrongUsage(reason: reason) }
 
         // 2) The chain, at the current time.
-        guard intermediates.count <= Self.maximumIntermediatesShown else {
-            throw .untrustedChain(reason: "more than \(Self.maximumIntermediatesShown) issuers were presented")
+        guard intermediates.count <= Self.maxPresentedIntermediates else {
+            throw .untrustedChain(reason: "more than \(Self.maxPresentedIntermediates) issuers were presented")
         }
         let store = domain.bySite[identity.site] ?? domain.common
         let path = try store.path(leaf: leaf, intermediates: intermediates, now: now)

@@ -69,14 +69,14 @@ package final class AccountWriter: Sendable {
 
     private func write() async {
         repeat {
-            do throws(StorageError) { try await settle() } catch {
+            do throws(StorageError) { try await flush() } catch {
                 try? await Task.sleep(for: .milliseconds(Self.retryMilliseconds))
             }
         } while !queue.stopIfEmpty()
     }
 
     /// Writes the records of all finished requests.
-    func settle() async throws(StorageError) {
+    func flush() async throws(StorageError) {
         journal.drain()
         do throws(StorageError) {
             while try await writeGroup(store) {}
@@ -176,7 +176,7 @@ extension AccountWriter {
     private func extendSpan(isEnd: Bool = false) async {
         let now = Self.now
         do throws(StorageError) {
-            try await settle()
+            try await flush()
             try await store.extendSpan(now: now, isEnd: isEnd)
         } catch {
             // The failure is already logged, and the writer retries the queued records.
@@ -205,14 +205,14 @@ extension AccountWriter {
         // Wait, so that a client that has its response finds it in the sums.
         try? await Task.sleep(for: .milliseconds(Self.completionMilliseconds))
         // Incomplete sums are better than an error.
-        try? await settle()
+        try? await flush()
         return try await reader.sums(query)
     }
 
     /// The rows of one request.
     func rows(of requestID: String) async throws(StorageError) -> [AccountRow] {
         try? await Task.sleep(for: .milliseconds(Self.completionMilliseconds))
-        try? await settle()
+        try? await flush()
         return try await reader.rows(of: requestID)
     }
 }
@@ -221,7 +221,7 @@ extension AccountWriter: PersonalStore {
     package var storeName: String { "accounts" }
 
     package func purge(user: String) async throws -> Int {
-        try await settle()
+        try await flush()
         return try await store.purge(user: user)
     }
 }

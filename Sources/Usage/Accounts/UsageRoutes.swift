@@ -15,22 +15,22 @@ extension UsageCapability {
                 .mesh, "Usage recorded by this node, highest first",
                 text: "`entered`: what came to this node; `served`: what ran here. `more`: there are more rows.",
                 query: [.init(name: "scope", text: "default `entered`", schema: .enumeration(AccountScope.self))] + .usage,
-                answer: .usage))
+                response: .usage))
         registry.route(
             "ownUsage", .get, "/v1/usage", role: .user, handler: showOwnUsage,
             .init(
                 .models, "Your usage through this node", text: "Grouped by model and day by default.",
-                query: .usage, answer: .usage))
+                query: .usage, response: .usage))
         registry.route(
             "disputes", .get, "/mesh/usage/disputes", role: .viewer, handler: showDisputes,
             .init(
                 .mesh, "Requests on which this node and another disagree, newest first",
-                text: "Each node counts from its own records.", query: .usageLimit, answer: .disputes))
+                text: "Each node counts from its own records.", query: .usageLimit, response: .disputes))
         registry.route(
             "statements", .get, "/mesh/usage/statements", role: .viewer, handler: showStatements,
             .init(
                 .mesh, "Other nodes' signed statements of their traffic with this node, newest first",
-                text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit, answer: .statements))
+                text: "`jws` is ES256, by the key of the node's certificate.", query: .usageLimit, response: .statements))
     }
 
     /// `GET /mesh/usage?by=user,model&scope=entered|served&since=T&until=T&limit=N&offset=N`: usage according to this node's accounts.

@@ -10,7 +10,7 @@ extension UsageCapability {
             "provenance", .get, "/v1/provenance/{id}", role: .user, handler: showProvenance,
             .init(
                 .storedData, "Which model answered a request, signed by the node that ran it",
-                text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", answer: .anything))
+                text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", response: .anything))
     }
 
     /// `GET /v1/provenance/ID`: which model answered a request, signed by the node that ran it. Available to the requester and to operators.

@@ -68,7 +68,7 @@ package final class ProvenanceWriter: Sendable {
     }
 
     /// Writes the records of all finished requests, if possible.
-    func settle() async {
+    func flush() async {
         journal.drain()
         _ = await write()
     }
@@ -133,12 +133,12 @@ package final class ProvenanceWriter: Sendable {
 
     /// Looks up a request by its id and entry node. Returns nil if it is unknown.
     func find(_ requestID: String, entry: NodeID) async throws(StorageError) -> ProvenanceStore.Row? {
-        await settle()
+        await flush()
         // The client receives the last byte of its response shortly before the request finishes here.
         for pause in Self.lookupRetryMilliseconds {
             if let row = try await store.find(requestID: requestID, entry: "\(entry)") { return row }
             try? await Task.sleep(for: .milliseconds(pause))
-            await settle()
+            await flush()
         }
         return try await store.find(requestID: requestID, entry: "\(entry)")
     }
@@ -148,7 +148,7 @@ extension ProvenanceWriter: PersonalStore {
     package var storeName: String { "provenance" }
 
     package func purge(user: String) async throws -> Int {
-        await settle()
+        await flush()
         return try await store.purge(user: user)
     }
 }

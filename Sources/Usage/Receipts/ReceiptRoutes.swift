@@ -12,12 +12,12 @@ extension UsageCapability {
             "receipts", .get, "/mesh/receipts", role: .viewer, handler: listReceipts,
             .init(
                 .mesh, "Request outcomes and routing reasons, newest first", query: .receipts,
-                answer: ["receipts": [.named("Receipt")]]))
+                response: ["receipts": [.named("Receipt")]]))
         registry.route(
             "receipt", .get, "/mesh/receipts/{id}", role: .viewer, handler: showReceipt,
             .init(
                 .mesh, "Get a full receipt", text: "By its own id, or by the `X-Request-Id` of its request.",
-                answer: .named("Receipt")))
+                response: .named("Receipt")))
         registry.route(
             "request", .get, "/mesh/requests/{id}", role: .viewer, handler: showRequest,
             .init(
@@ -25,7 +25,7 @@ extension UsageCapability {
                 text:
                     "By its `X-Request-Id`, at its entry node or a node that ran it, which queries the others. `problem`: why one "
                     + "returned no record.",
-                answer: .requestParts))
+                response: .requestParts))
     }
 
     /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.

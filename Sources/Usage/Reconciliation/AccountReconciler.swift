@@ -134,7 +134,7 @@ final class AccountReconciler: Sendable {
             rows.allSatisfy({ $0.isValid(between: peerName, and: ownName) })
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
-        try await writer.settle()
+        try await writer.flush()
         let now = AccountWriter.now
         let result = try await writer.store.reconcile(
             rows, now: now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))

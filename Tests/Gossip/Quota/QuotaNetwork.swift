@@ -180,7 +180,7 @@ final class QuotaNetwork {
     private func perform(_ directives: [QuotaDirective], at index: Int) {
         for directive in directives {
             switch directive {
-            case .answer(let ticket, let decision):
+            case .decide(let ticket, let decision):
                 guard let request = waiting.removeValue(forKey: ticket) else { continue }
                 count(decision, request)
             case .ask(let node, let loanRequest):

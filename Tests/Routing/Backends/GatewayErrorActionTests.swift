@@ -121,7 +121,10 @@ private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
 
     @Test("the gateway's Retry-After is used")
     func retryAfter() {
-        guard case .failure(let failure, _) = action(429, "{}", retryAfterSeconds: 17) else { return }
+        guard case .failure(let failure, _) = action(429, "{}", retryAfterSeconds: 17) else {
+            Issue.record("a 429 is the site's failure")
+            return
+        }
         #expect(failure.retryAfterSeconds == 17)
     }
 }

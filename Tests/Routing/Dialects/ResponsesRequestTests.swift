@@ -192,7 +192,7 @@ private let tooled = hello + #","tools":[{"type":"function","name":"f"}]"#
             Issue.record("it was taken")
         } catch {
             #expect(error.status == 400)
-            let body = try WireJSON.parse(error.answer?.body ?? [])
+            let body = try WireJSON.parse(error.upstreamResponse?.body ?? [])
             #expect(body["error"]?["param"]?.text == parameter)
         }
     }

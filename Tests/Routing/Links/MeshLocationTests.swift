@@ -15,9 +15,9 @@ private func node(_ text: String, state: NodeState = .alive, via: [String]? = ni
         stateSince: Instant(nanoseconds: 0))
 }
 
-private func carriers(_ nodes: [NodeView], of text: String) -> [String]? {
+private func relays(_ nodes: [NodeView], of text: String) -> [String]? {
     let view = MeshView(at: Instant(nanoseconds: 0), nodes: nodes)
-    return NodeID(text: text).flatMap { view.place(of: $0)?.carriers?.map { "\($0.node) \($0.address)" } }
+    return NodeID(text: text).flatMap { view.place(of: $0)?.relays?.map { "\($0.node) \($0.address)" } }
 }
 
 @Suite struct MeshLocationTests {
@@ -31,20 +31,20 @@ private func carriers(_ nodes: [NodeView], of text: String) -> [String]? {
 
     @Test func relayAddressesComeFromTheirOwnRecords() {
         let nodes = [node("a/1", via: ["b/1", "c/1", "unknown/1"]), node("b/1"), node("c/1")]
-        #expect(carriers(nodes, of: "a/1") == ["b/1 https://b:1", "c/1 https://c:1"])
+        #expect(relays(nodes, of: "a/1") == ["b/1 https://b:1", "c/1 https://c:1"])
     }
 
     @Test func deadRelaysAreOmittedWhileOthersAreAlive() {
         let nodes = [node("a/1", via: ["b/1", "c/1"]), node("b/1", state: .unreachable), node("c/1", state: .suspect)]
-        #expect(carriers(nodes, of: "a/1") == ["c/1 https://c:1"])
+        #expect(relays(nodes, of: "a/1") == ["c/1 https://c:1"])
         let all = [node("a/1", via: ["b/1"]), node("b/1", state: .dead)]
-        #expect(carriers(all, of: "a/1") == ["b/1 https://b:1"])
+        #expect(relays(all, of: "a/1") == ["b/1 https://b:1"])
     }
 
     /// What a hostile record may claim: itself, or one that is carried too.
     @Test func noLoops() {
         let nodes = [node("a/1", via: ["a/1", "b/1"]), node("b/1", via: ["a/1"])]
-        #expect(carriers(nodes, of: "a/1") == [])
+        #expect(relays(nodes, of: "a/1") == [])
     }
 
     @Test(arguments: ["", "a", "a/", "/b", "a/b/c", "A/b", "a/b ", "-a/b", "a/b-", "a/\u{e9}"])

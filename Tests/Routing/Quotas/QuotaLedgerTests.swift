@@ -16,7 +16,7 @@ struct QuotaLedgerTests {
         for (me, ledger) in zip(names, ledgers) {
             ledger.connect { node, body in
                 guard let index = names.firstIndex(of: node) else { return nil }
-                let answer = await ledgers[index].route.answer(MeshCall(peer: me, certificate: [], body: body))
+                let answer = await ledgers[index].route.handler(MeshCall(peer: me, certificate: [], body: body))
                 return (answer.status, answer.body)
             }
         }
@@ -72,7 +72,7 @@ struct QuotaLedgerTests {
         let ledger = QuotaLedger()
         for text in ["", "{}", #"{"number":-1,"isNew":true,"wants":[]}"#] {
             let peer = NodeID(site: "b", node: "n")
-            let answer = await ledger.route.answer(MeshCall(peer: peer, certificate: [], body: Array(text.utf8)))
+            let answer = await ledger.route.handler(MeshCall(peer: peer, certificate: [], body: Array(text.utf8)))
             #expect(answer.status == 400)
         }
     }

@@ -92,7 +92,7 @@ import Testing
         var attemptPlan = AttemptPlan()
         _ = step(&trail, &attemptPlan)
         var failure = RoutingFailure(.unreachable, status: 500, "the server at site s0 answered 500")
-        failure.answer = (500, "application/json", Array("a secret of the user".utf8))
+        failure.upstreamResponse = (500, "application/json", Array("a secret of the user".utf8))
         trail.ended(.failed(failure), now: 3_000)
         let text = "\(trail)" + (trail.receipt(Choice()).json ?? "")
         #expect(!text.contains("secret") && !text.contains("97, 32, 115"))

@@ -13,7 +13,7 @@ import Transport
     @Test(arguments: streams) func boundaries(_ text: String, _ expected: Int) {
         let input = bytes(text)
         var scanner = EventBoundaryScanner()
-        let whole = input.withUnsafeBytes { scanner.wholeEvents($0) }
+        let whole = input.withUnsafeBytes { scanner.completeEvents($0) }
         #expect(whole == expected)
 
         // Split anywhere, taking whole events off as a relay does: the same bytes go out, and what stays is the same tail.
@@ -22,7 +22,7 @@ import Transport
             var held: [UInt8] = [], out: [UInt8] = []
             for piece in [input[..<cut], input[cut...]] {
                 held += piece
-                let count = held.withUnsafeBytes { scanner.wholeEvents($0) }
+                let count = held.withUnsafeBytes { scanner.completeEvents($0) }
                 out += held[..<count]
                 held.removeFirst(count)
                 scanner.consumed(count)
@@ -30,8 +30,8 @@ import Transport
             #expect(out == Array(input[..<expected]), "cut at \(cut)")
             // Without taking anything off, too.
             var keeping = EventBoundaryScanner()
-            _ = input[..<cut].withUnsafeBytes { keeping.wholeEvents($0) }
-            #expect(input.withUnsafeBytes { keeping.wholeEvents($0) } == expected, "cut at \(cut)")
+            _ = input[..<cut].withUnsafeBytes { keeping.completeEvents($0) }
+            #expect(input.withUnsafeBytes { keeping.completeEvents($0) } == expected, "cut at \(cut)")
         }
     }
 

@@ -77,9 +77,9 @@ import Transport
             let events = Self.mutate(bytes(stream.0), &generator)
             let cut = Int.random(in: 0...events.count, using: &generator)
             var once = EventBoundaryScanner(), twice = EventBoundaryScanner(), observer = StreamObserver()
-            let whole = events.withUnsafeBytes { once.wholeEvents($0) }
-            _ = events[..<cut].withUnsafeBytes { twice.wholeEvents($0) }
-            #expect(events.withUnsafeBytes { twice.wholeEvents($0) } == whole, "seed \(Self.seed): \(events)")
+            let whole = events.withUnsafeBytes { once.completeEvents($0) }
+            _ = events[..<cut].withUnsafeBytes { twice.completeEvents($0) }
+            #expect(events.withUnsafeBytes { twice.completeEvents($0) } == whole, "seed \(Self.seed): \(events)")
             events.withUnsafeBytes { observer.observe($0) }
         }
     }

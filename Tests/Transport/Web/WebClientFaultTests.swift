@@ -33,8 +33,8 @@ import Testing
         defer { server.stop() }
         let url = "http://127.0.0.1:\(server.port)/"
         let client = WebClient()
-        #expect(await call(client, WebRequest(url: url, answerBytes: 60_000)) == expected)
-        #expect(await call(client, WebRequest(method: "POST", url: url, body: [1], answerBytes: 60_000)) == expected)
+        #expect(await call(client, WebRequest(url: url, maxResponseBytes: 60_000)) == expected)
+        #expect(await call(client, WebRequest(method: "POST", url: url, body: [1], maxResponseBytes: 60_000)) == expected)
     }
 
     @Test(arguments: [300, 3])
@@ -55,8 +55,8 @@ import Testing
         }
         defer { server.stop() }
         let url = "http://127.0.0.1:\(server.port)/"
-        #expect(await call(WebClient(), WebRequest(url: url, answerBytes: 5)) == "200 hello")
-        #expect(await call(WebClient(), WebRequest(url: url, answerBytes: 4)) == "tooLarge/true")
+        #expect(await call(WebClient(), WebRequest(url: url, maxResponseBytes: 5)) == "200 hello")
+        #expect(await call(WebClient(), WebRequest(url: url, maxResponseBytes: 4)) == "tooLarge/true")
     }
 
     @Test func aSilentServerTimesOut() async throws {

@@ -42,7 +42,7 @@ import Testing
         try rollover.makeRoot(passphrase: nil, now: now)
         let new = try #require(rollover.new)
         try take([
-            try rollover.bundleOfBoth(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)
+            try rollover.bundleWithBothRoots(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)
         ])
         #expect(ledger.bundle.roots.map(\.thumbprint) == [authority.root.thumbprint, new.thumbprint])
         #expect(ledger.admission(of: "alpha") != nil)
@@ -50,7 +50,7 @@ import Testing
         // 2. The new issuer, and all statements re-signed by it.
         let issuer = try rollover.switchIssuer(key: try newKey, now: now)
         try take([
-            try rollover.bundleOfBoth(
+            try rollover.bundleWithBothRoots(
                 key: oldKey, present: nil, serial: ledger.bundle.serial, renewBefore: now, now: now)
         ])
         #expect(ledger.bundle.renewBefore == UInt64(now))
@@ -58,7 +58,7 @@ import Testing
         try take(try RootRollover.renew(ledger.held.map(\.statement), by: issuer, now: now))
         #expect(try RootRollover.renew(ledger.held.map(\.statement), by: issuer, now: now).isEmpty, "once is enough")
         // 3. The new root alone.
-        let bundle = try rollover.bundleOfNew(key: try newKey, present: nil, serial: ledger.bundle.serial, now: now)
+        let bundle = try rollover.bundleWithNewRoot(key: try newKey, present: nil, serial: ledger.bundle.serial, now: now)
         try take([bundle])
         try rollover.finish(bundle: bundle)
         #expect(ledger.bundle.roots.map(\.thumbprint) == [new.thumbprint])
@@ -76,8 +76,8 @@ import Testing
         try take([try authority.issuer.sign(.admission(Admission(site: "alpha", domains: [], nodes: 1)), now: now)])
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
-        try take([try rollover.bundleOfBoth(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)])
-        try take([try rollover.bundleOfNew(key: try newKey, present: nil, serial: ledger.bundle.serial, now: now)])
+        try take([try rollover.bundleWithBothRoots(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)])
+        try take([try rollover.bundleWithNewRoot(key: try newKey, present: nil, serial: ledger.bundle.serial, now: now)])
         #expect(ledger.admission(of: "alpha") == nil)
         #expect(try isTrusted() == false)
     }
@@ -97,7 +97,7 @@ import Testing
         try publish(revocation("out"), 21)
         var rollover = try RootRollover(directory: scratch.path)
         try rollover.makeRoot(passphrase: nil, now: now)
-        try take([try rollover.bundleOfBoth(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)])
+        try take([try rollover.bundleWithBothRoots(key: oldKey, present: nil, serial: ledger.bundle.serial, now: now)])
         let issuer = try rollover.switchIssuer(key: try newKey, now: now)
         try take(try RootRollover.renew(ledger.held.map(\.statement), by: issuer, now: now))
         #expect(ledger.revocation(site: "back", node: "n", notBefore: now, now: now) == nil)
@@ -129,7 +129,7 @@ import Testing
     @Test func laterStepsNeedANewRoot() throws {
         let rollover = try RootRollover(directory: scratch.path)
         #expect(throws: TrustError.self) { try rollover.switchIssuer(key: oldKey, now: now) }
-        #expect(throws: TrustError.self) { try rollover.bundleOfNew(key: oldKey, present: nil, serial: 1, now: now) }
+        #expect(throws: TrustError.self) { try rollover.bundleWithNewRoot(key: oldKey, present: nil, serial: 1, now: now) }
     }
 
     @Test func theNewKeyIsEncryptedWhereTheOldOneIs() throws {

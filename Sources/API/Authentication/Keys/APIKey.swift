@@ -19,8 +19,8 @@ package struct KeyLimits: Codable, Sendable, Equatable {
 
     package static let maxModels = 64
     package static let maxNetworks = 32
-    package static let tokensPerDayAllowed = 1...1_000_000_000_000
-    package static let textBytesAllowed = 256
+    package static let tokensPerDayRange = 1...1_000_000_000_000
+    package static let maxTextBytes = 256
 }
 
 /// One API key, without its secret. The owner's identity is shared by all keys of one owner.
@@ -197,7 +197,7 @@ package struct NetworkBlock: Sendable, Hashable {
 extension CreateKeyRequest {
     /// Maximum size of the request body.
     package static let bodyBytes = 32_768
-    package static let expiresInSecondsAllowed: ClosedRange<UInt64> = 60...31_536_000
+    package static let expiresInSecondsRange: ClosedRange<UInt64> = 60...31_536_000
 
     private struct Body: Decodable {
         var name: String
@@ -240,7 +240,7 @@ extension CreateKeyRequest {
         }
         self.init(
             name: body.name,
-            expiresInSeconds: try Self.expiresInSecondsAllowed.seconds(body.expiresInSeconds, of: "expiresInSeconds"),
+            expiresInSeconds: try Self.expiresInSecondsRange.seconds(body.expiresInSeconds, of: "expiresInSeconds"),
             limits: KeyLimits(
                 models: body.models, project: body.project, tokensPerDay: body.tokensPerDay, networks: body.networks))
         try check()
@@ -248,7 +248,7 @@ extension CreateKeyRequest {
 
     /// Validates all fields.
     package func check() throws(APIError) {
-        func isText(_ text: String) -> Bool { text.isLine(maximumBytes: KeyLimits.textBytesAllowed) }
+        func isText(_ text: String) -> Bool { text.isLine(maximumBytes: KeyLimits.maxTextBytes) }
         guard isText(name), name.utf8.count <= 64 else {
             throw .invalidParameter("name", "the name must have 1 to 64 bytes and no control characters")
         }
@@ -258,9 +258,9 @@ extension CreateKeyRequest {
                 throw .invalidParameter("models", "models must list 1 to \(KeyLimits.maxModels) model ids")
             }
         }
-        if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayAllowed.contains(tokens) {
+        if let tokens = limits.tokensPerDay, !KeyLimits.tokensPerDayRange.contains(tokens) {
             throw .invalidParameter(
-                "tokensPerDay", "tokensPerDay must be from 1 to \(KeyLimits.tokensPerDayAllowed.upperBound)")
+                "tokensPerDay", "tokensPerDay must be from 1 to \(KeyLimits.tokensPerDayRange.upperBound)")
         }
         if let networks = limits.networks {
             guard (1...KeyLimits.maxNetworks).contains(networks.count) else {

@@ -30,7 +30,7 @@ package enum UsageCommand {
 
     /// Renders a table for each model with a retirement date: who used it, and when last.
     private static func usersOfRetiringModels(_ query: String, _ node: NodeClient) throws(CommandFailure) -> String {
-        let catalog = try decode(CatalogAnswer.self, node.get("/mesh/catalog"))
+        let catalog = try decode(CatalogResponse.self, node.get("/mesh/catalog"))
         let retiring = catalog.models.filter { $0.sites.contains { $0.retires != nil } }
         guard !retiring.isEmpty else { return "" }
         var rows = try UsageTable.fetch("/mesh/usage", by: [.model, .user, .day], query, from: node).rows

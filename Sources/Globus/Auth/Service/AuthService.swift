@@ -29,7 +29,8 @@ struct AuthService: Sendable {
         fields.append(("Content-Type", "application/x-www-form-urlencoded"))
         let request = WebRequest(
             method: "POST", url: services.auth + path, fields: fields.map { (name: $0.0, value: $0.1) },
-            body: Array(FormBody.encode(form).utf8), timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes)
+            body: Array(FormBody.encode(form).utf8), timeoutSeconds: Self.timeoutSeconds,
+            maxResponseBytes: Self.maxResponseBytes)
         do throws(GlobusError) { return try await send(request, "Globus Auth") } catch {
             guard error.name == "invalid_client" || (error.code == .unauthorized && error.name == nil) else { throw error }
             throw GlobusError(
@@ -51,7 +52,8 @@ struct AuthService: Sendable {
                     ("Accept", "application/json"), ("Content-Type", "application/json"),
                     ("Authorization", "Basic \(basic)"),
                 ],
-                body: body.map { Array($0.utf8) }, timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes),
+                body: body.map { Array($0.utf8) }, timeoutSeconds: Self.timeoutSeconds,
+                maxResponseBytes: Self.maxResponseBytes),
             "Globus Auth")
     }
 
@@ -59,7 +61,7 @@ struct AuthService: Sendable {
         try await send(
             WebRequest(
                 url: url, fields: [("Accept", "application/json"), ("Authorization", "Bearer \(token)")],
-                timeoutSeconds: Self.timeoutSeconds, answerBytes: Self.maxResponseBytes), service)
+                timeoutSeconds: Self.timeoutSeconds, maxResponseBytes: Self.maxResponseBytes), service)
     }
 
     private func send(_ request: WebRequest, _ service: String) async throws(GlobusError) -> WireValue {

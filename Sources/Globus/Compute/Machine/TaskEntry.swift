@@ -123,7 +123,7 @@ extension ComputeMachine {
         var statistics = ComputeStatistics()
         statistics.counters = counters
         statistics.windowUsed = window.used
-        statistics.windowAllowed = window.limit
+        statistics.windowLimit = window.limit
         for (id, activity) in endpoints {
             var endpoint = EndpointStatistics()
             endpoint.queued = activity.queued

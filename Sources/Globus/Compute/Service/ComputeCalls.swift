@@ -10,7 +10,7 @@ struct ComputeCalls: Sendable {
 
     /// Sends a request and returns the body of a 2xx response.
     func send(
-        _ method: String, _ path: String, body: String? = nil, timeoutSeconds: Double = 30, answerBytes: Int = 4 << 20
+        _ method: String, _ path: String, body: String? = nil, timeoutSeconds: Double = 30, maxResponseBytes: Int = 4 << 20
     ) async throws(CallFailure) -> [UInt8] {
         // 1. The token.
         let bearer: String
@@ -25,7 +25,7 @@ struct ComputeCalls: Sendable {
         let request = WebRequest(
             method: method, url: base + path, fields: fields.map { (name: $0.0, value: $0.1) },
             body: body.map { Array($0.utf8) },
-            timeoutSeconds: timeoutSeconds, answerBytes: answerBytes)
+            timeoutSeconds: timeoutSeconds, maxResponseBytes: maxResponseBytes)
         let response: WebResponse
         do throws(WebError) { response = try await web.send(request) } catch {
             let kind: CallFailure.Kind =

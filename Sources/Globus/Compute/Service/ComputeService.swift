@@ -238,7 +238,7 @@ extension ComputeService {
                 .dictionary([WirePair("task_ids", .list(ids.map { .string($0) }))]), style: .python)
             let response = try await calls.send(
                 "POST", "/v2/batch_status", body: body, timeoutSeconds: settings.pollTimeoutSeconds,
-                answerBytes: settings.maxPollResponseBytes)
+                maxResponseBytes: settings.maxPollResponseBytes)
             guard let reports = TaskReport.reports(response, settings: settings) else {
                 throw CallFailure(kind: .unreadable)
             }

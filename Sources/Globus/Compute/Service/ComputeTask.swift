@@ -36,7 +36,7 @@ public final class ComputeTask: Sendable {
     }
 
     /// Waits until the task has a result, fails, passes its deadline, or is settled or abandoned. Cancelling the caller does not end the wait;
-    /// `giveUp` does.
+    /// `abandon` does.
     public func outcome() async -> ComputeOutcome {
         await withCheckedContinuation { continuation in
             let known = state.withLock { state in
@@ -103,7 +103,7 @@ public final class ComputeTask: Sendable {
     public func settled() { service.feed { machine, now in machine.onSettled(self.number, now: now) } }
 
     /// Abandons the task, withdrawing it if it was not yet submitted. The outcome is `.released`.
-    public func giveUp() { service.feed { machine, now in machine.onAbandoned(self.number, now: now) } }
+    public func abandon() { service.feed { machine, now in machine.onAbandoned(self.number, now: now) } }
 
     /// Time from enqueueing to submission; nil until the service has accepted the task.
     public var waitedForSubmission: Duration? { state.withLock { $0.waited } }

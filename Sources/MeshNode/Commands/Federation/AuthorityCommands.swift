@@ -123,7 +123,7 @@ enum SignCommand {
             let response = try authority.admit(
                 Admission(site: site, domains: domains, nodes: invocation.integer(.nodes) ?? 1), node: node,
                 with: certificate,
-                seeds: Array((invocation.list(.seedNode) ?? []).prefix(JoinResponse.seedsAllowed)))
+                seeds: Array((invocation.list(.seedNode) ?? []).prefix(JoinResponse.maxSeeds)))
             let text = JoinJSON.encode(response) + [UInt8(ascii: "\n")]
             if let out = invocation.text(.out) {
                 try PublicFile.write(out, text)

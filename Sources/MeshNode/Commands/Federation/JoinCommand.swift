@@ -140,7 +140,7 @@ enum JoinCommand {
 
     /// Returns the root to trust: the one that matches `--pin`, or else the first, whose fingerprint is printed for comparison.
     private static func root(of response: JoinResponse, _ invocation: Invocation) throws -> Certificate {
-        let roots = try EncodedCertificates.decode(response.roots, atMost: JoinResponse.rootsAllowed)
+        let roots = try EncodedCertificates.decode(response.roots, atMost: JoinResponse.maxRoots)
         if let pin = invocation.text(.pin) {
             let fingerprint = pin.lowercased().filter { $0 != ":" }
             guard let found = roots.first(where: { Digest.hex($0.thumbprint) == fingerprint }) else {
@@ -166,7 +166,7 @@ extension JoinFolder {
     ///
     /// - Parameter ledger: the verified roots and statements.
     func write(_ response: JoinResponse, _ ledger: TrustLedger) throws(TrustError) {
-        let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.certificatesAllowed)
+        let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.maxCertificates)
         guard let leaf = chain.first else { throw TrustError(.unusableCertificate, "no certificate was given") }
         try SecretFile.makeDirectory(stateDirectory)
         try PublicFile.write(rootsFile, ledger.bundle.roots.flatMap(\.pem))

@@ -34,7 +34,7 @@ enum RolloverCommand {
 
         /// Waits until the phase is `target`, for at most `--wait-seconds`.
         mutating func wait(for target: RolloverState.Phase) throws(CommandFailure) {
-            let deadline = mesh_monotonic_ns() + UInt64(invocation.number(.waitSeconds) ?? 30) * 1_000_000_000
+            let deadline = mesh_monotonic_ns() + nanoseconds(invocation.number(.waitSeconds) ?? 30)
             while state.phase != target, mesh_monotonic_ns() < deadline {
                 usleep(200_000)
                 response = try FederationResponse.fetch(client)
@@ -65,7 +65,7 @@ enum RolloverCommand {
                     passphrase: try RootKeys.newPassphrase(context.rollover, context.invocation))
             }
             guard context.state.phase == .widening else { return }
-            let token = try context.rollover.bundleOfBoth(
+            let token = try context.rollover.bundleWithBothRoots(
                 key: key, present: context.response.bundleStatement, serial: context.response.bundle.serial)
             if context.response.bundle.roots.count < 2 { try submitStatements(context, [token]) }
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
@@ -84,7 +84,7 @@ enum RolloverCommand {
             let thumbprint = Digest.hex(issuer.certificate.thumbprint)
             try waitForAuthority(&context, thumbprint)
             if state.phase == .widened {
-                let token = try context.rollover.bundleOfBoth(
+                let token = try context.rollover.bundleWithBothRoots(
                     key: old, present: context.response.bundleStatement, serial: context.response.bundle.serial,
                     renewBefore: FederationAuthority.currentSeconds())
                 try submitStatements(context, [token])
@@ -128,7 +128,7 @@ enum RolloverCommand {
                 context.response.bundle.roots.count == 1
                 ? context.response.statements.map { Array($0.utf8) }.first { StatementStore.isBundle($0) } : nil
             if token == nil {
-                let newBundle = try context.rollover.bundleOfNew(
+                let newBundle = try context.rollover.bundleWithNewRoot(
                     key: new, present: context.response.bundleStatement, serial: context.response.bundle.serial)
                 try submitStatements(context, [newBundle])
                 token = newBundle

@@ -18,7 +18,7 @@ enum ResponsesTranslation {
     /// - Parameter parameter: The path of the offending field.
     static func refusal(_ parameter: String, _ message: String) -> RoutingFailure {
         var failure = RoutingFailure(.unsupported, status: 400, message)
-        failure.answer = (
+        failure.upstreamResponse = (
             400, "application/json",
             Array(
                 Dialect.openAI.error(

@@ -1,7 +1,7 @@
 import Routing
 
 /// How to proceed with a batch line after an attempt.
-package enum LineVerdict: Equatable, Sendable {
+package enum BatchLineOutcome: Equatable, Sendable {
     /// The line succeeded.
     case answered
     /// The line failed permanently.
@@ -9,7 +9,7 @@ package enum LineVerdict: Equatable, Sendable {
     /// The line failed transiently and can be retried.
     case broken
     /// No site had capacity, or none is available yet. This never counts as a failed attempt.
-    case notNow
+    case noCapacity
     /// None of this user's requests will be accepted for this many seconds.
     case pause(Int)
 
@@ -20,8 +20,8 @@ package enum LineVerdict: Equatable, Sendable {
         switch (status, code) {
         case (200..<300, _): self = .answered
         // After a restart, nodes discover each other within seconds, and the model was already checked to exist.
-        case (503, "mesh_overloaded"), (503, "model_not_running"), (404, "model_not_found"): self = .notNow
-        case (503, LineVerdict.waitingForCreatorCode): self = .pause(60)
+        case (503, "mesh_overloaded"), (503, "model_not_running"), (404, "model_not_found"): self = .noCapacity
+        case (503, BatchLineOutcome.waitingForCreatorCode): self = .pause(60)
         case (429, _): self = retryAfterSeconds.map { .pause(max($0, 1)) } ?? (isFinal ? .failed : .broken)
         case (408, _), (500..., _): self = .broken
         default: self = .failed
@@ -30,7 +30,7 @@ package enum LineVerdict: Equatable, Sendable {
 
     package init(_ failure: RoutingFailure) {
         self.init(
-            status: failure.answer?.status ?? failure.status, code: failure.kind.rawValue,
+            status: failure.upstreamResponse?.status ?? failure.status, code: failure.kind.rawValue,
             retryAfterSeconds: failure.retryAfterSeconds, isFinal: failure.kind == .quotaSpent)
     }
 
@@ -39,12 +39,12 @@ package enum LineVerdict: Equatable, Sendable {
         switch self {
         case .answered, .failed: false
         case .broken: !isLastTry
-        case .notNow, .pause: true
+        case .noCapacity, .pause: true
         }
     }
 }
 
-extension LineVerdict {
+extension BatchLineOutcome {
     /// The code of an error that clears once the batch's creator is seen again or their token is configured.
     package static let waitingForCreatorCode = "batch_waits_for_maker"
 

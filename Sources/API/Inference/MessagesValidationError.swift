@@ -5,7 +5,7 @@ import Transport
 ///
 /// The node checks these itself because llama.cpp returns 500 for a request without messages, which would count against its site. All other
 /// validation is left to the servers.
-package struct MessagesFault: Error {
+package struct MessagesValidationError: Error {
     /// The field's path in Anthropic's notation: `messages.0.content`.
     package var place: String
     package var reason: String
@@ -13,17 +13,19 @@ package struct MessagesFault: Error {
     /// - Parameters:
     ///   - body: invalid JSON passes here; the body scan reports it with its offset.
     ///   - requiresMaxTokens: whether `max_tokens` is required.
-    package static func check(_ body: UnsafeRawBufferPointer, requiresMaxTokens: Bool) throws(MessagesFault) {
+    package static func check(_ body: UnsafeRawBufferPointer, requiresMaxTokens: Bool) throws(MessagesValidationError) {
         guard let members = Members(body, 0..<body.count) else { return }
         let messages = try members.required(.messages, "")
-        guard messages.kind == .array else { throw MessagesFault(place: "messages", reason: "it must be a list") }
+        guard messages.kind == .array else { throw MessagesValidationError(place: "messages", reason: "it must be a list") }
         let list = elements(body, messages.value)
-        guard !list.isEmpty else { throw MessagesFault(place: "messages", reason: "at least one message is required") }
+        guard !list.isEmpty else {
+            throw MessagesValidationError(place: "messages", reason: "at least one message is required")
+        }
         if requiresMaxTokens { _ = try members.required(.maxTokens, "") }
         for (index, message) in list.enumerated() {
             let members = try object(body, message, "messages.\(index)")
             guard try members.required(.role, "messages.\(index).").kind == .string else {
-                throw MessagesFault(place: "messages.\(index).role", reason: "it must be a string")
+                throw MessagesValidationError(place: "messages.\(index).role", reason: "it must be a string")
             }
             try check(body, members.required(.content, "messages.\(index)."), "messages.\(index).content")
         }
@@ -32,17 +34,17 @@ package struct MessagesFault: Error {
     /// - Parameter isResult: whether this is the content of a tool result, which cannot contain further results.
     private static func check(
         _ body: UnsafeRawBufferPointer, _ content: Member, _ place: String, isResult: Bool = false
-    ) throws(MessagesFault) {
+    ) throws(MessagesValidationError) {
         if content.kind == .string { return }
         guard content.kind == .array else {
-            throw MessagesFault(place: place, reason: "it must be a string or a list of blocks")
+            throw MessagesValidationError(place: place, reason: "it must be a string or a list of blocks")
         }
         for (index, element) in elements(body, content.value).enumerated() {
             let block = try object(body, element, "\(place).\(index)")
             let type = body[try block.required(.type, "\(place).\(index).").value]
             if type.elementsEqual("\"text\"".utf8) {
                 guard try block.required(.text, "\(place).\(index).").kind == .string else {
-                    throw MessagesFault(place: "\(place).\(index).text", reason: "it must be a string")
+                    throw MessagesValidationError(place: "\(place).\(index).text", reason: "it must be a string")
                 }
             } else if !isResult, type.elementsEqual("\"tool_result\"".utf8), let blockContent = block[.content] {
                 try check(body, blockContent, "\(place).\(index).content", isResult: true)
@@ -52,9 +54,9 @@ package struct MessagesFault: Error {
 
     private static func object(
         _ body: UnsafeRawBufferPointer, _ member: Member, _ place: String
-    ) throws(MessagesFault) -> Members {
+    ) throws(MessagesValidationError) -> Members {
         guard member.kind == .object, let members = Members(body, member.value) else {
-            throw MessagesFault(place: place, reason: "it must be an object")
+            throw MessagesValidationError(place: place, reason: "it must be an object")
         }
         return members
     }
@@ -88,8 +90,10 @@ private struct Members: JSONFieldVisitor {
     subscript(_ name: Name) -> Member? { found[name] }
 
     /// - Parameter place: the object's path, with a trailing dot.
-    func required(_ name: Name, _ place: String) throws(MessagesFault) -> Member {
-        guard let member = found[name] else { throw MessagesFault(place: place + name.rawValue, reason: "Field required") }
+    func required(_ name: Name, _ place: String) throws(MessagesValidationError) -> Member {
+        guard let member = found[name] else {
+            throw MessagesValidationError(place: place + name.rawValue, reason: "Field required")
+        }
         return member
     }
 
@@ -102,7 +106,9 @@ private struct Members: JSONFieldVisitor {
 extension NodeAPI {
     /// Rejects a body that is not a valid Anthropic Messages request.
     package func check(messages body: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(APIError) {
-        do throws(MessagesFault) { try MessagesFault.check(body, requiresMaxTokens: route == .messages) } catch {
+        do throws(MessagesValidationError) {
+            try MessagesValidationError.check(body, requiresMaxTokens: route == .messages)
+        } catch {
             throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
         }
     }

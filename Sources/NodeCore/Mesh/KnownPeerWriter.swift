@@ -8,7 +8,7 @@ import Synchronization
 /// Saves the last known mesh off the event loop: changes every 30 seconds, and everything at shutdown.
 ///
 /// A disk failure is logged once and the node continues, because this data only helps it to find its peers again.
-package final class MeshMemoryWriter {
+package final class KnownPeerWriter {
     private let writer: Writer
     private var saved: [NodeID: KnownPeerStore.Node] = [:]
     private var nextSaveAt: UInt64 = 0
@@ -50,14 +50,14 @@ package final class MeshMemoryWriter {
     /// - Returns: the writer, or nil if the database cannot be opened, and the addresses to try when no seed responds.
     package static func open(
         directory: String, me: NodeID, thread: StorageThread, log: Logger
-    ) -> (writer: MeshMemoryWriter?, remembered: [String]) {
+    ) -> (writer: KnownPeerWriter?, remembered: [String]) {
         do throws(StorageError) {
             let opened = try KnownPeerStore.open(directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }
             let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
-            return (MeshMemoryWriter(Writer(opened.store, log)), others.prefix(maxFallbackAddresses).map(\.address))
+            return (KnownPeerWriter(Writer(opened.store, log)), others.prefix(maxFallbackAddresses).map(\.address))
         } catch {
             log.warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
             return (nil, [])
