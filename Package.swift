@@ -24,8 +24,8 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// For code that runs once, as the program starts. Optimizing it takes a minute and gains nothing.
-let runsOnce = unoptimized
+/// For code off the node's request path: settings, commands, joins. Optimizing it takes minutes and gains nothing.
+let seldomRun = unoptimized
 
 func module(
     _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], resources: [Resource] = [],
@@ -35,8 +35,10 @@ func module(
 }
 
 /// A feature of the node. None depends on another.
-func capability(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-    module(name, ["NodeCore"] + dependencies, optimizedInReleases)
+func capability(
+    _ name: String, _ dependencies: [Target.Dependency] = [], _ settings: [SwiftSetting] = optimizedInReleases
+) -> Target {
+    module(name, ["NodeCore"] + dependencies, settings)
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
@@ -78,15 +80,15 @@ let package = Package(
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
         module("API", ["Routing", "Host"], optimizedInReleases),
-        module("Configuration", ["API", "Globus"], runsOnce),
+        module("Configuration", ["API", "Globus"], seldomRun),
         module("NodeCore", ["Configuration"], optimizedInReleases),
-        module("Client", ["Configuration"], optimizedInReleases),
-        module("Lab", ["Client", "Emulation", "Simulation"], runsOnce),
+        module("Client", ["Configuration"], seldomRun),
+        module("Lab", ["Client", "Emulation", "Simulation"], seldomRun),
 
         capability("Access"),
         capability("Backends"),
         capability("Batches"),
-        capability("Federation"),
+        capability("Federation", [], seldomRun),
         capability("FirstAPI"),
         capability("Operations", ["Client", "Console"]),
         capability("Quotas"),
@@ -96,7 +98,7 @@ let package = Package(
             dependencies: [
                 "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage", "Lab",
             ],
-            swiftSettings: runsOnce),
+            swiftSettings: seldomRun),
 
         .target(name: "CAllocations", path: "Benchmarks/CAllocations"),
         .executableTarget(
