@@ -159,13 +159,17 @@ public struct RootRollover: Sendable {
     }
 
     /// Installs the new root in the directory and archives the old one as `root.old.*`.
-    public mutating func finish(bundle: [UInt8]) throws(TrustError) {
+    ///
+    /// - Parameter isNewKeyExternal: whether the new root's key is stored outside the directory, so that no file replaces the old key's.
+    public mutating func finish(bundle: [UInt8], isNewKeyExternal: Bool = false) throws(TrustError) {
         let root = try next
         try PublicFile.write(FederationAuthority.bundlePath(directory), bundle + [UInt8(ascii: "\n")])
         let key = FederationAuthority.keyPath(directory)
         if access(Self.nextKeyPath(directory), F_OK) == 0 {
             if access(key, F_OK) == 0 { try Self.move(key, Self.oldPath(directory, "key")) }
             try Self.move(Self.nextKeyPath(directory), key)
+        } else if isNewKeyExternal, access(key, F_OK) == 0, access(Self.oldPath(directory, "key"), F_OK) != 0 {
+            try Self.move(key, Self.oldPath(directory, "key"))
         }
         try old.write(pemFile: Self.oldPath(directory, "pem"))
         try root.write(pemFile: FederationAuthority.certificatePath(directory))

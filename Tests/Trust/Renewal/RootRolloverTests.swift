@@ -138,4 +138,15 @@ import Testing
         let text = String(decoding: try SecretFile.read(RootRollover.nextKeyPath(scratch.path)), as: UTF8.self)
         #expect(text.contains("ENCRYPTED"))
     }
+
+    /// Operators are told to destroy `root.old.key`.
+    @Test func archivesTheOldKeyIfTheNewOneIsStoredElsewhere() throws {
+        let externalKey = try PrivateKey.generate()
+        var rollover = try RootRollover(directory: scratch.path)
+        try rollover.makeRoot(held: externalKey, passphrase: nil, now: now)
+        let bundle = try rollover.bundleWithNewRoot(key: externalKey, present: nil, serial: 0, now: now)
+        try rollover.finish(bundle: bundle, isNewKeyExternal: true)
+        #expect(try authority.root.belongs(to: PrivateKey(pemFile: scratch.path + "/root.old.key")))
+        #expect(throws: TrustError.self) { try PrivateKey(pemFile: scratch.path + "/root.key") }
+    }
 }

@@ -133,7 +133,7 @@ enum RolloverCommand {
                 try submitStatements(context, [newBundle])
                 token = newBundle
             }
-            try context.rollover.finish(bundle: token ?? [])
+            try context.rollover.finish(bundle: token ?? [], isNewKeyExternal: context.invocation.text(.nextKeyURI) != nil)
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
         if context.invocation.flag(.json) {
             return Output.write(#"{"phase":"finished"}"# + "\n")
