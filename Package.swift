@@ -24,7 +24,7 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// For code off the node's request path: settings, commands, joins. Optimizing it takes minutes and gains nothing.
+/// For code off the node's request path: settings, commands, joins, stand-ins. Optimizing it takes minutes and gains nothing.
 let seldomRun = unoptimized
 
 func module(
@@ -74,8 +74,7 @@ let package = Package(
         module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"]),
         .target(name: "Console", exclude: ["Page"]),
         module(
-            "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
-            optimizedInReleases),
+            "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")], seldomRun),
         module("Simulation", ["Gossip", "Routing"]),
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),

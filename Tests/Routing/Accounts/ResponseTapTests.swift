@@ -1,4 +1,3 @@
-import Globus
 import Testing
 
 @testable import Routing

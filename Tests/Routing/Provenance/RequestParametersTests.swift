@@ -1,5 +1,4 @@
 import Base
-import Globus
 import Testing
 
 @testable import Routing

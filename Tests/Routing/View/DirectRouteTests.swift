@@ -1,5 +1,4 @@
 @testable import Gossip
-import Globus
 import Testing
 import Transport
 
