@@ -17,7 +17,10 @@ import Testing
             .converged(after: nil, withinSeconds: 10))
         #expect(!measure(broken).isHeld)
         // A split is not whole, however equal its parts.
-        let split = idle.naming(1, 2).doing(Step(at: 20, .partition(["n1", "n2"])), Step(at: 20, .mark("split")))
+        var split = idle.doing(Step(at: 20, .partition(["a", "b"])), Step(at: 20, .mark("split")))
+        split.groups += [
+            NodeGroup(name: "a", members: .nodes([0, 1, 2])), NodeGroup(name: "b", members: .nodes([3, 4, 5])),
+        ]
         #expect(!measure(split.expecting(.converged(after: "split", withinSeconds: 30))).isHeld)
         // Nothing is measured after a mark that no step sets.
         #expect(measure(idle.expecting(.converged(after: "never", withinSeconds: 30))).measured == nil)

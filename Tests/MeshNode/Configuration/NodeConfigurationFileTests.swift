@@ -154,4 +154,14 @@ import Testing
         let error = #expect(throws: ConfigurationErrors.self) { try NodeConfiguration.load(path: "/dev/zero") }
         #expect(error?.description.contains("longer than 1 MiB") == true)
     }
+
+    /// Commands that do not link the capabilities read a node's file too.
+    @Test func theCoreReadsAFileWithCapabilitiesSettings() throws {
+        let directory = try TemporaryDirectory()
+        let core = try NodeConfiguration.loadCore(path: try directory.write("node.json5", Self.full.render()))
+        var expected = Self.full
+        expected.capabilities = CapabilitySettingsList()
+        #expect(core == expected)
+        #expect(core != Self.full && Self.full != core)
+    }
 }
