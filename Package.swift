@@ -27,6 +27,9 @@ let optimizedInReleases = isBuiltForTests ? unoptimized : released
 /// For code off the node's request path: settings, commands, joins, stand-ins. Optimizing it takes minutes and gains nothing.
 let seldomRun = unoptimized
 
+/// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
+let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
+
 func module(
     _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], resources: [Resource] = [],
     _ settings: [SwiftSetting] = optimized
@@ -61,7 +64,7 @@ let package = Package(
             name: "CSQLite", path: "Sources/System/CSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .yum(["sqlite-devel"])]),
         .systemLibrary(name: "CLinux", path: "Sources/System/CLinux"),
-        .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles"),
+        .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles", cSettings: readableByValgrind),
 
         module("Base"),
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"]),
@@ -72,7 +75,7 @@ let package = Package(
             "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"]),
-        .target(name: "Console", exclude: ["Page"]),
+        .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")], seldomRun),
         module("Simulation", ["Gossip", "Routing"]),
