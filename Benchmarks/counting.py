@@ -31,9 +31,9 @@ CLOCK_LIBRARY = "stopped_clock.so"
 START_STEP_MILLISECONDS = 200
 WARM_UP_ROUNDS, ROUNDS = 2, 9
 REQUESTS, TOKENS = 20, 50
-# Steps of the clock after a round's requests. Threads gather requests for up to 200 ms and write them together; in the
-# second step they see that nothing is left.
-WRITE_STEPS_MILLISECONDS = 210, 60
+# Steps of the clock after a round's requests. In the first, the journal hands them to the writers. These gather them
+# for up to 200 ms and write them together; in the last step they see that nothing is left.
+WRITE_STEPS_MILLISECONDS = 20, 210, 60
 # Looks at sleeping threads in a row, after which nothing is on its way between them.
 QUIET_LOOKS, LOOK_SECONDS = 10, 0.005
 
