@@ -23,7 +23,7 @@ import Testing
         #expect(fixture.ledger.admission(of: "nersc") == nil)
     }
 
-    /// Of two statements with the same serial, every node keeps the same one, whichever arrived first.
+    /// If two statements have the same serial, every node keeps the same one, regardless of their order.
     @Test func contentsDoNotDependOnArrivalOrder() throws {
         let fixture = try Fixture()
         let tokens = try [["a.org"], ["b.org"], ["c.org"]].map {

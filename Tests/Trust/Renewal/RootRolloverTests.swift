@@ -139,7 +139,7 @@ import Testing
         #expect(text.contains("ENCRYPTED"))
     }
 
-    /// Operators are told to destroy `root.old.key`.
+    /// The manual says to destroy `root.old.key`, so the old key must be there.
     @Test func archivesTheOldKeyIfTheNewOneIsStoredElsewhere() throws {
         let externalKey = try PrivateKey.generate()
         var rollover = try RootRollover(directory: scratch.path)
