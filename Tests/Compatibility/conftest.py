@@ -1,20 +1,16 @@
 """The promises of a release to its users: CONTRIBUTING.md says what they are."""
 
-import lzma
-import os
 import pathlib
-import platform
-import shutil
 import signal
+import subprocess
 import sys
 
 import pytest
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
-from harness import PROGRAM, ROOT
-
-RELEASED = pathlib.Path(os.environ.get("MESHNODE_RELEASED", ROOT.parent / "shared/releases/ce80511/meshnode-x86_64.xz"))
+import releases
+from harness import PROGRAM
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -22,22 +18,21 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(f"{PROGRAM} is not built; scripts/test builds it")
     # A shell's background processes ignore SIGINT, and so would every process started here.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A build takes longer than a test may. xdist starts its workers after this, so they find the programs.
+    for release in releases.RELEASES:
+        try:
+            releases.program(release)
+        except subprocess.CalledProcessError:
+            raise pytest.UsageError(f"no program of release {release}: see the message above") from None
 
 
-@pytest.fixture(scope="session")
-def released(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
-    """The program of release ce80511."""
-    if platform.machine() != "x86_64":
-        pytest.skip(f"release ce80511 has a program for x86-64 only, and this machine is {platform.machine()}")
-    if not RELEASED.exists():
-        message = f"the program of release ce80511 is missing: put it at {RELEASED}, or name it in MESHNODE_RELEASED"
-        if os.environ.get("CI") == "true":
-            pytest.fail(message, pytrace=False)
-        pytest.skip(message)
-    if RELEASED.suffix != ".xz":
-        return RELEASED
-    program = tmp_path_factory.mktemp("released") / "meshnode"
-    with lzma.open(RELEASED) as source, program.open("wb") as target:
-        shutil.copyfileobj(source, target, 1 << 20)
-    program.chmod(0o755)
-    return program
+@pytest.fixture(params=releases.RELEASES)
+def release(request: pytest.FixtureRequest) -> str:
+    """Each release's commit. A test that holds for some of them only parametrizes this name itself."""
+    return request.param
+
+
+@pytest.fixture
+def released(release: str) -> pathlib.Path:
+    """That release's program."""
+    return releases.program(release)

@@ -36,10 +36,10 @@ UNKNOWN = "--unknown-on-purpose"
 # What may stand for a placeholder of the help texts. Any other takes any text, or one of a few words.
 EXAMPLES = {
     "A..B": "1..2", "ADDRESS": "127.0.0.1", "ADDRESS:PORT": "127.0.0.1:8101", "CIDR": "10.0.0.0/8", "COMMAND": "status",
-    "HEX": "ab" * 32, "HOST:PORT": "127.0.0.1:8101", "ID": "1", "KEY=VALUE": "name=value", "LEVEL": "debug", "N": "1",
-    "PARTS": "user,model", "PATH": "/v1/chat/completions", "SECONDS": "1", "SHARE": "0.5", "TIME": "24h",
-    "URI": "pkcs11:object=root", "URL": "http://127.0.0.1:8101", "UUID": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9",
-    "YYYY-MM": "2026-12",
+    "GROUP": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", "HEX": "ab" * 32, "HOST:PORT": "127.0.0.1:8101", "ID": "1",
+    "KEY=VALUE": "name=value", "LEVEL": "debug", "N": "1", "PARTS": "user,model", "PATH": "/v1/chat/completions",
+    "SECONDS": "1", "SHARE": "0.5", "TIME": "24h", "URI": "pkcs11:object=root", "URL": "http://127.0.0.1:8101",
+    "UUID": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", "YYYY-MM": "2026-12",
 }
 
 
@@ -50,6 +50,12 @@ def complaint(program: pathlib.Path, line: str) -> str:
     return "" if done.returncode == 2 and f'unknown option "{UNKNOWN}"' in message else message
 
 
+def command_names(program: pathlib.Path) -> set[str]:
+    # Programs that refuse `help --all` list every command in `--help`.
+    listing = ask(program, "help", "--all").stdout or ask(program, "--help").stdout
+    return set(re.findall(r"^  ([a-z][a-z-]*(?: [a-z][a-z-]*)*)(?=$|  | [A-Z[-])", listing, re.MULTILINE))
+
+
 def commands(program: pathlib.Path) -> list[str]:
     """Every command with each of its arguments and options, as it may be typed."""
     def with_value(line: str, placeholder: str) -> list[str]:
@@ -58,12 +64,11 @@ def commands(program: pathlib.Path) -> list[str]:
         if not (message := complaint(program, line + value)):
             return [line + value]
         words = message.rpartition("; allowed: ")[2].split(", ")
-        assert all(re.fullmatch("[a-z][A-Za-z]*", word) for word in words), f"no example of {placeholder}: {message}"
+        assert all(re.fullmatch("[a-z][A-Za-z-]*", word) for word in words), f"no example of {placeholder}: {message}"
         return [line + word for word in words]
 
     lines = []
-    names = r"^  ([a-z][a-z-]*(?: [a-z][a-z-]*)*)(?=$|  | [A-Z[-])"
-    for name in re.findall(names, ask(program, "--help").stdout, re.MULTILINE):
+    for name in command_names(program):
         head, _, options = ask(program, *name.split(), "--help").stdout.partition("\nOptions:\n")
         lines.append(name)
         line = name

@@ -9,16 +9,12 @@ from collections.abc import Iterator
 
 import interfaces
 import pytest
+import releases
 from federations import ROLES, Member
 from harness import PROGRAM, run
 from nodes import TOKENS
 
-RELEASES = sorted(path.parent for path in pathlib.Path(__file__).parent.glob("*/api.txt"))
-
-
-@pytest.fixture(scope="module", params=RELEASES, ids=lambda folder: folder.name)
-def release(request: pytest.FixtureRequest) -> pathlib.Path:
-    return request.param
+HERE = pathlib.Path(__file__).parent
 
 
 @pytest.fixture(scope="module")
@@ -27,8 +23,8 @@ def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
         yield running
 
 
-def snapshot(release: pathlib.Path, name: str) -> list[str]:
-    return (release / f"{name}.txt").read_text().splitlines()
+def snapshot(release: str, name: str) -> list[str]:
+    return (HERE / release / f"{name}.txt").read_text().splitlines()
 
 
 def expect_none(**lost: list[str]) -> None:
@@ -52,16 +48,22 @@ def newly_required(released: list[str], current: list[str]) -> list[str]:
     return [line for line in current if line.endswith(" required") and line not in released and parent(line) in parents]
 
 
-def test_commands_and_options(release: pathlib.Path):
+def test_commands_and_options(release: str):
     expect_none(refused=interfaces.refused_commands(PROGRAM, snapshot(release, "commands")))
 
 
-def test_exit_codes(release: pathlib.Path, tmp_path: pathlib.Path):
+def test_commands_can_be_listed_for_the_next_snapshot(release: str):
+    """If the help text changed its form, the snapshot of the next release would silently lack commands."""
+    names = interfaces.command_names(PROGRAM)
+    assert names >= interfaces.command_names(releases.program(release)) >= {"serve", "federation join"}
+
+
+def test_exit_codes(release: str, tmp_path: pathlib.Path):
     current = interfaces.exit_codes(PROGRAM, tmp_path)
     expect_none(no_longer=[line for line in snapshot(release, "exit-codes") if line not in current])
 
 
-def test_configuration(release: pathlib.Path, tmp_path: pathlib.Path):
+def test_configuration(release: str, tmp_path: pathlib.Path):
     released, current = snapshot(release, "configuration"), interfaces.configuration(PROGRAM)
     listed = {optional(line) for line in current}
     unlisted = [line for line in released if not {optional(line), line.partition(" with kind: ")[0]} & listed]
@@ -70,7 +72,7 @@ def test_configuration(release: pathlib.Path, tmp_path: pathlib.Path):
                 newly=newly_required(released, current))
 
 
-def test_api(release: pathlib.Path, members: list[Member]):
+def test_api(release: str, members: list[Member]):
     """A field that has got a new name stays in the description, as deprecated."""
     released, current = snapshot(release, "api"), interfaces.api(members[0].read("/openapi.json"))
     described = {optional(line) for line in current}
@@ -89,7 +91,7 @@ def test_api(release: pathlib.Path, members: list[Member]):
                 newly=newly_required(released, current))
 
 
-def test_metrics(release: pathlib.Path, members: list[Member]):
+def test_metrics(release: str, members: list[Member]):
     def parts(line: str) -> tuple[str, set[str]]:
         name, _, labels = line.removesuffix("}").partition("{")
         return name, set(labels.split(",")) - {""}
@@ -100,7 +102,7 @@ def test_metrics(release: pathlib.Path, members: list[Member]):
     expect_none(lost=lost)
 
 
-def test_environment_variables(release: pathlib.Path):
+def test_environment_variables(release: str):
     text = interfaces.sources_text()
     expect_none(no_longer_read=[name for name in snapshot(release, "environment") if f'"{name}"' not in text])
 

@@ -1,14 +1,17 @@
-"""A node of the release knows neither OpenID providers nor retired models."""
+"""A node of ce80511 knows neither OpenID providers nor retired models (docs/install.md, "Older nodes")."""
 
 import contextlib
 import pathlib
 
+import pytest
 from federations import federation, know_each_other
 from harness import PROGRAM
 from issuer_stub import IssuerStub
+from releases import RELEASES
 from stub import CHAT_MODEL, Stub
 
 
+@pytest.mark.parametrize("release", ["ce80511"])
 def test_the_release_serves_such_users_and_gets_no_retired_model(released: pathlib.Path, tmp_path: pathlib.Path):
     with contextlib.closing(Stub()) as stub, IssuerStub("north.example") as issuer:
         backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
@@ -26,3 +29,22 @@ def test_the_release_serves_such_users_and_gets_no_retired_model(released: pathl
                 headers = {"Authorization": f"Bearer {issuer.token(sub=subject, groups=['physics'])}"}
                 assert entry.client.post("/v1/chat/completions", json=body, headers=headers).status_code == status
             assert old.chat("ending").is_success and old.chat("ended").is_error
+
+
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_a_later_release_accepts_such_users_and_follows_a_successor(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(Stub()) as stub, IssuerStub("north.example") as issuer:
+        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
+        sites = {
+            "old": {"authentication": {"issuers": [issuer.configuration("north")]}},
+            "new": {"models": [{"id": "named", "backend": backend, "access": {"users": [f"{issuer.url}#1"]}},
+                               {"id": "ended", "backend": backend, "retires": "2020-01-01", "successor": "named"}]}}
+        with federation(tmp_path, sites) as (old, new):
+            old.start(released)
+            new.start(PROGRAM)
+            know_each_other([old, new], {"new": "named"})
+            for model, subject, status in [("named", "1", 200), ("named", "2", 403), ("ended", "1", 200)]:
+                body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
+                headers = {"Authorization": f"Bearer {issuer.token(sub=subject)}"}
+                answer = old.client.post("/v1/chat/completions", json=body, headers=headers)
+                assert answer.status_code == status, answer.text

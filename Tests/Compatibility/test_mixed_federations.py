@@ -1,14 +1,17 @@
 """Nodes of a release and of this program form one mesh, whichever is upgraded first.
 
-alpha runs the release and beta this program. Every test asks in both directions.
+Each release has a mesh in which alpha runs the release and beta this program. Every test asks in both directions.
 """
 
+import contextlib
+import itertools
 import json
 import pathlib
 import subprocess
 from collections.abc import Iterator
 
 import pytest
+import releases
 from federations import Member, federation, know_each_other
 from harness import PROGRAM
 from processes import wait_for
@@ -27,7 +30,8 @@ def stub() -> Iterator[Stub]:
 
 
 @pytest.fixture(scope="module")
-def mixed(released: pathlib.Path, stub: Stub, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Member]]:
+def meshes(stub: Stub, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, dict[str, Member]]]:
+    """All start at once, so that they wait side by side: to meet, and for what `test_shared_quota` needs."""
     def site(name: str) -> dict:
         server = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
         return {
@@ -39,12 +43,22 @@ def mixed(released: pathlib.Path, stub: Stub, tmp_path_factory: pytest.TempPathF
                    "shared": True} for other in ("alpha", "beta"))],
         }
 
-    with federation(tmp_path_factory.mktemp("mixed"), {name: site(name) for name in ("alpha", "beta")}) as members:
-        alpha, beta = members
-        alpha.start(released)
-        beta.start(PROGRAM)
-        know_each_other(members, {"alpha": "at-alpha", "beta": "at-beta"})
-        yield {"alpha": alpha, "beta": beta}
+    with contextlib.ExitStack() as stack:
+        meshes = {}
+        for release in releases.RELEASES:
+            sites = {name: site(name) for name in ("alpha", "beta")}
+            alpha, beta = stack.enter_context(federation(tmp_path_factory.mktemp(release), sites))
+            alpha.start(releases.program(release))
+            beta.start(PROGRAM)
+            meshes[release] = {"alpha": alpha, "beta": beta}
+        for mesh in meshes.values():
+            know_each_other(list(mesh.values()), {"alpha": "at-alpha", "beta": "at-beta"})
+        yield meshes
+
+
+@pytest.fixture
+def mixed(meshes: dict[str, dict[str, Member]], release: str) -> dict[str, Member]:
+    return meshes[release]
 
 
 @pytest.fixture(params=["release-to-current", "current-to-release"])
@@ -93,7 +107,28 @@ def test_new_routes_reach_the_release_by_routes_that_it_knows(mixed: dict[str, M
 
     assert post("/v1/responses/input_tokens")["input_tokens"] == USAGE["prompt_tokens"]
     assert post("/v1/responses/compact")["object"] == "response.compaction"
-    assert post("/classify")["error"]["code"] == "unsupported_by_model"
+
+
+@pytest.mark.parametrize("release", ["ce80511"])
+def test_a_route_that_the_release_lacks(mixed: dict[str, Member]):
+    answer = mixed["beta"].post("/classify", json={"model": "at-alpha", "input": "Hello."})
+    assert answer.json()["error"]["code"] == "unsupported_by_model"
+
+
+def test_all_programs_in_one_mesh(stub: Stub, tmp_path: pathlib.Path):
+    """Every entry reaches every server."""
+    programs = {**{f"of-{release}": releases.program(release) for release in releases.RELEASES}, "current": PROGRAM}
+    backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
+    sites = {site: {"models": [{"id": f"at-{site}", "backend": backend}]} for site in programs}
+    with federation(tmp_path, sites) as members:
+        for member in members:
+            member.start(programs[member.site])
+        know_each_other(members, {site: f"at-{site}" for site in sites})
+        for entry, server, is_streamed in itertools.product(members, sites, (False, True)):
+            answer = entry.chat(f"at-{server}", stream=is_streamed)
+            what = f"from {entry.site} to {server}: {answer.text}"
+            assert answer.status_code == 200 and answer.headers["x-mesh-site"] == server, what
+            assert ("data: [DONE]" if is_streamed else "from the stub") in answer.text, what
 
 
 def test_batch(pair: tuple[Member, Member]):
