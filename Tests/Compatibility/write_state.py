@@ -1,0 +1,419 @@
+"""Lets a release write a state directory with some of everything that a node stores, for test_stored_data.py.
+
+    MESHNODE=$(scripts/released-program COMMIT) .build-venv/bin/python Tests/Compatibility/write_state.py COMMIT
+
+Writes COMMIT/state.tar.gz beside this file, in about a minute. Run it once for a release, after adding here what
+that release is the first to store. It needs a C compiler and the loopback ports 11401 to 11403, and it uses
+/tmp/heritage.
+"""
+
+import contextlib
+import datetime
+import hashlib
+import json
+import os
+import pathlib
+import shutil
+import socket
+import sqlite3
+import sys
+import tarfile
+import tempfile
+import time
+from collections.abc import Iterator
+from unittest import mock
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
+
+import httpx
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from federations import Member
+from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
+from harness import PROGRAM, ROOT, run
+from issuer_stub import IssuerStub
+from processes import free_port, wait_for
+from sites import DAY, Clock
+from stub import CHAT_MODEL, Stub
+
+SECONDS = 120
+TEN_YEARS_DAYS = 3650
+ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}
+# These addresses are part of the stored data, so a restored node dials them. No test listens below port 12000.
+MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402"}
+ISSUER_PORT = 11403
+# Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.
+SITE_FILES = pathlib.Path("/tmp/heritage")
+SHARED_TOKENS = 200
+FOLDER = pathlib.Path("node")
+
+README = """\
+# What a node of release {commit} left on its disk
+
+`node/` is the folder of `site-a/a1` in the federation `heritage` after a clean stop: configuration, certificates and
+state. `Tests/Compatibility/write_state.py` wrote it, and `test_stored_data.py` reads it. `node/made.json` has the names
+and values to look for. The other node, `site-b/b1`, is not kept.
+
+All keys and tokens are for this test alone. The static token of NAME is `heritage-token-of-NAME`.
+
+The certificates last ten years. Invitations, API keys, quotas and unfinished batches expire sooner, so the tests set
+the node's clock to `madeAt`.
+
+Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; node-hours of a scheduler's jobs.
+"""
+
+
+class FixedIssuer(IssuerStub):
+    def server_bind(self) -> None:
+        self.server_address = ("127.0.0.1", ISSUER_PORT)
+        super().server_bind()
+
+
+class Node(Member):
+    """A node with the tokens of `ROLES`. A user is a name of those, or a whole token."""
+
+    def call(self, user: str, method: str, path: str, **body: object) -> httpx.Response:
+        token = f"heritage-token-of-{user}" if user in ROLES else user
+        return self.client.request(method, path, headers={"Authorization": f"Bearer {token}"}, **body)
+
+    def ask(self, user: str, path: str, **body: object) -> dict:
+        """GET, or POST if there is a body."""
+        answer = self.call(user, "POST" if body else "GET", path, **body)
+        assert answer.is_success, f"{path}: {answer.status_code} {answer.text}"
+        return answer.json()
+
+    def infer(self, user: str, model: str, **fields: object) -> httpx.Response:
+        return self.call(user, "POST", "/v1/chat/completions", json=question(model, **fields))
+
+    def request_id(self, user: str, model: str, **fields: object) -> str:
+        return self.infer(user, model, **fields).raise_for_status().headers["x-request-id"]
+
+    def command(self, user: str, *arguments: object) -> str:
+        return command(*arguments, "--node", self.client.base_url, token=f"heritage-token-of-{user}")
+
+    def configure(self, **fields: object) -> None:
+        self.configuration.write_text(json.dumps(json.loads(self.configuration.read_text()) | fields, indent=2))
+
+
+def command(*arguments: object, token: str | None = None) -> str:
+    done = run(*arguments, token=token, environment={"MESHNODE_PASSPHRASE": "the passphrase of heritage"})
+    assert done.returncode == 0, done
+    return done.stdout.strip()
+
+
+def count(file: str, rows: str) -> int:
+    with contextlib.closing(sqlite3.connect(f"file:{FOLDER}/state/{file}?mode=ro", uri=True)) as database:
+        return database.execute(f"SELECT count(*) FROM {rows}").fetchone()[0]
+
+
+def question(model: str, text: str = "Hello.", **fields: object) -> dict:
+    return {"model": model, "max_tokens": 8, "messages": [{"role": "user", "content": text}], **fields}
+
+
+def batch_lines(model: str, held: int = 0) -> str:
+    """Five requests. The server never answers the last `held` of them."""
+    return "".join(json.dumps({
+        "custom_id": f"line-{number}", "method": "POST", "url": "/v1/chat/completions",
+        "body": question(model, f"line-{number}", held=number > 5 - held)}) + "\n" for number in range(1, 6))
+
+
+@contextlib.contextmanager
+def holding_server() -> Iterator[str]:
+    """The address of an inference server that keeps requests with `held` waiting until their client goes."""
+    with contextlib.closing(Stub()) as stub:
+        class Holding(stub.server.RequestHandlerClass):
+            def infer(self, body: dict) -> None:
+                super().infer(body | {"stub_pause_seconds": 3600} if body.get("held") else body)
+
+        stub.server.RequestHandlerClass = Holding
+        yield f"127.0.0.1:{stub.port}"
+
+
+# The two nodes
+
+def extend_certificate(folder: pathlib.Path) -> None:
+    """A node's certificate lasts a week. Signs the same one for ten years, with the federation's issuer."""
+    leaf, *chain = x509.load_pem_x509_certificates((folder / "node.pem").read_bytes())
+    begin = leaf.not_valid_before_utc
+    builder = x509.CertificateBuilder(
+        leaf.issuer, leaf.subject, leaf.public_key(), x509.random_serial_number(), begin.replace(tzinfo=None),
+        begin.replace(tzinfo=None) + datetime.timedelta(days=TEN_YEARS_DAYS), list(leaf.extensions))
+    key = serialization.load_pem_private_key(pathlib.Path("heritage/issuer.key").read_bytes(), None)
+    certificates = [builder.sign(key, hashes.SHA256()), *chain]
+    (folder / "node.pem").write_bytes(b"".join(one.public_bytes(serialization.Encoding.PEM) for one in certificates))
+
+
+def configured(folder: pathlib.Path, site: str, name: str, **fields: object) -> Node:
+    """Replaces the configuration that `join` wrote. Both nodes are registration authorities."""
+    for file in ("issuer.pem", "issuer.key"):
+        shutil.copy(pathlib.Path("heritage", file), folder)
+    (folder / "node.json5").write_text(json.dumps({
+        "federation": "heritage", "site": site, "node": name, "stateDirectory": "state",
+        "listen": {"api": f"127.0.0.1:{free_port()}", "mesh": MESH_ADDRESSES[site]},
+        "trust": {"caFile": "ca.pem", "certificateFile": "node.pem", "keyFile": "node.key",
+                  "issuer": {"certificateFile": "issuer.pem", "keyFile": "issuer.key"}},
+        "tokens": [{"name": user, "role": role,
+                    "sha256": hashlib.sha256(f"heritage-token-of-{user}".encode()).hexdigest()}
+                   for user, role in ROLES.items()],
+        "quotas": [{"name": "daily", "each": "user", "tokensPerDay": 1_000_000},
+                   {"name": "shared", "each": "user", "models": ["scarce"], "tokensPerDay": SHARED_TOKENS,
+                    "shared": True}],
+        "accounts": accounts(reconcile_seconds=0.5), "timeouts": {"drainSeconds": 1}, **fields}, indent=2))
+    return Node(site, folder / "node.json5")
+
+
+def accounts(reconcile_seconds: float) -> dict:
+    return {"requestDays": TEN_YEARS_DAYS, "totalDays": 10 * TEN_YEARS_DAYS, "reconcileSeconds": reconcile_seconds}
+
+
+def backend(server: str) -> dict:
+    return {"kind": "openai", "url": f"http://{server}/v1", "upstreamModel": CHAT_MODEL}
+
+
+def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
+    server, globus = addresses["server"], f"http://{addresses['globus']}"
+    command("federation", "create", "heritage", "--site", "site-a", "--node", "a1", "--node-directory", FOLDER,
+            "--domain", "example.org", "--listen-api", f"127.0.0.1:{free_port()}",
+            "--listen-mesh", MESH_ADDRESSES["site-a"], "--server", f"http://{server}/v1")
+    extend_certificate(FOLDER)
+    (FOLDER / "globus.secret").touch(0o600)
+    (FOLDER / "globus.secret").write_text(SECRET)
+    tasks = {"kind": "globusCompute", "endpoint": ENDPOINT, "upstreamModel": CHAT_MODEL,
+             "server": {"url": f"http://{server}/v1"}, "batch": {"directories": [str(SITE_FILES)]}}
+    return configured(
+        FOLDER, "site-a", "a1",
+        models=[*({"id": model, "backend": backend(server)} for model in ("chat", "slow", "scarce")),
+                {"id": "tasks", "backend": tasks},
+                {"id": "late", "backend": backend(addresses["nobody"]),
+                 "start": {"command": ["/bin/true"], "expectedSeconds": 5}}],
+        globusCompute={"clientId": CLIENT, "secretFile": "globus.secret",
+                       "services": {"auth": globus, "compute": globus}},
+        clusters={"sophia": "site-a"},
+        authentication={"issuers": [issuer.configuration("north")]},
+        audit={"syslog": {"host": "127.0.0.1", "port": int(addresses["nobody"].partition(":")[2])}},
+        projects={"climate": {"users": ["alice"], "default": True}},
+        keys={"maximumDays": 365, "reauthenticationDays": 365, "unseenDays": 365},
+        responses={"store": True, "keptDays": TEN_YEARS_DAYS}, batches={"keptDays": TEN_YEARS_DAYS},
+        receipts={"sampledShare": 1, "keptDays": TEN_YEARS_DAYS, "recordDays": TEN_YEARS_DAYS})
+
+
+def join(node: Node, site: str, name: str, server: str, *invitation: str) -> pathlib.Path:
+    token = node.command("olga", "federation", "invite", site, *invitation)
+    command("federation", "join", token, "--node", name, "--directory", site,
+            "--listen-api", f"127.0.0.1:{free_port()}", "--server", f"http://{server}/v1",
+            "--listen-mesh", MESH_ADDRESSES.get(site, f"127.0.0.1:{free_port()}"))
+    return pathlib.Path(site)
+
+
+def start(node: Node, peer: Node) -> None:
+    for member in (node, peer):
+        if member.process is None or member.process.poll() is not None:
+            member.start(PROGRAM)
+    for member, model in ((node, "far"), (peer, "chat")):
+        wait_for(f"{member.site} sees {model} running", lambda member=member, model=model: any(
+            entry["id"] == model and entry["sites"][0]["state"] == "running"
+            for entry in member.ask("olga", "/mesh/catalog")["models"]), SECONDS)
+
+
+# What is stored. A function that returns a dictionary returns its part of made.json.
+
+def write_daily_totals(node: Node) -> None:
+    """Takes a node whose clock is days behind, and restarts it. Records older than `requestDays` become totals."""
+    for user in ("alice", "alice", "bob"):
+        wait_for("the model runs", lambda user=user: node.request_id(user, "chat"), SECONDS)
+    node.stop()
+    node.configure(accounts={"requestDays": 1})
+    node.start(PROGRAM)
+    wait_for("the records are summed up", lambda: count("usage.db", "totals"), SECONDS)
+    node.stop()
+    node.configure(accounts=accounts(reconcile_seconds=0.5))
+    node.start(PROGRAM)
+
+
+def write_keys(node: Node, issuer: IssuerStub) -> dict:
+    key = node.command("alice", "keys", "create", "notebook", "--days", 365, "--model", "chat",
+                       "--tokens-per-day", 5000, "--network", "127.0.0.0/8")
+    revoked = node.ask("alice", "/v1/keys", json={"name": "lost laptop"})
+    node.command("alice", "keys", "revoke", revoked["id"])
+    of_login = node.ask(issuer.token(groups=["physics"]), "/v1/keys", json={"name": "of a login"})
+    node.request_id(key, "chat")
+    node.request_id(of_login["key"], "chat")
+    return {"key": key, "revokedKey": revoked["key"], "openIDKey": of_login["key"], "openIDSubject": f"{issuer.url}#1"}
+
+
+def write_requests(node: Node, peer: Node, first_tokens: int) -> list[dict]:
+    """Local requests and hops in both directions. Each has its own token counts, so that none passes for another."""
+    requests = []
+    for entry, server, model in ((node, node, "chat"), (node, peer, "far"), (peer, node, "chat")):
+        for user in ("alice", "alice", "bob", "alice"):
+            tokens = first_tokens + len(requests)
+            usage = {"prompt_tokens": tokens, "completion_tokens": 2 * tokens, "total_tokens": 3 * tokens}
+            requests.append({
+                "id": entry.request_id(user, model, stub_usage=usage), "user": user, "model": model,
+                "entry": entry.site, "server": server.site, "inputTokens": tokens, "outputTokens": 2 * tokens})
+    return requests
+
+
+def submit(node: Node, user: str, lines: str, completed: int) -> str:
+    file = node.ask(user, "/v1/files", files={"file": ("input.jsonl", lines)}, data={"purpose": "batch"})
+    batch = node.ask(user, "/v1/batches", json={
+        "input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h",
+        "metadata": {"what": "heritage"}})["id"]
+    wait_for(f"{completed} lines are answered",
+             lambda: node.ask(user, f"/v1/batches/{batch}")["request_counts"]["completed"] == completed, SECONDS)
+    return batch
+
+
+def write_objects(node: Node, commit: str) -> dict:
+    response = node.ask("alice", "/v1/responses", json={"model": "chat", "input": "My name is Ada.", "store": True})
+    file = node.ask("alice", "/v1/files", files={"file": ("notes ä.txt", f"heritage of {commit}")},
+                    data={"purpose": "user_data"})
+    messages = node.ask("alice", "/v1/messages/batches", json={
+        "requests": [{"custom_id": "only", "params": question("chat")}]})["id"]
+    wait_for("the message batch has ended",
+             lambda: node.ask("alice", f"/v1/messages/batches/{messages}")["processing_status"] == "ended", SECONDS)
+    return {"response": response["id"], "responseText": response["output"][0]["content"][0]["text"],
+            "file": file["id"], "messageBatch": messages,
+            "batch": submit(node, "alice", batch_lines("chat"), completed=5)}
+
+
+def submit_at_site(node: Node, name: str, lines: str, state: str) -> str:
+    source = SITE_FILES / f"{name}.jsonl"
+    source.write_text(lines)
+    order = {"input_file": str(source), "model": "tasks"}
+    batch = wait_for("the function is registered", lambda: node.ask(
+        "bob", "/resource_server/sophia/vllm/v1/batches", json=order), SECONDS)["batch_id"]
+    wait_for(f"the batch is {state}", lambda: node.ask("bob", f"/resource_server/v1/batches/{batch}") == state, SECONDS)
+    return batch
+
+
+def write_borrowed_quota(node: Node) -> None:
+    """Nodes do not lend to each other as soon as they have met."""
+    def has_borrowed() -> bool:
+        while node.infer("bob", "scarce").is_success:
+            pass
+        return any(row["rule"] == "shared" and row["borrowed"] for row in node.ask("olga", "/mesh/quotas")["quotas"])
+
+    wait_for("a part of the shared quota is borrowed", has_borrowed, SECONDS)
+
+
+def write_purged_user(node: Node) -> dict:
+    request = node.request_id("dave", "chat")
+    wait_for("the receipt", lambda: node.ask("olga", f"/mesh/receipts/{request}"), SECONDS)
+    node.command("olga", "purge", "--user", "dave")
+    return {"purgedRequest": request}
+
+
+def write_decisions(node: Node, server: str) -> dict:
+    node.command("olga", "block", "user", "mallory", "--reason", "took what was not theirs")
+    node.command("olga", "block", "model", "far", "--reason", "wrong weights", "--for", "3000d")
+    node.command("olga", "pin", "late")
+    join(node, "site-d", "d1", server)
+    node.command("olga", "federation", "revoke", "site-d", "--reason", "left the federation")
+    return {"invitation": node.command("olga", "federation", "invite", "site-c", "--nodes", 2, "--expires", "30d")}
+
+
+def read_back(node: Node) -> dict:
+    """What the release itself reports of its state."""
+    return {
+        "usage": node.ask("olga", "/mesh/usage?by=user,model,project")["rows"],
+        "usageByPeer": {scope: node.ask("olga", f"/mesh/usage?by=peer,model&scope={scope}")["rows"]
+                        for scope in ("entered", "served")},
+        "statements": node.ask("olga", "/mesh/usage/statements")["statements"],
+        "quotas": node.ask("olga", "/mesh/quotas")["quotas"],
+        "history": node.ask("olga", "/mesh/history")["changes"],
+        "witnessed": node.ask("olga", "/mesh/audit/witnesses?site=site-b")["heads"],
+        "auditHead": node.ask("olga", "/mesh/audit")["head"],
+    }
+
+
+def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
+    nobody = stack.enter_context(socket.socket())
+    nobody.bind(("127.0.0.1", 0))  # Bound and not listening: every connection is refused.
+    issuer, server = stack.enter_context(FixedIssuer("example.org")), stack.enter_context(holding_server())
+    addresses = {"server": server, "nobody": f"127.0.0.1:{nobody.getsockname()[1]}",
+                 "globus": stack.enter_context(emulation(pathlib.Path.cwd())).url.removeprefix("http://")}
+    with mock.patch.dict(os.environ, Clock(pathlib.Path.cwd(), -3 * DAY).environment):
+        node = stack.enter_context(contextlib.closing(found(addresses, issuer)))
+        node.start(PROGRAM)
+    write_daily_totals(node)
+    peer = stack.enter_context(contextlib.closing(configured(
+        join(node, "site-b", "b1", server, "--domain", "b.example.org"), "site-b", "b1",
+        seeds=[MESH_ADDRESSES["site-a"]], models=[{"id": "far", "backend": backend(server)}])))
+    start(node, peer)
+
+    made = {"commit": commit, "addresses": addresses, **write_keys(node, issuer), **write_objects(node, commit)}
+    requests = write_requests(node, peer, first_tokens=100)
+    made["siteBatch"] = submit_at_site(node, "finished", batch_lines("tasks"), "completed")
+    write_borrowed_quota(node)
+    for what, path, field in (("a statement", "/mesh/usage/statements", "statements"),
+                              ("a witnessed head", "/mesh/audit/witnesses?site=site-b", "heads")):
+        wait_for(what, lambda path=path, field=field: node.ask("olga", path)[field], SECONDS)
+    wait_for("the accounts are compared", lambda: count("usage.db", "accountGroups WHERE open > 0") == 0, SECONDS)
+
+    # From here on the nodes do not compare their accounts, so that some records stay open.
+    for member in (peer, node):
+        member.stop()
+        member.configure(accounts=accounts(reconcile_seconds=3600))
+    start(node, peer)
+    requests += write_requests(node, peer, first_tokens=200)
+    made |= {"requests": requests, "request": requests[0]["id"], "farRequest": requests[4]["id"],
+             "failedRequest": node.infer("bob", "chat", stub_status=400).headers["x-request-id"]}
+    (FOLDER / "record.json").write_text(node.command("alice", "provenance", made["request"]))
+    made |= write_purged_user(node) | write_decisions(node, server)
+    made["unfinishedBatch"] = submit(node, "carol", batch_lines("slow", held=3), completed=2)
+    made["unfinishedSiteBatch"] = submit_at_site(node, "unfinished", batch_lines("tasks", held=3), "running")
+    made |= read_back(node)
+    check_groups()
+    node.stop()
+    return made | {"madeAt": int(time.time())}
+
+
+# The archive
+
+def check_groups() -> None:
+    """The API does not tell how a record is stored, and the tests are about each of these ways."""
+    for file, rows in (
+        ("usage.db", "accounts"), ("usage.db", "totals"), ("usage.db", "accountGroups WHERE peer = ''"),
+        *(("usage.db", f"accountGroups WHERE peer != '' AND isServed = {is_served} AND {state}")
+          for is_served in (0, 1) for state in ("open = 0", "open > 0")),
+        ("provenance.db", "groups"),
+    ):
+        assert count(file, rows), f"{file} has no {rows}"
+
+
+def check_paths() -> None:
+    for path in FOLDER.rglob("*"):
+        for local in (pathlib.Path.cwd(), ROOT, PROGRAM):
+            assert path.is_dir() or bytes(local) not in path.read_bytes(), f"{path} contains the local path {local}"
+
+
+def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+    return entry
+
+
+def main() -> None:
+    if len(sys.argv) != 2 or "MESHNODE" not in os.environ or not PROGRAM.is_absolute():
+        sys.exit(__doc__)
+    commit = sys.argv[1]
+    target = ROOT / "Tests/Compatibility" / commit / "state.tar.gz"
+    with tempfile.TemporaryDirectory() as scratch:
+        # The nodes get relative paths, which are the same wherever the archive is unpacked.
+        os.chdir(scratch)
+        with contextlib.ExitStack() as stack:
+            SITE_FILES.mkdir()
+            stack.callback(shutil.rmtree, SITE_FILES)
+            made = write_everything(commit, stack)
+        (FOLDER / "node.log").unlink()
+        (FOLDER / "made.json").write_text(json.dumps(made, indent=2))
+        pathlib.Path("README.md").write_text(README.format(commit=commit))
+        check_paths()
+        target.parent.mkdir(exist_ok=True)
+        with tarfile.open(target, "w:gz") as archive:
+            for name in ("README.md", FOLDER):
+                archive.add(name, f"state-{commit}/{name}", filter=without_owner)
+
+
+if __name__ == "__main__":
+    main()
