@@ -8,24 +8,21 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
 ]
 
-/// Debug builds and those for tests check at run time that no two accesses to a variable overlap. Releases leave that out: it was an eighth of
-/// what a request costs, a third of what a streamed token costs.
 /// Each function gets a section of its own, so that the linker can put those of the request path together (`scripts/link-order.txt`).
-let released =
-    settings + [
-        .unsafeFlags(["-enforce-exclusivity=unchecked", "-Xfrontend", "-function-sections"], .when(configuration: .release))
-    ]
+let released = settings + [.unsafeFlags(["-Xfrontend", "-function-sections"], .when(configuration: .release))]
 
 /// Tests are not worth the time that it takes to optimize them. By default, the compiler would also read each unoptimized module twice.
 let unoptimized = settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"], .when(configuration: .release))]
 
-/// `scripts/test` sets this variable: then only what handles each byte of a request, or runs in simulations, is optimized.
+/// `scripts/test` sets this variable for the unit tests: then only what handles each byte of a request, or runs in simulations, is optimized.
 let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// For code off the node's request path: settings, commands, joins, stand-ins. Optimizing it takes minutes and gains nothing.
-let seldomRun = unoptimized
+/// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `Benchmarks/budgets`
+/// shows a gain (docs/performance.md, "Release builds").
+let unchecked: [SwiftSetting] =
+    isBuiltForTests ? [] : [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
 /// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
 let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
@@ -66,31 +63,32 @@ let package = Package(
         .systemLibrary(name: "CLinux", path: "Sources/System/CLinux"),
         .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles", cSettings: readableByValgrind),
 
-        module("Base"),
-        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"]),
+        module("Base", [], optimized + unchecked),
+        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimized + unchecked),
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module(
             "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
-        module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"]),
+        module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
-            "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")], seldomRun),
+            "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
+            optimizedInReleases),
         module("Simulation", ["Gossip", "Routing"]),
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
-        module("API", ["Routing", "Host"], optimizedInReleases),
-        module("Configuration", ["API", "Globus"], seldomRun),
+        module("API", ["Routing", "Host"], optimizedInReleases + unchecked),
+        module("Configuration", ["API", "Globus"], optimizedInReleases),
         module("NodeCore", ["Configuration"], optimizedInReleases),
-        module("Client", ["Configuration"], seldomRun),
-        module("Lab", ["Client", "Emulation", "Simulation"], seldomRun),
+        module("Client", ["Configuration"], optimizedInReleases),
+        module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
 
         capability("Access"),
         capability("Backends"),
         capability("Batches"),
-        capability("Federation", [], seldomRun),
+        capability("Federation"),
         capability("FirstAPI"),
         capability("Operations", ["Client", "Console"]),
         capability("Quotas"),
@@ -100,7 +98,7 @@ let package = Package(
             dependencies: [
                 "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage", "Lab",
             ],
-            swiftSettings: seldomRun),
+            swiftSettings: optimizedInReleases),
 
         .target(name: "CAllocations", path: "Benchmarks/CAllocations"),
         .executableTarget(
@@ -110,7 +108,8 @@ let package = Package(
             name: "LimitsBenchmark", dependencies: ["Routing", "Gossip", "CAllocations"], path: "Benchmarks/LimitsBenchmark",
             swiftSettings: settings),
 
-        .target(name: "TestSupport", path: "Tests/Support", swiftSettings: unoptimized),
+        .target(name: "TestEnvironment", path: "Tests/Environment", publicHeadersPath: "."),
+        .target(name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
     ]
