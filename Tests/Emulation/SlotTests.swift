@@ -43,7 +43,8 @@ struct SlotTests {
         #expect(try await harness.metric("num_requests_running") == 1)
         await request.disconnect(harness)
         try await harness.waitUntil(running: 0, waiting: 0)
-        #expect(try await harness.metric("generation_tokens_total") < 8000)
+        let metrics = String(decoding: try await harness.get("/metrics").body, as: UTF8.self)
+        #expect(metrics.contains(#"request_success_total{finished_reason="abort",model_name="test/model"} 1"#))
         await harness.stop()
     }
 

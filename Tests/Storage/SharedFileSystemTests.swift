@@ -37,6 +37,8 @@ func fuseIsClassifiedByMountType(_ device: String, _ name: String?) {
 
 @Test func missingDirectoryIsClassifiedByItsAncestor() throws {
     let folder = try Folder()
-    #expect(SharedFileSystem.under(folder.path + "/a/b/c") == SharedFileSystem.under(folder.path))
+    for (path, ancestor) in [(folder.path + "/a/b/c", folder.path), ("/no-such-folder/a", "/"), ("no-such-folder/a", ".")] {
+        #expect(SharedFileSystem.under(path) { $0 == ancestor ? 0x6969 : 0xef53 }?.name == "NFS", "\(path)")
+    }
     #expect(SharedFileSystem.under("/proc/self") == nil)
 }

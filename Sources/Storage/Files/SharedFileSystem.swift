@@ -9,13 +9,16 @@ public struct SharedFileSystem: Equatable, Sendable {
     public let name: String
 
     /// The shared file system that holds a path, or its nearest existing ancestor; nil if it appears to be local.
-    public static func under(_ path: String) -> SharedFileSystem? {
-        var existing = path
+    public static func under(_ path: String) -> SharedFileSystem? { under(path) { mesh_file_system($0) } }
+
+    /// - Parameter magic: gives `f_type` of statfs(2) for a path that exists.
+    static func under(_ path: String, magic: (String) -> UInt32) -> SharedFileSystem? {
+        var existing = path.hasPrefix("/") ? path : "./" + path
         while access(existing, F_OK) != 0, let slash = existing.lastIndex(of: "/") {
             existing = slash == existing.startIndex ? "/" : String(existing[..<slash])
             if existing == "/" { break }
         }
-        return of(magic: mesh_file_system(existing)) { mountedType(of: existing) }
+        return of(magic: magic(existing)) { mountedType(of: existing) }
     }
 
     /// - Parameters:

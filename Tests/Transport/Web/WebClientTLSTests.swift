@@ -5,20 +5,20 @@ import Trust
 
 @testable import Transport
 
-/// An authority with one server certificate for `localhost` and 127.0.0.1.
+/// An authority with one server certificate.
 private struct Roots {
     let directory: String
     var authority: String { directory + "/root.pem" }
 
-    init() throws {
+    init(name: String = "localhost", address: String = "127.0.0.1") throws {
         var template = Array("/tmp/meshnode-web-XXXXXX".utf8CString)
         directory = String(cString: try #require(mkdtemp(&template)))
         let authority = try FederationAuthority.create(federation: "test", directory: directory, validDays: 1)
         let key = try PrivateKey.generate()
         try key.write(pemFile: directory + "/a.key")
         try authority.issue(
-            id: SPIFFEID(federation: "test", site: "a", node: "n1"), key: key, dnsNames: ["localhost"],
-            addresses: ["127.0.0.1"], validSeconds: 3600
+            id: SPIFFEID(federation: "test", site: "a", node: "n1"), key: key, dnsNames: [name],
+            addresses: [address], validSeconds: 3600
         ).write(pemFile: directory + "/a.pem", issuers: authority.issuer.chain)
     }
 
@@ -60,9 +60,18 @@ private func respondOK(_ exchange: HTTPExchange) async {
         #expect(await call(client(caFile: nil), request) == "tls/false")
         #expect(await call(client(caFile: others.authority), request) == "tls/false")
         #expect(await call(client(caFile: roots.directory + "/nothing.pem"), request) == "tls/false")
-        #expect(await call(client(caFile: roots.authority), WebRequest(url: "https://127.1.0.1:\(port)/")) != "200 ok")
         // Another name for the same server.
         #expect(await call(client(caFile: roots.authority), WebRequest(url: "https://localhost:\(port)/")) == "200 ok")
+    }
+
+    @Test(arguments: ["127.0.0.1", "localhost"])
+    func aTrustedCertificateForAnotherHostIsRefused(host: String) async throws {
+        let roots = try Roots(name: "other.example", address: "192.0.2.1")
+        defer { roots.remove() }
+        let servers = try await Servers.start(tls: try roots.server(), respondOK)
+        defer { servers.stop() }
+        let request = WebRequest(url: "https://\(host):\(servers.address.port)/")
+        #expect(await call(client(caFile: roots.authority), request) == "tls/false")
     }
 
     @Test func plainBytesAreNoTLS() async throws {
