@@ -166,11 +166,34 @@ private func invocation(_ line: String) throws -> Invocation {
         }
     }
 
-    @Test("help of the program names every command", arguments: ["--help", "-h", "help"])
+    @Test("help of the program is five short groups", arguments: ["--help", "-h", "help"])
     func programHelp(line: String) throws {
         guard case .help(let text) = try parse(line) else { throw UsageError(description: "no help") }
-        for command in CommandSpecification.all { #expect(text.contains("\n  \(command.name.rawValue)")) }
+        let groups = text.split(separator: "\n\n").map { $0.split(separator: "\n") }.filter { $0[0].hasSuffix(":") }
+        #expect(
+            groups.map { $0[0] } == ["Use models:", "Run a node:", "Run a federation:", "Look at the mesh:", "Try it out:"])
+        #expect(groups.allSatisfy { $0.count <= 6 })
+        #expect(text.contains("\n  login, logout, token, keys  ") && text.contains("\n  federation create, join  "))
         #expect(text.split(separator: "\n").allSatisfy { $0.count <= 100 })
+    }
+
+    @Test("each command is in one group, and help --all names it")
+    func allCommands() throws {
+        let grouped = CommandGroup.all.flatMap(\.rows).flatMap(\.commands)
+        #expect(grouped.map(\.rawValue).sorted() == CommandName.allCases.map(\.rawValue).sorted())
+        guard case .help(let text) = try parse("help --all") else { throw UsageError(description: "no help") }
+        for command in CommandSpecification.all { #expect(text.contains("\n  \(HelpText.usage(command))")) }
+        #expect(text.split(separator: "\n").allSatisfy { $0.count <= 100 })
+    }
+
+    @Test(
+        "help of a word lists the commands that start with it",
+        arguments: [
+            ("help batch", "submit"), ("batch --help", "submit"), ("usage --help", "report"), ("help connect", "stop"),
+        ])
+    func subcommands(line: String, subcommand: String) throws {
+        guard case .help(let text) = try parse(line) else { throw UsageError(description: "no help") }
+        #expect(text.split(separator: "\nCommands:").last?.contains("\n  \(subcommand)  ") == true)
     }
 
     @Test("version, and help of a group")

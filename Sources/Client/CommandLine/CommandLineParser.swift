@@ -66,11 +66,17 @@ package struct CommandLineParser: Sendable {
 
     private static func help(about words: [String]) throws(UsageError) -> String {
         if words.isEmpty { return HelpText.program }
-        let (specification, rest) = try command(words)
+        if words == ["--all"] { return HelpText.allCommands }
+        let (specification, rest) = try command(isGroup(words) ? words + ["--help"] : words)
         if let extra = rest.first {
             throw UsageError(description: "help: found \(Quoting.excerpt(extra)) after the command")
         }
-        return specification.map(HelpText.command) ?? HelpText.program
+        return specification.map(HelpText.command) ?? HelpText.group(words[0])
+    }
+
+    /// Whether the words start commands without being one, as `batch` does.
+    private static func isGroup(_ words: [String]) -> Bool {
+        CommandName.allCases.contains { $0.words.dropLast() == words[...] } && CommandName(rawValue: words[0]) == nil
     }
 
     private static func list(_ words: [String]) -> String { words.joined(separator: ", ") }

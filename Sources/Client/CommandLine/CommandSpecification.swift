@@ -65,7 +65,7 @@ package struct CommandSpecification: Sendable {
     /// Whether the last positional argument may be repeated.
     var lastRepeats = false
     package var options: [OptionSpecification] = []
-    /// Whether this is an emulator for tests and demos, which help lists separately.
+    /// Whether this is an emulator for tests and demos, which error messages do not suggest.
     var isEmulator = false
 }
 
@@ -131,11 +131,11 @@ extension CommandSpecification {
     private static let needsOperator = "Needs the role operator."
     private static let needsLogin = "Acts as the logged-in user; MESHNODE_TOKEN or a token file also works."
 
-    /// All commands, in the order that help lists them.
+    /// All commands. `CommandGroup` arranges them for help.
     package static let all: [CommandSpecification] = [
         CommandSpecification(
             name: .demo, summary: "three sites on this machine, ready to use",
-            discussion: "Starts topology/demo.json5 on free ports and suggests what to try. Ctrl-C stops everything."),
+            discussion: "Starts three sites on free ports and suggests what to try. Ctrl-C stops everything."),
         CommandSpecification(
             name: .up, summary: "run a federation described in a file, one process per node",
             discussion:

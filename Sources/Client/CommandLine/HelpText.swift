@@ -2,23 +2,32 @@
 enum HelpText {
     /// What `meshnode --help` shows.
     static var program: String {
-        let commands = CommandSpecification.all.filter { !$0.isEmulator }
-        let emulators = CommandSpecification.all.filter(\.isEmulator)
+        let rows = CommandGroup.all.map { $0.rows.map { (name: $0.label, summary: $0.summary) } }
+        let width = (rows.joined().map(\.name.count).max() ?? 0) + 2
         return """
-            meshnode: every site of a federation runs it; any node answers for all of them
+            meshnode: the language models of many sites behind one API
 
             Usage: meshnode COMMAND [OPTIONS]
 
-            Commands:
-            \(table(commands.map { (usage($0), $0.summary) }))
+            \(groups(rows, width: width))
 
-            Emulators, which demo and up start automatically:
-            \(table(emulators.map { ($0.name.rawValue, $0.summary) }))
+            meshnode COMMAND --help  shows the details of a command
+            meshnode help --all      lists every command
+            meshnode --version       shows the version
+
+            """
+    }
+
+    /// What `meshnode help --all` shows.
+    static var allCommands: String {
+        let rows = CommandGroup.all.map { $0.commands.map { (name: usage($0), summary: $0.summary) } }
+        return """
+            Usage: meshnode COMMAND [OPTIONS]
+
+            \(groups(rows, width: maximumColumnWidth))
 
             Options:
             \(table([OptionSpecification.help, .version].map { ($0.name, $0.summary) }))
-
-            meshnode COMMAND --help shows details of a command.
 
             """
     }
@@ -31,15 +40,15 @@ enum HelpText {
         if !command.positionals.isEmpty {
             text += "\nArguments:\n\(table(command.positionals.map { ($0.name, $0.summary) }))\n"
         }
+        let subcommands = subcommands(of: command.name.rawValue)
+        if !subcommands.isEmpty { text += "\nCommands:\n\(table(subcommands))\n" }
         let options = command.options + [.help]
         return text + "\nOptions:\n\(table(options.map { (form($0), summary($0)) }))\n"
     }
 
     /// What `meshnode GROUP --help` shows, for commands of two words.
     static func group(_ word: String) -> String {
-        let commands = CommandSpecification.all.filter { $0.name.words.first == word }
-        let rows = commands.map { ($0.name.words.dropFirst().joined(separator: " "), $0.summary) }
-        return "Usage: meshnode \(word) COMMAND [OPTIONS]\n\nCommands:\n\(table(rows))\n"
+        "Usage: meshnode \(word) COMMAND [OPTIONS]\n\nCommands:\n\(table(subcommands(of: word)))\n"
     }
 
     static func usage(_ command: CommandSpecification) -> String {
@@ -60,9 +69,20 @@ enum HelpText {
         return option.fallback.map { "\(option.summary) (default: \($0))" } ?? option.summary
     }
 
-    private static func table(_ rows: [(name: String, summary: String)]) -> String {
+    private typealias Row = (name: String, summary: String)
+
+    private static func subcommands(of word: String) -> [Row] {
+        CommandSpecification.all.filter { $0.name.words.dropLast() == [word] }.map { ($0.name.words[1], $0.summary) }
+    }
+
+    /// - Parameter rows: those of each of `CommandGroup.all`.
+    private static func groups(_ rows: [[Row]], width: Int) -> String {
+        zip(CommandGroup.all, rows).map { "\($0.title):\n\(table($1, width: width))" }.joined(separator: "\n\n")
+    }
+
+    private static func table(_ rows: [Row], width: Int? = nil) -> String {
         // A name that is wider than the column gets its summary on the next line.
-        let width = min((rows.map(\.name.count).max() ?? 0) + 2, maximumColumnWidth)
+        let width = width ?? min((rows.map(\.name.count).max() ?? 0) + 2, maximumColumnWidth)
         return rows.map { row in
             let gap =
                 row.name.count + 2 > width

@@ -1,0 +1,88 @@
+/// Commands for one kind of work, as `meshnode --help` lists them. Each command is in one row of one group.
+struct CommandGroup {
+    /// Related commands that share a line.
+    struct Row {
+        let commands: [CommandName]
+        let summary: String
+
+        init(_ commands: [CommandName], _ summary: String) {
+            self.commands = commands
+            self.summary = summary
+        }
+
+        /// The commands in short: `keys` for all commands that start with that word, `federation create, join` for some of them.
+        var label: String {
+            var names: [String] = []
+            var previousWord = ""
+            for command in commands {
+                let word = command.words[0]
+                let hasAll = CommandName.allCases.allSatisfy { $0.words[0] != word || commands.contains($0) }
+                if word != previousWord {
+                    names.append(hasAll ? word : command.rawValue)
+                } else if !hasAll {
+                    names += command.words.dropFirst()
+                }
+                previousWord = word
+            }
+            return names.joined(separator: ", ")
+        }
+    }
+
+    let title: String
+    let rows: [Row]
+
+    var commands: [CommandSpecification] {
+        rows.flatMap(\.commands).compactMap { name in CommandSpecification.all.first { $0.name == name } }
+    }
+
+    static let all = [
+        CommandGroup(
+            title: "Use models",
+            rows: [
+                Row(
+                    [.login, .logout, .token, .keysCreate, .keysList, .keysRevoke], "log in, and get a token or an API key"),
+                Row(
+                    [.models, .setup, .connect, .connectStatus, .connectStop],
+                    "list the models, and point your tools at them"),
+                Row(
+                    [
+                        .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchExport,
+                        .batchImport,
+                    ],
+                    "run a file of requests wherever there is capacity"),
+                Row([.provenance, .verify], "prove which model answered a request"),
+            ]),
+        CommandGroup(
+            title: "Run a node",
+            rows: [
+                Row([.serve, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
+                Row([.globusSetup, .globusRegister, .globusCheck], "serve models through Globus Compute"),
+                Row([.drain, .undrain, .pin], "take it out of service, or keep a model running"),
+                Row([.block, .unblock, .blocks, .isolate], "shut out a peer, user, key or model"),
+                Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),
+            ]),
+        CommandGroup(
+            title: "Run a federation",
+            rows: [
+                Row([.federationCreate, .federationJoin], "start a federation, or join one"),
+                Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
+                Row([.federationMembers, .federationRevoke], "list and remove members"),
+                Row([.federationRenew, .federationRollover, .federationSiteRoot], "manage certificates and roots"),
+            ]),
+        CommandGroup(
+            title: "Look at the mesh",
+            rows: [
+                Row([.status, .top, .peers], "problems, load and links now"),
+                Row([.events, .history], "what has changed"),
+                Row([.route, .why, .receipts], "where requests go, and why"),
+                Row([.usage, .usageReport, .usageDisputes, .usageStatements], "who used how much"),
+            ]),
+        CommandGroup(
+            title: "Try it out",
+            rows: [
+                Row([.demo, .up], "run a federation on this machine"),
+                Row([.simulate, .emulateInference, .emulateGlobus], "run scenarios, or stand-ins for servers and Globus"),
+                Row([.manual, .completions], "manual pages, and completions for your shell"),
+            ]),
+    ]
+}
