@@ -108,7 +108,12 @@ enum DemoCommand {
         let model = sharedName(real)
         let curlCommand =
             #"curl -si \#(a.api)/v1/chat/completions -H "Authorization: Bearer \#(files.tokens.user)" -d '{"model":"\#(model)","temperature":0,"#
-            + #""max_tokens":24,"messages":[{"role":"user","content":"Name the capital of France."}]}' | grep -iE 'x-mesh|content'"#
+            + #""max_tokens":24,"messages":[{"role":"user","content":"Name the capital of France."}]}'"#
+        let filter = "grep -iE 'x-mesh|content'"
+        let firstAnswer = shellQuoted(files.directory + "/first-answer")
+        let pidOfSite = files.nodes.dropFirst().compactMap { node in
+            pids[node.id].map { "/^X-Mesh-Site: \(node.id.site)/ {print \($0)}" }
+        }
         var text = "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only"
         text += real == nil ? ", simulated.\n" : ", a real model.\n"
         if hasPython {
@@ -117,11 +122,14 @@ enum DemoCommand {
         }
         text +=
             "Console: \(a.api)/mesh/console with the token \(files.tokens.viewer)\n\nPaste these, one after the other, into another terminal:\n\n"
-        text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n\(curlCommand)\n\n"
+        text += "# 1. Ask A for what only B and C have; X-Mesh-Site says who answered:\n"
+        text += "\(curlCommand) | tee \(firstAnswer) | \(filter)\n\n"
         text += "# 2. See how A decides:\n"
-        text += "MESHNODE_TOKEN=\(files.tokens.viewer) \(ChildProcess.executablePath) route \(model) --node \(a.api)\n\n"
-        text += "# 3. Kill B, without a warning:\nkill -9 \(pids[files.nodes[1].id] ?? 0)\n\n"
-        text += "# 4. Ask again; C answers:\n\(curlCommand)\n\nCtrl-C here stops everything.\n"
+        text +=
+            "MESHNODE_TOKEN=\(files.tokens.viewer) \(shellQuoted(ChildProcess.executablePath)) route \(model) --node \(a.api)\n\n"
+        text += "# 3. Kill the site that answered, without a warning:\n"
+        text += "kill -9 $(awk '\(pidOfSite.joined(separator: " "))' \(firstAnswer))\n\n"
+        text += "# 4. Ask again; the other site answers:\n\(curlCommand) | \(filter)\n\nCtrl-C here stops everything.\n"
         return text
     }
 
