@@ -68,7 +68,7 @@ private let me = NodeID(site: "site-a", node: "n1")
             OwnershipProof.of(Array($0.utf8), for: batches, from: batches.storingNode)
         }
         #expect(!guesses.contains(proof))
-        // Nodes of release 0.1.0 recognize the user by the proof, so it must be stable.
+        // Nodes of release ce80511 recognize the user by the proof, so it must be stable.
         #expect(proof == OwnershipProof.of(weak, for: batches, from: me))
         #expect(proof != OwnershipProof.of(Array("summer-2027".utf8), for: batches, from: me))
         // A random token gives the same proof at every site that has it.

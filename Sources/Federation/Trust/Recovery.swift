@@ -144,7 +144,7 @@ package struct Recovery: Sendable {
         let newest = trustService.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
         try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) has a newer certificate")
         try require(trustService.renewals.allow(node, now: monotonicNanoseconds()), "\(node) renews too often")
-        // Release 0.1.0 let revocations expire with the certificate. The audit log still has them.
+        // Release ce80511 let revocations expire with the certificate. The audit log still has them.
         for subject in ["revocation/\(node.site)", "revocation/\(node)"] {
             let found = await onThread {
                 Result {

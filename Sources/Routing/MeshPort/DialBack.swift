@@ -16,7 +16,7 @@ public final class DialBack: Sendable {
         case reached
         /// The requester was not reached.
         case refused
-        /// Also not reached. Only nodes of release 0.1.0 send this, if nothing answers.
+        /// Also not reached. Only nodes of release ce80511 send this, if nothing answers.
         case timedOut
     }
 

@@ -23,7 +23,7 @@ actor ProvenanceStore {
 
     /// The data to sign for a request.
     enum Record: Sendable, Equatable {
-        /// The format of release 0.1.0.
+        /// The format of release ce80511.
         case whole(String)
         /// `shared` is the same for many requests.
         case parts(shared: String, inputTokens: Int?, outputTokens: Int?)
