@@ -195,13 +195,14 @@ prepare_python() {
         cp "$requirements" "$venv/installed"
 }
 
-# Builds a product in .build/release as packages have it: with Swift's runtime linked in.
+# Builds a product in .build/release as packages have it: with Swift's runtime linked in. `launch`, if set, goes before the command.
 build_release() { # product [argument...]
     # Spread over the program, the functions of the request path take a fifth more time. Without gold, the build does without their order.
     if command -v ld.gold >/dev/null; then
         set -- "$@" -Xswiftc -use-ld=gold -Xlinker "--section-ordering-file=$root/scripts/link-order.txt"
     fi
-    swift build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2
+    # shellcheck disable=SC2086
+    ${launch:-} swift build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2
 }
 
 # Exports MESHNODE: the program that it names already, or a release build.
