@@ -1,7 +1,5 @@
 """What the tests of the inference function's failures have in common: its two ends in the usual moments."""
 
-import socket
-
 ANSWER = '{"é":1}'.encode()
 
 
@@ -21,8 +19,3 @@ def begin(node, server):
     assert call.frame()[0] == "H"
     assert call.frame() == ("D", b"data: 1\n\n")
     return call, upstream
-
-
-def closed_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        return unused.getsockname()[1]

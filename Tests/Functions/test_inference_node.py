@@ -7,7 +7,8 @@ import warnings
 import pytest
 
 from certificates import Authority
-from exchanges import ANSWER, begin, closed_port, serve
+from exchanges import ANSWER, begin, serve
+from processes import free_port
 
 RETURNED = {"version": 1, "status": "returned", "http": 200, "contentType": "application/json", "retryAfter": None,
             "body": ANSWER.decode()}
@@ -36,7 +37,7 @@ def test_without_a_callback_the_answer_is_returned(server, infer):
     ({"proxy": "http://127.0.0.1:PORT"}, "Connection refused"),
 ])
 def test_a_node_that_cannot_be_reached_loses_nothing(server, infer, callback, why):
-    callback = {name: value.replace("PORT", str(closed_port())) for name, value in callback.items()}
+    callback = {name: value.replace("PORT", str(free_port())) for name, value in callback.items()}
     worker = infer(callback=callback)
     serve(server)
     result = worker.result()

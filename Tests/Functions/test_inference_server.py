@@ -6,7 +6,8 @@ import pytest
 
 from certificates import Authority
 from conftest import TOKEN
-from exchanges import begin, closed_port, serve
+from exchanges import begin, serve
+from processes import free_port
 
 
 def broken(node, server, infer, misbehave, **named):
@@ -94,7 +95,7 @@ def test_a_pause_is_not_an_end(node, server, infer):
     ({"url": "http://127.0.0.1:PORT", "keyEnvironment": "NOT_SET_HERE"}, "upstream_unreachable", "refused"),
 ])
 def test_an_inference_server_that_cannot_be_reached(node, infer, fields, code, message):
-    worker = infer(server_fields={**fields, "url": fields["url"].replace("PORT", str(closed_port()))})
+    worker = infer(server_fields={**fields, "url": fields["url"].replace("PORT", str(free_port()))})
     call = node.accept()
     call.started()
     data, [(kind, error)] = call.rest()

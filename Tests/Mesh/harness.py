@@ -13,7 +13,7 @@ import httpx
 import openai
 import pytest
 
-from processes import descendants, is_running, listening_ports, wait_for, wait_until_gone
+from processes import descendants, is_running, listening_ports, reserve_port, wait_for, wait_until_gone
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
@@ -90,6 +90,8 @@ class Mesh:
         self.nodes = [Node(**{field.name: entry[field.name] for field in dataclasses.fields(Node)})
                       for entry in ready["nodes"]]
         self._seen = descendants(self.process.pid)
+        # `up` reserves its ports for a minute only, and a test may kill a node and use its port later than that.
+        self._port_holders = [reserve_port(port) for pid in self._seen for port in listening_ports(pid)]
 
     def _is_ready_or_ended(self) -> bool:
         return self.ready_file.exists() or self.process.poll() is not None
@@ -112,6 +114,8 @@ class Mesh:
                 if is_running(pid):
                     os.kill(pid, signal.SIGKILL)
             self.process.wait()
+            for holder in self._port_holders:
+                holder.close()
 
     def log_text(self) -> str:
         """What `up` and its nodes have said."""

@@ -11,6 +11,7 @@ from typing import TypeVar
 
 POLL_SECONDS = 0.05
 Value = TypeVar("Value")
+_port_holders: list[socket.socket] = []
 
 
 class TimedOut(AssertionError):
@@ -34,12 +35,13 @@ def wait_for(what: str, probe: Callable[[], Value], seconds: float) -> Value:
 
 
 def is_running(pid: int) -> bool:
-    """A zombie has ended: it only waits for its parent to look."""
+    """A zombie has ended, unless it has other threads: until the last of them ends, its ports and locks are taken."""
     try:
-        stat = pathlib.Path(f"/proc/{pid}/stat").read_text()
+        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
         return False
-    return stat.rpartition(")")[2].split()[0] not in ("Z", "X")
+    state, threads = fields[0], int(fields[17])
+    return state not in ("Z", "X") or threads > 1
 
 
 def descendants(root: int) -> set[int]:
@@ -103,20 +105,43 @@ def listening_ports(pid: int) -> set[int]:
 
 
 def free_port() -> int:
-    """A port below what the kernel gives to connections, and what `up` takes. It is reserved for a minute: tests run side by side.
+    """A port that stays reserved until `release_ports`, also while no server listens on it.
 
-    A connection that its server ended first stays in the kernel for 60 s (TIME_WAIT). Until then the port is refused to whoever
-    binds it as here, and given to servers, since they set SO_REUSEADDR or SO_REUSEPORT.
+    It is below the ports that the kernel gives to connections, and below those that `up` and `connect` choose.
     """
     while True:
-        with socket.socket() as listener, contextlib.suppress(OSError):
-            listener.bind(("127.0.0.1", random.randrange(12_000, 20_000)))
-            for option in (socket.SO_REUSEADDR, socket.SO_REUSEPORT):
-                listener.setsockopt(socket.SOL_SOCKET, option, 1)
-            listener.listen(1)
-            with socket.create_connection(listener.getsockname()):
-                listener.accept()[0].close()
-            return listener.getsockname()[1]
+        holder = socket.socket()
+        try:
+            holder.bind(("127.0.0.1", random.randrange(12_000, 20_000)))
+        except OSError:
+            holder.close()
+            continue
+        _share_with_servers(holder)
+        _port_holders.append(holder)
+        return holder.getsockname()[1]
+
+
+def reserve_port(port: int) -> socket.socket:
+    """Reserves a port on which `meshnode` listens, so that no other test gets it when that process has ended."""
+    holder = socket.socket()
+    _port_holders.append(holder)
+    _share_with_servers(holder)
+    holder.bind(("127.0.0.1", port))
+    return holder
+
+
+def _share_with_servers(holder: socket.socket) -> None:
+    """Servers set one of these options, and can then bind the port. A search for a free port sets neither, and cannot.
+
+    The holder does not listen, so connections are refused while there is no server.
+    """
+    for option in (socket.SO_REUSEADDR, socket.SO_REUSEPORT):
+        holder.setsockopt(socket.SOL_SOCKET, option, 1)
+
+
+def release_ports() -> None:
+    while _port_holders:
+        _port_holders.pop().close()
 
 
 def bytes_on_the_way(connection: socket.socket) -> tuple[int, int]:

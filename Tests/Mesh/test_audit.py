@@ -17,7 +17,7 @@ import pytest
 from certificates import Authority
 from harness import ROOT, Mesh, run
 from nodes import TOKENS, key_secret, serving, write_configuration
-from processes import wait_for
+from processes import free_port, wait_for
 from test_trust import is_accepted
 
 OPERATOR = {"Authorization": f"Bearer {TOKENS['operator']}"}
@@ -241,7 +241,7 @@ class Receiver:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.load_cert_chain(identity.certificate_file, identity.key_file)
         self.context = context
-        self.listener = socket.create_server(("127.0.0.1", port))
+        self.listener = socket.create_server(("127.0.0.1", port or free_port()))
         self.port = self.listener.getsockname()[1]
         self.messages: list[str] = []
         self.problems: list[str] = []
