@@ -8,6 +8,8 @@ import pytest
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
+pytest_plugins = ["isolation"]
+
 
 def pytest_configure(config: pytest.Config) -> None:
     if os.getppid() != 1:

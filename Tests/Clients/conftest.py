@@ -10,6 +10,8 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
 from harness import ROOT
 
+pytest_plugins = ["isolation"]
+
 
 def pytest_configure(config: pytest.Config) -> None:
     with open("/proc/self/net/route") as routes:

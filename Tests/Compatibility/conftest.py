@@ -12,6 +12,8 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 import releases
 from harness import PROGRAM
 
+pytest_plugins = ["isolation"]
+
 
 def pytest_configure(config: pytest.Config) -> None:
     if not PROGRAM.exists():

@@ -12,6 +12,8 @@ from certificates import Authority  # noqa: E402
 from ends import Listener  # noqa: E402
 from workers import Worker, pythons  # noqa: E402
 
+pytest_plugins = ["isolation"]
+
 TOKEN = "node-secret-abcdefghijklmnopqrstuvwxyz01234"
 
 

@@ -31,7 +31,7 @@ def job(request: pytest.FixtureRequest, tmp_path: pathlib.Path):
         script = provider["worker_init"].replace("ENVIRONMENT", str(tmp_path)) + workers
         with (tmp_path / "out").open("w+") as output:
             process = subprocess.Popen(["bash", "-c", script], stdout=output, stderr=output, start_new_session=True, env={
-                "HOME": str(tmp_path), "PATH": f"{tmp_path}/bin:/usr/bin:/bin"})
+                "HOME": str(tmp_path), "PATH": f"{tmp_path}/bin:{os.environ['PATH']}"})
             process.wait(30)
             # As a scheduler does.
             with contextlib.suppress(ProcessLookupError):

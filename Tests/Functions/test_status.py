@@ -26,7 +26,7 @@ def status(work, tmp_path):
             script = said if isinstance(said, str) else fake(folder, name, said)
             (folder / name).write_text("#!/bin/sh\n" + script)
             (folder / name).chmod(0o755)
-        path = f"{folder}:/usr/bin:/bin"
+        path = f"{folder}:{os.environ['PATH']}"
         return work("status.py", "meshnode_status", *([] if order is None else [order]),
                     environment={"PATH": path, "TZ": "UTC", **environment}, **named).result()
 

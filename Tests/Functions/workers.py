@@ -1,6 +1,7 @@
 """Runs our functions as workers of Globus Compute do: from their source, in another process, by name."""
 
 import functools
+import glob
 import json
 import os
 import pathlib
@@ -32,7 +33,7 @@ json.dump({"result": names[entry](*arguments)}, sys.stdout)
 def pythons() -> dict[str, str]:
     """The Pythons of this machine that our functions must run on, by version."""
     found = {"%d.%d" % sys.version_info[:2]: sys.executable}
-    places = [pathlib.Path(path) for path in sorted(pathlib.Path.home().glob(".pyenv/versions/*/bin/python3"))]
+    places = sorted(map(pathlib.Path, glob.glob(os.path.expandvars("$PYENV_ROOT/versions/*/bin/python3"))))
     places += [pathlib.Path(path) for minor in range(9, 15) if (path := shutil.which(f"python3.{minor}"))]
     for place in places:
         asked = subprocess.run([place, "-c", "import sys, ssl; print('%d.%d' % sys.version_info[:2])"],
@@ -48,10 +49,8 @@ class Worker:
     def __init__(self, module: str, entry: str, *arguments: object, python: str = PYTHON,
                  runner: str = "one namespace", environment: dict[str, str] | None = None):
         self.entry = entry
-        clean = {name: value for name, value in os.environ.items()
-                 if "proxy" not in name.lower() and not name.startswith(("SLURM_", "PBS_"))}
         self.process = subprocess.Popen(
-            [python, "-c", PROGRAM % RUNNERS[runner], FUNCTIONS / module], env={**clean, **(environment or {})},
+            [python, "-c", PROGRAM % RUNNERS[runner], FUNCTIONS / module], env={**os.environ, **(environment or {})},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.process.stdin.write(json.dumps([entry, *arguments]))
         self.process.stdin.close()

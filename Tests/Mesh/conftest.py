@@ -11,6 +11,8 @@ from harness import PROGRAM, ROOT, Mesh, write_topology
 from processes import free_port, wait_until_gone
 from stub import Stub
 
+pytest_plugins = ["isolation"]
+
 REAL_MODEL = "smollm2-135m-instruct"
 REAL_START_SECONDS = 90
 SITES = ["alpha", "beta", "gamma"]

@@ -22,16 +22,13 @@ MODEL = "twin"
 
 
 class Laptop(User):
-    """Has neither the developer's proxies nor their systemd."""
+    """A user with a clock of their own."""
 
     def __init__(self, home: pathlib.Path, clock: Clock | None = None):
         home.mkdir()
         super().__init__(home)
         self.clock = clock or Clock(home.parent, name=home.name)
-        self.environment = {
-            **{name: value for name, value in self.environment.items() if not name.lower().endswith("_proxy")},
-            **self.clock.environment,
-            "XDG_RUNTIME_DIR": str(home), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={home}/none"}
+        self.environment |= self.clock.environment
 
     def log_in(self, node: str) -> None:
         process = self.start("login", "--force", "--node", node)

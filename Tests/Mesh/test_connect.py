@@ -21,7 +21,7 @@ import pytest
 from globus import settings
 from globus_emulation import emulation
 from harness import Mesh, Node, write_topology
-from processes import wait_for, wait_until_gone
+from processes import free_port, reserve_port, wait_for, wait_until_gone
 from sites import DAY, Clock
 from test_batches import line
 from test_login_commands import User, page_of
@@ -63,17 +63,19 @@ class Local:
 def connected(user: User, *options: str) -> Iterator[Local]:
     user.succeed("connect", "--background", "--ready-file", user.home / "local.json", *options)
     try:
-        yield Local(user)
+        local = Local(user)
+        reserve_port(httpx.URL(local.url).port)
+        pid = local.status()["pid"]
+        yield local
     finally:
         assert user.succeed("connect", "stop").stdout == "stopped\n"
+    # Its port is taken until it has ended.
+    wait_until_gone([pid], SECONDS)
 
 
 @pytest.fixture
 def user(tmp_path: pathlib.Path) -> User:
-    one = User(tmp_path)
-    # Out of reach of the developer's own systemd.
-    one.environment |= {"XDG_RUNTIME_DIR": str(tmp_path), "DBUS_SESSION_BUS_ADDRESS": f"unix:path={tmp_path}/none"}
-    return one
+    return User(tmp_path)
 
 
 @pytest.fixture
@@ -248,8 +250,8 @@ def test_the_port_is_kept_unless_somebody_has_taken_it(sites: Mesh, user: User):
 def test_it_follows_a_port_change_on_a_machine_with_the_same_home(local: Local):
     shared = local.user.home / ".config/meshnode/connect.json"
     # While the port is held here, it cannot follow.
-    with socket.create_server(("127.0.0.1", 0)) as holder:
-        port = holder.getsockname()[1]
+    port = free_port()
+    with socket.create_server(("127.0.0.1", port)):
         shared.write_text(json.dumps({"port": port, "key": "mlocal_new", "clientFiles": []}))
         assert local.status()["url"] == local.url
     url = f"http://127.0.0.1:{port}"

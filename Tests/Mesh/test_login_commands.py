@@ -34,9 +34,7 @@ class User:
     def __init__(self, home: pathlib.Path):
         self.home = home
         self.file = home / ".config/meshnode/tokens.json"
-        hidden = ("MESHNODE_TOKEN", "XDG_CONFIG_HOME", "DISPLAY", "WAYLAND_DISPLAY")
-        self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
-        self.environment["HOME"] = str(home)
+        self.environment = {**os.environ, "HOME": str(home)}
 
     def start(self, *arguments: object, **variables: str) -> subprocess.Popen:
         return subprocess.Popen(

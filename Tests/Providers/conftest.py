@@ -4,3 +4,5 @@ import pathlib
 import sys
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
+
+pytest_plugins = ["isolation"]
