@@ -22,7 +22,7 @@ from globus import settings
 from globus_emulation import emulation
 from harness import Mesh, Node, write_topology
 from processes import free_port, reserve_port, wait_for, wait_until_gone
-from sites import DAY, Clock
+from sites import COMPILER, DAY, Clock
 from test_batches import line
 from test_login_commands import User, page_of
 
@@ -245,6 +245,19 @@ def test_the_port_is_kept_unless_somebody_has_taken_it(sites: Mesh, user: User):
     with socket.create_server(("127.0.0.1", httpx.URL(first.url).port)), connected(user) as third:
         assert third.chat().is_success and third.url in configured() and third.key in configured()
         assert first.url not in configured() and first.key not in configured()
+
+
+def test_the_port_is_free_once_stop_has_returned(tmp_path: pathlib.Path, sites: Mesh, user: User):
+    """Also on a busy machine, where a process takes long to end."""
+    slow_exit = ("#include <unistd.h>\n#include <sys/syscall.h>\n"
+                 "void _exit(int code) { sleep(2); syscall(SYS_exit_group, code); }")
+    subprocess.run([COMPILER, "-w", "-shared", "-fPIC", "-xc", "-", "-o", tmp_path / "slow.so"], input=slow_exit,
+                   text=True, check=True)
+    user.succeed("connect", "--background", "--ready-file", user.home / "local.json", "--node", sites.nodes[0].api,
+                 LD_PRELOAD=str(tmp_path / "slow.so"))
+    port = httpx.URL(Local(user).url).port
+    user.succeed("connect", "stop")
+    socket.create_server(("127.0.0.1", port)).close()
 
 
 def test_it_follows_a_port_change_on_a_machine_with_the_same_home(local: Local):

@@ -148,11 +148,21 @@ package enum ConnectCommand {
         let wasRunning = files.isLocked
         ConnectService(files: files).remove()
         if files.isLocked {
-            kill(try fetchStatus(files).1.pid, SIGTERM)
+            let (address, status) = try fetchStatus(files)
+            kill(status.pid, SIGTERM)
             _ = try FileLock.take(
                 files.perMachinePath("lock"), seconds: 10, held: "meshnode connect did not stop within 10 s")
+            waitUntilFree(address.socket)
         }
         Output.write(wasRunning ? "stopped\n" : "meshnode connect was not running\n")
+    }
+
+    /// Waits at most 10 s. A process holds its port longer than its lock, and a start in between would take another port and key.
+    private static func waitUntilFree(_ address: SocketAddress) {
+        for _ in 0..<500 {
+            if let socket = try? ListeningSocket.bind(address, count: 1) { return socket.close() }
+            usleep(20_000)
+        }
     }
 }
 
