@@ -50,7 +50,7 @@ package final class APIServer: HTTPHandler {
     private func infer(_ exchange: HTTPExchange, _ route: Route, _ inference: InferenceRoute) async {
         let call = HTTPCall(exchange, entry: api.entry)
         do throws(APIError) {
-            if try await admit(call, at: route, isForUsers: false) != nil { try await api.run(call, inference) }
+            if try await admit(call, at: route, isForUsers: false) != nil { try await api.handleUnchanged(call, inference) }
         } catch {
             await error.send(call.sink, call.dialect) { call.fields($0) }
         }
@@ -65,7 +65,7 @@ package final class APIServer: HTTPHandler {
             if let handler = operation?.handler {
                 try await handler(call)
             } else if operation != nil, let inference = call.kind.inference {
-                try await api.run(call, inference)
+                try await api.handleUnchanged(call, inference)
             }
         } catch {
             await error.send(call.sink, call.dialect) { call.fields($0) }

@@ -58,7 +58,7 @@ package final class BackendsCapability: Capability {
     /// Timeout between two chunks from a function. It exceeds all of the function's own timeouts, so that the function reports which step took
     /// too long.
     private static func callbackSeconds(_ timeouts: TimeoutConfiguration) -> Double {
-        max(timeouts.firstByteSeconds, timeouts.stallSeconds) + timeouts.connectSeconds + 10
+        timeouts.stallSeconds + timeouts.connectSeconds + 10
     }
 
     package func register(in registry: inout Registry) {
@@ -183,7 +183,7 @@ package final class BackendsCapability: Capability {
         let mesh = mesh
         let poller = HealthPoller(
             server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
-            timeout: nanoseconds(configuration.health.timeoutSeconds)
+            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers
         ) {
             Task {
                 await mesh.publishCatalog()

@@ -78,7 +78,7 @@ package struct FirstCapability: Capability {
                     throw call.isShared ? error.mappedForFirst : error
                 }
             }
-            try await api.run(call, work)
+            try await api.handle(call, work)
         case .allModels: try await api.listModels(call)
         case .unsupported(let route, let place):
             _ = try firstSite(place)

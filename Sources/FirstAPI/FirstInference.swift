@@ -93,7 +93,7 @@ extension FirstCapability {
     @inline(never)
     func inferAsFirst(_ call: Call, _ route: InferenceRoute, at place: FirstPlace?) async throws(APIError) {
         do throws(APIError) {
-            try await api.infer(call, route) { (draft, body) throws(APIError) in
+            try await api.inferModified(call, route) { (draft, body) throws(APIError) in
                 var model: String?
                 // Invalid JSON is rejected, with its offset, by the next parser.
                 if !route.isForm, let control = try? FirstControlFields(body, route) {

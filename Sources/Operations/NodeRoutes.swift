@@ -14,6 +14,9 @@ extension OperationsCapability {
             "health", .get, "/healthz", role: nil, handler: showLiveness,
             .init(.node, "Liveness check", response: ["status": .text]))
         registry.route(
+            "serverHealth", .get, "/health", role: nil, handler: showLiveness,
+            .init(.node, "Liveness check, where tools for vLLM look for it", response: ["status": .text]))
+        registry.route(
             "ready", .get, "/readyz", role: nil, handler: showReadiness,
             .init(
                 .node, "Readiness check",

@@ -20,4 +20,22 @@ import Testing
         #expect(gauges["llamacpp:requests_processing"] == 1)
         #expect(gauges["vllm:num_requests_waiting"] == nil)
     }
+
+    @Test func eachRequestOfAPipelineCountsOnce() {
+        let text = """
+            sglang:num_running_reqs{dp_rank="0",pp_rank="0",tp_rank="0"} 5
+            sglang:num_running_reqs{dp_rank="0",pp_rank="1",tp_rank="0"} 5
+            sglang:num_running_reqs{dp_rank="1",pp_rank="0",tp_rank="0"} 2
+            """
+        #expect(ServerLoad(Array(text.utf8)).running == 7)
+    }
+
+    @Test(arguments: [(1, 0, false), (0, 1, true), (0, 0, true)])
+    func vLLMIsAsleepUnlessAwake(awake: Int, offloaded: Int, isAsleep: Bool) {
+        let text = """
+            vllm:engine_sleep_state{engine="0",sleep_state="awake"} \(awake).0
+            vllm:engine_sleep_state{engine="0",sleep_state="weights_offloaded"} \(offloaded).0
+            """
+        #expect(ServerLoad(Array(text.utf8)).isAsleep == isAsleep && !ServerLoad([]).isAsleep)
+    }
 }

@@ -204,14 +204,14 @@ def test_bad_body(mesh: Mesh, name: str):
     assert answer.json()["error"]["message"].startswith(place)
 
 
-@pytest.mark.parametrize("fault, why", [("stub_cut_after", "mesh_stream_interrupted"), ("stub_error_after", "api_error")])
-def test_broken_stream(claude: anthropic.Anthropic, fault: str, why: str):
+@pytest.mark.parametrize("fault", ["stub_cut_after", "stub_error_after"])
+def test_broken_stream(claude: anthropic.Anthropic, fault: str):
     pieces = []
     with pytest.raises(anthropic.APIStatusError) as broken:
         with claude.messages.stream(
                 model=CHAT_MODEL, max_tokens=9, messages=MESSAGES, extra_body={"stub_events": 9, fault: 3}) as stream:
             pieces += stream.text_stream
-    assert broken.value.type == why
+    assert broken.value.type == "mesh_stream_interrupted"
 
 
 def test_a_server_that_has_the_route(real_mesh: Mesh, site: str):

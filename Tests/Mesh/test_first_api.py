@@ -43,7 +43,8 @@ class MessagesServer(JSONHandler):
             self.send_header("Connection", "close")
             self.end_headers()
             for kind in ["message_start", "content_block_delta"] + ([] if body.get("broken") else ["message_stop"]):
-                self.wfile.write(f"event: {kind}\ndata: {json.dumps({'type': kind})}\n\n".encode())
+                text = {"delta": {"type": "text_delta", "text": "Hi."}} if kind == "content_block_delta" else {}
+                self.wfile.write(f"event: {kind}\ndata: {json.dumps({'type': kind, **text})}\n\n".encode())
 
 
 class Gateway:

@@ -190,9 +190,12 @@ def test_an_aborted_answer_does_not_look_whole(claude: anthropic.Anthropic, clie
         answer = claude.messages.create(
             model="coder", max_tokens=9, stream=stream, messages=[{"role": "user", "content": "ABORT"}])
         list(answer)
-    answer = client.responses.create(model="coder", input="ABORT", stream=stream)
-    answer = list(answer)[-1].response if stream else answer
-    assert (answer.status, answer.error.code) == ("failed", "server_error")
+    if stream:
+        answer = list(client.responses.create(model="coder", input="ABORT", stream=True))[-1].response
+        assert (answer.status, answer.error.code) == ("failed", "server_error")
+    else:
+        with pytest.raises(openai.InternalServerError, match="aborted"):
+            client.responses.create(model="coder", input="ABORT")
 
 
 def test_a_broken_response_has_failed(client: openai.OpenAI):

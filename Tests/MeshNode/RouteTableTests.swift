@@ -85,7 +85,8 @@ private let registered = Result {
         let open = table.routes.filter { $0.role == nil }.map { $0.path }
         #expect(
             Set(open) == [
-                "/healthz", "/readyz", "/openapi.json", "/mesh/console", "/mesh/console/", "/.well-known/meshnode",
+                "/health", "/healthz", "/readyz", "/openapi.json", "/mesh/console", "/mesh/console/",
+                "/.well-known/meshnode",
                 "/.well-known/oauth-protected-resource",
                 "/login", "/login/callback", "/login/key",
                 // Functions authenticate with their task's token.

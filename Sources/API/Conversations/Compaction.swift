@@ -7,7 +7,7 @@ extension NodeAPI {
     /// `POST /v1/responses/compact`: asks the model to summarize a conversation.
     @inline(never)
     func compact(_ call: Call) async throws(APIError) {
-        try await infer(call, .responses) { (draft, body) throws(APIError) in
+        try await inferModified(call, .responses) { (draft, body) throws(APIError) in
             let request = try await self.expandedRequest(call, &draft, body)
             let items = InputItems.of(request["input"], name: "\(call.requestID.suffix(32))_")
             guard !items.isEmpty else { throw .missingInput }

@@ -5,7 +5,7 @@ extension NodeAPI {
     /// `POST /v1/responses/input_tokens`: counts tokens through Anthropic's API, which every node supports.
     @inline(never)
     func countInputTokens(_ call: Call) async throws(APIError) {
-        try await infer(call, .countTokens) { (draft, body) throws(APIError) in
+        try await inferModified(call, .countTokens) { (draft, body) throws(APIError) in
             let request = try await self.expandedRequest(call, &draft, body)
             draft.body = try InputTokens.messagesRequest(request).json
             draft.rewriters.append(InputTokens())

@@ -1,16 +1,17 @@
+import Gossip
 import Host
 import Routing
 import Transport
 
 extension NodeAPI {
     /// Runs a client's inference request. Requests with the same `Idempotency-Key` share one run.
-    package func run(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) {
-        if try await !runIdempotently(call, work) { try await infer(call, work) }
+    package func handle(_ call: HTTPCall, _ work: InferenceWork) async throws(APIError) {
+        if try await !runIdempotently(call, work) { try await perform(work, for: call) }
     }
 
-    /// As above, for a request that is sent on as it is.
+    /// Runs a client's inference request that is sent on as it is.
     @inline(__always)
-    func run(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
+    func handleUnchanged(_ call: HTTPCall, _ route: InferenceRoute) async throws(APIError) {
         if call.client.head.first(.idempotencyKey) != nil, try await runIdempotently(call, InferenceWork(route: route)) {
             return
         }
@@ -20,33 +21,33 @@ extension NodeAPI {
     /// Runs an already authorized inference request that has no connection of its own, and always sends a response.
     package func serve(_ call: Call, _ work: InferenceWork) async {
         do throws(APIError) {
-            try await infer(call, work)
+            try await perform(work, for: call)
         } catch {
             await error.send(call.sink, call.dialect) { call.fields($0) }
         }
         ended(call, work.route, isSecure: false)
     }
 
-    private func infer(_ call: Call, _ work: InferenceWork) async throws(APIError) {
+    private func perform(_ work: InferenceWork, for call: Call) async throws(APIError) {
         if let run = work.run { try await run(call) } else { try await infer(call, work.route) }
     }
 
     /// Handles one inference request: reads it, determines its needs and routes it to the best site.
     @inline(__always)
     package func infer(_ call: Call, _ route: InferenceRoute) async throws(APIError) {
-        guard let prepared = try prepareNow(call, route) else { return try await infer(call, route) { _, _ in } }
-        try await run(prepared, call)
+        guard let prepared = try prepareNow(call, route) else { return try await inferModified(call, route) { _, _ in } }
+        try await dispatch(prepared, call)
     }
 
-    /// As above, for a request that may have to be modified, or wait, before it is routed.
+    /// Handles one inference request that may have to be modified, or wait, before it is routed.
     ///
     /// - Parameter prepare: modifies the request before it is parsed. Receives the client's body, which is valid until it first suspends.
     @inline(never)
-    package func infer(
+    package func inferModified(
         _ call: Call, _ route: InferenceRoute,
         prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
     ) async throws(APIError) {
-        try await run(try await self.prepare(call, route, prepare), call)
+        try await dispatch(try await self.prepare(call, route, prepare), call)
     }
 
     /// A request that is ready to be routed.
@@ -84,12 +85,12 @@ extension NodeAPI {
         if readiness.awaitsCatalogs { await awaitCatalogs(call, route, body, sites: draft.needs.sites) }
         try await modify(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
         // Applies whichever path the request came in on.
-        if route == .responses { try await prepareResponse(call, &draft, body) }
+        if route == .responses { try await prepareResponseDraft(call, &draft, body) }
         return try request(call, route, body, draft)
     }
 
     @inline(never)
-    private func run(_ prepared: Prepared, _ call: Call) async throws(APIError) {
+    private func dispatch(_ prepared: Prepared, _ call: Call) async throws(APIError) {
         let request = prepared.request
         let prompt = request.needs.promptTokens
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
@@ -148,7 +149,8 @@ extension NodeAPI {
     }
 
     @inline(never)
-    private func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError) {
+    private func prepareResponseDraft(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError)
+    {
         let generated = draft.body.map { GeneratedBody($0) }
         defer { withExtendedLifetime(generated) {} }
         try await prepareResponse(
@@ -179,7 +181,7 @@ extension NodeAPI {
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
-        if scan.hasImages, !routes.candidates.contains(where: { $0.usableCapabilities.contains(.images) }) {
+        if scan.hasImages, !routes.offers(.images) {
             guard route.hasToolImagesOnly(bytes) else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
@@ -188,8 +190,15 @@ extension NodeAPI {
             }
             needs.capabilities.remove(.images)
         }
-        needs.contextTokens = routes.contextNeeded(
-            prompt: promptTokens(scan, bytes, route), output: scan.maxTokens ?? 0, for: needs, router.choice)
+        // A server without a tool parser still takes some requests with tools, and says what is missing for the others.
+        if scan.hasTools, !routes.offers(.tools), routes.candidates.contains(where: { $0.variant.lacks.contains("tools") }) {
+            needs.capabilities.remove(.tools)
+        }
+        // Texts are counted in order to split those that are too long.
+        if !route.countsOnly {
+            needs.contextTokens = routes.contextNeeded(
+                prompt: promptTokens(scan, bytes, route), output: scan.maxTokens ?? 0, for: needs, router.choice)
+        }
         needs.promptTokens = scan.estimatedPromptTokens
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
         let typicalTokens = router.lengths.upperEstimate(of: lengths)
@@ -207,7 +216,7 @@ extension NodeAPI {
             user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
         request.isStream = scan.stream
         request.startDeadline = draft.startDeadline
-        request.maxOutputTokens = min(scan.maxTokens ?? Self.maxEstimatedOutputTokens, Self.maxEstimatedOutputTokens)
+        request.outputLimit = scan.outputLimit
         if router.isTracing { request.trace = call.trace }
         if generated != nil || !draft.rewriters.isEmpty { request.replace(body: generated, rewriters: draft.rewriters) }
         request.promptRange = scan.prompt

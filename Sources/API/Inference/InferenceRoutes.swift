@@ -48,18 +48,18 @@ extension NodeAPI {
 
     private func runDeployment(_ call: HTTPCall) async throws(APIError) {
         guard let route = call.kind.inference, let model = call.route?.argument(in: call.path) else { return }
-        try await run(
+        try await handle(
             call, InferenceWork(route: route) { (call) throws(APIError) in try await self.infer(call, route, by: model) })
     }
 
     private func runTokenCount(_ call: HTTPCall) async throws(APIError) {
         call.canonicalRoute = .countTokens
-        try await run(call, InferenceWork(route: .countTokens, run: countInputTokens))
+        try await handle(call, InferenceWork(route: .countTokens, run: countInputTokens))
     }
 
     private func runCompaction(_ call: HTTPCall) async throws(APIError) {
         call.canonicalRoute = .responses
-        try await run(call, InferenceWork(route: .responses, run: compact))
+        try await handle(call, InferenceWork(route: .responses, run: compact))
     }
 }
 
@@ -99,7 +99,7 @@ extension NodeAPI {
     /// Runs a request whose path names the model, as Azure's do. The path overrides the body.
     @inline(never)
     func infer(_ call: Call, _ route: InferenceRoute, by model: String) async throws(APIError) {
-        try await infer(call, route) { (draft, body) throws(APIError) in
+        try await inferModified(call, route) { (draft, body) throws(APIError) in
             do throws(JSONSyntaxError) {
                 if route.isForm {
                     draft.body = try ModelOverride.inForm(body, model, contentTypes: call.client.texts(.contentType))

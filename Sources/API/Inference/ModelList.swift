@@ -91,7 +91,10 @@ extension NodeAPI {
             $0.field("display_name", routes.id)
             $0.field("created_at", Timestamp.text(seconds: settings.startedAt))
             $0.field("state", usable.bestState.rawValue)
-            $0.field("context_tokens", usable.compactMap { $0.variant.contextTokens.value }.min())
+            let contextTokens = usable.compactMap { $0.variant.contextTokens.value }.min()
+            $0.field("context_tokens", contextTokens)
+            // vLLM's name for it.
+            $0.field("max_model_len", contextTokens)
             // Anthropic's API defines `capabilities` as a different object.
             if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
             $0.fields(of: usable.retirement)

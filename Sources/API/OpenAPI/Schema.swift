@@ -117,7 +117,8 @@ extension Schema {
 
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
-        "context_tokens": .maybe(.integer), "capabilities": [.text], "retires": .maybe(.text), "successor": .maybe(.text),
+        "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
+        "retires": .maybe(.text), "successor": .maybe(.text),
         "sites": [
             [
                 "site": .text, "state": modelState, "data_classes": [.text], "retires": .maybe(.text),

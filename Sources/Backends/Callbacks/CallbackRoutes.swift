@@ -1,6 +1,7 @@
 import API
 import Base
 import Globus
+import Host
 import Routing
 import Synchronization
 import Transport
@@ -87,7 +88,10 @@ struct CallbackRoutes: Sendable {
     private func read(_ exchange: HTTPExchange, into callback: Callback) async throws(HTTPSyntaxError) {
         var frames = ResponseFrameDecoder()
         let channel = callback.response
+        // The function connects before it asks its server, which may take as long as the task may run.
+        var timeout = timeout + nanoseconds(GlobusComputeBackend.deadlineSecondsRange.upperBound)
         while let chunk = try await exchange.nextBodyPart(limit: Self.maxResponseBytes, timeout: timeout) {
+            timeout = self.timeout
             var position = 0
             reading: while true {
                 let event: ResponseFrameDecoder.Event

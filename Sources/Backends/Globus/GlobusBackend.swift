@@ -27,7 +27,6 @@ package struct GlobusBackendSettings: Sendable {
     package var callbackProxy: String?
     /// The function's time limit for each step; sent as the `timeouts` object.
     var connectSeconds: Double
-    var firstByteSeconds: Double
     var stallSeconds: Double
     /// The model's id, and its name at the inference server.
     var model = ""
@@ -222,7 +221,8 @@ extension GlobusBackend {
         text += #""callback":{"url":"\#(jsonEscaped(url))","token":"\#(callback.secret)","ca":"#
         text += jsonQuoted(settings.callbackCA) + #","proxy":"# + jsonQuoted(settings.callbackProxy)
         text += #","connectSeconds":\#(settings.connectSeconds)},"timeouts":{"connectSeconds":\#(settings.connectSeconds),"#
-        text += #""firstByteSeconds":\#(settings.firstByteSeconds),"stallSeconds":\#(settings.stallSeconds),"#
+        // Only the node knows whether a silent server is alive, so it decides when to give up.
+        text += #""firstByteSeconds":\#(settings.deadlineSeconds),"stallSeconds":\#(settings.stallSeconds),"#
         text += #""totalSeconds":\#(settings.deadlineSeconds)},"resultBytes":\#(Self.maxResultBytes)}"#
         return text
     }

@@ -127,7 +127,7 @@ package final class GlobusSite: Sendable {
         GlobusBackendSettings(
             endpoint: endpoint, style: style, callbackURL: callbackURL, callbackCA: callbackCA,
             callbackProxy: compute.callbackProxy,
-            connectSeconds: configuration.timeouts.connectSeconds, firstByteSeconds: configuration.timeouts.firstByteSeconds,
+            connectSeconds: configuration.timeouts.connectSeconds,
             stallSeconds: configuration.timeouts.stallSeconds)
     }
 

@@ -24,7 +24,7 @@ struct FirstPoll {
             }
             return try await states()
         } catch {
-            return ServerPoll.Report(unlistedState: .offline)
+            return ServerPoll.Report(unlistedState: .offline, error: error)
         }
     }
 

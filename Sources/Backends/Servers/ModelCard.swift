@@ -18,15 +18,18 @@ struct ModelCard: Decodable, Equatable {
     let aliases: [String]
     let owner: String?
     let root: String?
+    /// The base model of a LoRA adapter.
+    let parent: String?
     let contextTokens: Int?
     let dtype: String?
     /// nil if the server is not a router.
     let loadState: LoadState?
 
     private enum Key: String, CodingKey {
-        case id, aliases, root, meta, status
+        case id, aliases, root, parent, meta, status
         case owner = "owned_by"
         case contextTokens = "max_model_len"
+        case inputTokens = "max_input_tokens"
     }
 
     private struct Meta: Decodable {
@@ -54,8 +57,11 @@ struct ModelCard: Decodable, Equatable {
         aliases = (try? members.decode([String].self, forKey: .aliases)) ?? []
         owner = try? members.decode(String.self, forKey: .owner)
         root = try? members.decode(String.self, forKey: .root)
+        parent = try? members.decode(String.self, forKey: .parent)
         let meta = try? members.decode(Meta.self, forKey: .meta)
-        let reported = (try? members.decode(Int.self, forKey: .contextTokens)) ?? meta?.contextTokens
+        let reported =
+            (try? members.decode(Int.self, forKey: .contextTokens)) ?? meta?.contextTokens
+            ?? (try? members.decode(Int.self, forKey: .inputTokens))
         contextTokens = reported.flatMap { $0 > 0 ? $0 : nil }
         dtype = owner == "llamacpp" ? meta?.ftype : nil
         let status = owner == "llamacpp" ? try? members.decode(Status.self, forKey: .status) : nil
@@ -71,12 +77,29 @@ struct ModelCard: Decodable, Equatable {
         }
     }
 
-    private struct List: Decodable { var data: [ModelCard] }
+    private struct List: Decodable {
+        var data: [ModelCard]
+        enum CodingKeys: CodingKey { case data }
+
+        /// Ollama without models has null for the list.
+        init(from decoder: any Decoder) throws {
+            data = try decoder.container(keyedBy: CodingKeys.self).decode([ModelCard]?.self, forKey: .data) ?? []
+        }
+    }
 
     /// Parses a model list; nil if the body is not one.
     static func list(_ body: [UInt8]) -> [ModelCard]? { (try? JSONDecoder().decode(List.self, from: Data(body)))?.data }
 
-    var engine: ServerEngine? { owner.flatMap { ServerEngine(rawValue: $0) } }
+    var engine: ServerEngine? { owner.flatMap(ServerEngine.init(owner:)) }
+
+    /// Ollama lists a model with this tag, and accepts its name without.
+    static let ollamaDefaultTag = ":latest"
+
+    /// All names by which the server accepts the model.
+    func names(at engine: ServerEngine?) -> [String] {
+        guard engine == .ollama || owner == "library", id.hasSuffix(Self.ollamaDefaultTag) else { return [id] + aliases }
+        return [id, String(id.dropLast(Self.ollamaDefaultTag.count))]
+    }
 
     /// What the list alone shows about the model.
     var observation: Observation {
@@ -90,7 +113,6 @@ struct ModelCard: Decodable, Equatable {
         }
         observation.contextTokens = contextTokens
         observation.repository = engine == .vLLM && root != id ? root.flatMap { Self.isRepository($0) ? $0 : nil } : nil
-        observation.engine = engine?.name
         observation.dtype = dtype
         return observation
     }
@@ -111,12 +133,20 @@ struct ModelCard: Decodable, Equatable {
     }
 }
 
-/// Inference servers whose specific routes a node knows, identified by `owned_by` in their model lists.
-enum ServerEngine: String {
-    case llamaCpp = "llamacpp"
-    case vLLM = "vllm"
-    case sglang
-    case simulated = "meshnode-simulation"
+/// Inference servers whose specific routes a node knows.
+enum ServerEngine {
+    case llamaCpp, vLLM, sglang, ollama, liteLLM, simulated
+
+    /// - Parameter owner: `owned_by` in a model list. Ollama and LiteLLM do not name themselves there.
+    init?(owner: String) {
+        switch owner {
+        case "llamacpp": self = .llamaCpp
+        case "vllm", "vllm-frontend-rs": self = .vLLM
+        case "sglang": self = .sglang
+        case "meshnode-simulation": self = .simulated
+        default: return nil
+        }
+    }
 
     /// The engine's name in catalogs.
     var name: String {
@@ -124,13 +154,23 @@ enum ServerEngine: String {
         case .llamaCpp: "llama.cpp"
         case .vLLM: "vLLM"
         case .sglang: "SGLang"
+        case .ollama: "Ollama"
+        case .liteLLM: "LiteLLM"
         case .simulated: "simulated"
+        }
+    }
+
+    /// A path that says whether the server is ready. At SGLang `/health` generates a token, and at LiteLLM one for each deployment.
+    var readinessPath: String? {
+        switch self {
+        case .llamaCpp, .vLLM, .simulated: "/health"
+        case .sglang: "/ready"
+        case .ollama, .liteLLM: nil
         }
     }
 }
 
-/// Selected gauges from Prometheus' text format, each summed over its labels. SGLang reports a total plus a breakdown by priority; the breakdown
-/// is skipped.
+/// Selected gauges from Prometheus' text format, each summed over its labels. Series that repeat or divide another are skipped.
 struct PrometheusGauges {
     private var sums: [String: Double] = [:]
 
@@ -138,17 +178,22 @@ struct PrometheusGauges {
         for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
             let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
             let name = String(decoding: line[..<end], as: UTF8.self)
-            guard names.contains(name), !Self.isPriorityBreakdown(line), let space = line.lastIndex(of: UInt8(ascii: " ")),
+            guard names.contains(name), !Self.isSkipped(line), let space = line.lastIndex(of: UInt8(ascii: " ")),
                 let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
             else { continue }
             sums[name, default: 0] += value
         }
     }
 
-    private static func isPriorityBreakdown(_ line: ArraySlice<UInt8>) -> Bool {
-        let label = Array(#"priority=""#.utf8)
-        guard let found = line.firstRange(of: label), found.upperBound < line.endIndex else { return false }
-        return line[found.upperBound] != UInt8(ascii: "\"")
+    /// Labels, each with the one value that counts. SGLang reports a total beside a breakdown by priority, and the same requests at each rank of
+    /// a pipeline. vLLM has a series for each way to sleep.
+    private static let countedLabels = [("priority", ""), ("pp_rank", "0"), ("tp_rank", "0"), ("sleep_state", "awake")]
+        .map { (opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
+
+    private static func isSkipped(_ line: ArraySlice<UInt8>) -> Bool {
+        countedLabels.contains { label in
+            line.firstRange(of: label.opening).map { !line[$0.upperBound...].starts(with: label.value) } ?? false
+        }
     }
 
     subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
@@ -158,15 +203,24 @@ struct PrometheusGauges {
 struct ServerLoad: Equatable {
     var running: Int?
     var waiting: Int?
+    /// Whether vLLM has put its engine to sleep. It then passes its health check, and queues requests for good.
+    var isAsleep = false
+    /// Whether vLLM counts the calls of a tool parser, as it does only if it has one.
+    var hasToolParser = false
 
     init() {}
 
     /// - Parameter metrics: The body of the server's `/metrics`.
     init(_ metrics: [UInt8]) {
-        let gauges = PrometheusGauges(metrics, names: Set(Self.running + Self.waiting))
+        let gauges = PrometheusGauges(metrics, names: Set(Self.running + Self.waiting + [Self.awake, Self.toolCalls]))
+        isAsleep = gauges[Self.awake] == 0
+        hasToolParser = gauges[Self.toolCalls] != nil
         running = Self.running.lazy.compactMap { gauges[$0] }.first
         waiting = Self.waiting.lazy.compactMap { gauges[$0] }.first
     }
+
+    private static let awake = "vllm:engine_sleep_state"
+    private static let toolCalls = "vllm:tool_call_parser_invocations_total"
 
     /// Names of the gauges in vLLM, SGLang, llama.cpp and TGI.
     private static let running = [

@@ -2,7 +2,6 @@ import Base
 import FoundationEssentials
 import Gossip
 import Routing
-import Synchronization
 import Transport
 
 /// One poll of an inference server: its health, its models and its load.
@@ -10,18 +9,32 @@ struct ServerPoll {
     /// What the server reported about itself and its models, keyed by its model names.
     struct Report {
         var models: [String: Observation] = [:]
-        /// The state of models that the server does not list.
+        /// The state of models that the server does not list, and why.
         var unlistedState: ModelState
+        var reason: String?
+        /// Why the server did not answer.
+        var error: TransportError?
         var load = ServerLoad()
         /// The load of each model that has its own server behind this one.
         var loads: [String: ServerLoad] = [:]
 
         func load(of model: String) -> ServerLoad { loads[model] ?? load }
+
+        func observation(of model: String) -> Observation {
+            models[model] ?? Observation(state: unlistedState, reason: reason)
+        }
+
+        /// Whether the server lists any model.
+        var isUp: Bool { !models.isEmpty }
+
+        /// Whether new connections are refused or closed at once.
+        var hasStoppedListening: Bool { error?.code == .connectionLost || error?.code == .endOfStream }
     }
 
     let pool: ConnectionPool
     let loop: Loop
     let server: InferenceServer
+    let profile: ServerProfile
     /// The server's names of the models to report on; a router may list hundreds.
     let wanted: Set<String>
     /// Timeout of each request, in nanoseconds.
@@ -32,55 +45,116 @@ struct ServerPoll {
     func run() async -> Report {
         do throws(TransportError) {
             let list = try await get("/v1/models")
-            let cards = list.status == 200 ? ModelCard.list(list.body) : nil
-            let engine = cards?.first?.engine
-            // SGLang's health check generates a token, which takes seconds, so rely on the model list instead.
-            let health = engine == .sglang ? nil : try await getUnlessTimedOut("/health")
-            if let health, health.status >= 500 {
-                server.forget()
-                return Report(unlistedState: health.status == 503 ? reportedState(health) ?? .starting : .failed)
-            }
-            if list.status == 503 { return Report(unlistedState: .starting) }
             if list.status == 401 { server.report("the server refuses this site's key") }
-            guard let cards else { return Report(unlistedState: .failed) }
-            var report = Report(unlistedState: health.flatMap { reportedState($0) } ?? .stopped)
-            for card in cards {
-                let observation = card.observation
-                for name in [card.id] + card.aliases where report.models[name] == nil { report.models[name] = observation }
+            guard let cards = list.status == 503 ? [] : list.status == 200 ? ModelCard.list(list.body) : nil else {
+                return Report(unlistedState: .failed)
             }
-            var isAwake = true
-            var isRouter = false
-            switch engine {
-            case .llamaCpp, .simulated:
-                let properties = ServerProperties(try await get("/props").body)
-                isRouter = properties?.isRouter == true
-                if let properties, isRouter {
-                    try await addRouted(cards, loadsOnRequest: properties.loadsOnRequest, &report)
-                } else if let properties {
-                    for (name, var observation) in report.models {
-                        properties.add(to: &observation)
-                        report.models[name] = observation
-                    }
-                    isAwake = !server.setSleeping(properties.isSleeping)
-                }
-            case .vLLM: try await addVersion(&report)
-            case .sglang, nil: break
-            }
-            try await detectRoutes(engine: engine?.name)
-            if let engine {
-                for name in wanted where report.models[name]?.state == .running {
-                    report.models[name]?.abilities.add(try await detectAbilities(of: name, engine))
-                }
-            }
-            if isAwake, !isRouter, let metrics = try await getUnlessTimedOut("/metrics"), metrics.status == 200 {
-                report.load = ServerLoad(metrics.body)
-            }
-            return report
+            guard let first = cards.first else { return try await reportWithoutModels(isStarting: list.status == 503) }
+            try await identify(by: first)
+            if let report = try await reportUnlessReady() { return report }
+            return try await report(on: cards)
         } catch {
-            server.forget()
             // Log only what needs an operator.
             if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
-            return Report(unlistedState: .offline)
+            return Report(unlistedState: .offline, error: error)
+        }
+    }
+
+    /// Any server may be asked for its health while it has no model to generate with.
+    private func reportWithoutModels(isStarting: Bool) async throws(TransportError) -> Report {
+        let health = try await getUnlessTimedOut("/health")
+        if let status = health?.status, status >= 500, status != 503 { return Report(unlistedState: .failed) }
+        let otherwise: ModelState = isStarting || health?.status == 503 ? .starting : .stopped
+        return Report(unlistedState: health.flatMap(reportedState) ?? otherwise)
+    }
+
+    private func reportUnlessReady() async throws(TransportError) -> Report? {
+        guard let path = profile.readinessPath, let health = try await getUnlessTimedOut(path), health.status >= 500 else {
+            return nil
+        }
+        // vLLM listens only once it has started.
+        if profile.engine == .vLLM { return Report(unlistedState: .failed, reason: "the engine of its server has died") }
+        return Report(unlistedState: health.status == 503 ? reportedState(health) ?? .starting : .failed)
+    }
+
+    private func report(on cards: [ModelCard]) async throws(TransportError) -> Report {
+        var report = Report(unlistedState: .stopped, reason: reportMissing(among: cards))
+        let contexts = Dictionary(cards.map { ($0.id, $0.contextTokens) }) { first, _ in first }
+        for card in cards {
+            var observation = card.observation
+            observation.engine = profile.engine?.name
+            // A LoRA adapter has the context of its base model.
+            if let parent = card.parent, card.contextTokens == nil { observation.contextTokens = contexts[parent] ?? nil }
+            for name in card.names(at: profile.engine) where report.models[name] == nil { report.models[name] = observation }
+        }
+        if try await addDetails(cards, &report), let metrics = try await getUnlessTimedOut(profile.metricsPath) {
+            profile.load = metrics.status == 200 ? ServerLoad(metrics.body) : ServerLoad()
+        }
+        report.load = profile.load
+        guard !report.load.isAsleep else {
+            for name in report.models.keys {
+                report.models[name]?.state = .stopped
+                report.models[name]?.reason = "its server is asleep"
+            }
+            return report
+        }
+        try await detectRoutes()
+        guard let engine = profile.engine else { return report }
+        for name in wanted where report.models[name]?.state == .running {
+            let abilities = try await detectAbilities(of: name, engine, base: cards.first { $0.id == name }?.parent)
+            report.models[name]?.abilities.add(abilities)
+        }
+        if engine == .ollama { try await addOllamaContexts(&report) }
+        return report
+    }
+
+    /// Logs each wanted model that the server does not list once, and returns the reason for their state.
+    private func reportMissing(among cards: [ModelCard]) -> String? {
+        let missing = wanted.subtracting(cards.flatMap { $0.names(at: profile.engine) })
+        defer { profile.missing = missing }
+        guard !missing.isEmpty else { return nil }
+        let names = cards.prefix(8).map { $0.id.prefix(200) }.joined(separator: ", ") + (cards.count > 8 ? ", …" : "")
+        for name in missing.subtracting(profile.missing).sorted() {
+            server.report("the server does not list \(name), only \(names): set backend.upstreamModel to one of those")
+        }
+        return "its server lists only \(names)"
+    }
+
+    /// Adds what an engine says about its models on routes of its own.
+    ///
+    /// - Returns: whether the server's metrics are to be read.
+    private func addDetails(_ cards: [ModelCard], _ report: inout Report) async throws(TransportError) -> Bool {
+        switch profile.engine {
+        case .llamaCpp, .simulated:
+            guard let properties = ServerProperties(try await get("/props").body) else { return true }
+            if properties.isRouter {
+                try await addRouted(cards, loadsOnRequest: properties.loadsOnRequest, &report)
+                return false
+            }
+            for (name, var observation) in report.models {
+                properties.add(to: &observation)
+                report.models[name] = observation
+            }
+            guard server.setSleeping(properties.isSleeping) else { return true }
+            profile.load = ServerLoad()
+            return false
+        case .vLLM, .ollama:
+            let version = try await json(profile.engine == .vLLM ? "/version" : "/api/version")?["version"]?.text
+            for name in report.models.keys { report.models[name]?.engineVersion = version }
+            return profile.engine == .vLLM
+        // Its metrics do not show the queues of the servers behind it.
+        case .liteLLM: return false
+        case .sglang, nil: return true
+        }
+    }
+
+    /// Ollama chooses a model's context when it loads it, unless the model sets one.
+    private func addOllamaContexts(_ report: inout Report) async throws(TransportError) {
+        let loaded = try await json("/api/ps")?["models"]?.items ?? []
+        for name in wanted {
+            let entry = loaded.first { $0["name"]?.text == name || $0["name"]?.text == name + ModelCard.ollamaDefaultTag }
+            if let tokens = entry?["context_length"]?.integer, tokens > 0 { profile.contextTokens[name] = tokens }
+            report.models[name]?.contextTokens = profile.contextTokens[name]
         }
     }
 
@@ -129,95 +203,7 @@ struct ServerPoll {
         }
     }
 
-    private func addVersion(_ report: inout Report) async throws(TransportError) {
-        let response = try await get("/version")
-        guard response.status == 200, let version = try? JSONDecoder().decode(Version.self, from: Data(response.body)) else {
-            return
-        }
-        for name in report.models.keys { report.models[name]?.engineVersion = version.version }
-    }
-
     private struct Health: Decodable { var status: String }
-    private struct Version: Decodable { var version: String }
-}
-
-/// Polls one inference server at an interval, and immediately when its idle connection closes, which is the first sign that a local server has
-/// died.
-final class HealthPoller: Sendable {
-    private let server: InferenceServer
-    private let models: [LocalModel]
-    private let interval: UInt64
-    private let timeout: UInt64
-    private let changed: @Sendable () -> Void
-    private let isStopped = Atomic<Bool>(false)
-
-    /// - Parameters:
-    ///   - interval: Nanoseconds between polls.
-    ///   - timeout: Timeout of each request of a poll, in nanoseconds.
-    ///   - changed: Called after the first poll and after each that changes the catalog.
-    init(
-        server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64,
-        changed: @escaping @Sendable () -> Void
-    ) {
-        self.server = server
-        self.models = models
-        self.interval = interval
-        self.timeout = timeout
-        self.changed = changed
-    }
-
-    /// Polls until `stop`.
-    func start(on worker: Worker) {
-        worker.spawn { context in await self.watch(context) }
-    }
-
-    /// Whether it polls exactly these models at this server.
-    func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
-        server === self.server && models.elementsEqual(self.models, by: ===)
-    }
-
-    /// Stops before the next poll; returns immediately.
-    func stop() { isStopped.store(true, ordering: .relaxed) }
-
-    private func pollServer(_ context: WorkerContext) async -> ServerPoll.Report {
-        if let credential = server.credential, credential.authorization == nil {
-            await credential.prepare()
-            if credential.authorization == nil {
-                let failed = Observation(state: .failed, reason: "the key of its server cannot be read: see the node's log")
-                return ServerPoll.Report(
-                    models: Dictionary(models.map { ($0.upstreamModel, failed) }) { $1 }, unlistedState: .failed)
-            }
-        }
-        let wanted = Set(models.map(\.upstreamModel))
-        guard let gateway = server.gateway else {
-            return await ServerPoll(
-                pool: context.pool, loop: context.loop, server: server, wanted: wanted, timeout: timeout
-            ).run()
-        }
-        let poll = FirstPoll(
-            pool: context.pool, server: server, gateway: gateway, wanted: wanted, deadline: context.loop.now &+ timeout)
-        return await poll.run()
-    }
-
-    private func watch(_ context: WorkerContext) async {
-        let alarm = Alarm(loop: context.loop)
-        var isFirst = true
-        while !isStopped.load(ordering: .relaxed) {
-            let report = await pollServer(context)
-            var hasChanged = isFirst
-            isFirst = false
-            for model in models {
-                let observation = report.models[model.upstreamModel] ?? Observation(state: report.unlistedState)
-                if model.observe(observation) { hasChanged = true }
-                let load = report.load(of: model.upstreamModel)
-                model.observeLoad(running: load.running ?? 0, waiting: load.waiting ?? 0)
-                model.runMaintenance()
-            }
-            if hasChanged { changed() }
-            context.pool.onceIdleCloses(server.upstream) { alarm.ring() }
-            await alarm.sleep(nanoseconds: interval)
-        }
-    }
 }
 
 /// The result of one probe of an inference server, for the operator who sets it up.

@@ -29,10 +29,10 @@ package struct TimeoutConfiguration: Equatable, Sendable {
     package var writeSeconds = 60.0
     /// Timeout for connecting to a server or node.
     package var connectSeconds = 5.0
-    /// Timeout for the first byte of a server's response.
+    /// Timeout for the first byte of a response from a server that is not known to be alive.
     package var firstByteSeconds = 300.0
     /// Timeout between two parts of a server's response.
-    package var stallSeconds = 300.0
+    package var stallSeconds = 600.0
     /// How long to wait for a starting model if the client sets no deadline.
     package var startSeconds = 60.0
     /// Interval between keep-alive comments to a streaming client that waits for a starting model.

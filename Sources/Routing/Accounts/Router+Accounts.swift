@@ -29,7 +29,7 @@ extension Router {
     func parameters(of request: InferenceRequest) -> ParameterText? {
         guard signsRecords, journal != nil, !request.route.isForm else { return nil }
         return request.worker.attachment(ParameterCache.self) { ParameterCache() }
-            .text(of: request.bodyBytes, request.parameterRanges, prompt: request.promptRange)
+            .text(of: request.receivedBytes, request.parameterRanges, prompt: request.promptRange)
     }
 
     /// Attaches the details of a local run to the last part of the response, if there is one.
@@ -39,7 +39,7 @@ extension Router {
         let reportedUsage = request.inFlight.tap.reportedUsage
         request.inFlight.attachRun(
             RequestRun(
-                variant: model.served, endpointSite: request.endpointSite, parameters: request.parameters,
+                variant: model.served, endpointSite: request.attempt.endpointSite, parameters: request.attempt.parameters,
                 finish: reportedUsage.finish),
             ReportedTokens(input: reportedUsage.inputTokens, output: reportedUsage.outputTokens))
     }
@@ -48,36 +48,37 @@ extension Router {
     @inline(never)
     func recordPart(in request: InferenceRequest, _ attempt: Attempt) {
         guard request.inFlight.tap.hasResponse else { return }
+        let isComplete: Bool
         switch attempt {
-        case .answered, .interrupted, .broken, .clientGone: break
+        case .answered: isComplete = true
+        case .interrupted, .broken, .clientGone: isComplete = false
         case .refused, .failed: return
         }
         request.inFlight.addPart(
             ResponsePart(
                 server: request.inFlight.target ?? me,
-                tokens: tokens(of: request, request.inFlight.tap, from: request.inFlight.target ?? me),
+                tokens: tokens(of: request, from: request.inFlight.target ?? me, isComplete: isComplete),
                 firstAt: request.inFlight.tap.firstAt,
-                isDirect: request.endpointSite != nil, isContinuation: request.isContinuation))
+                isDirect: request.attempt.endpointSite != nil, isContinuation: request.attempt.isContinuation))
     }
 
-    /// The token counts that the server reported. Missing ones are estimated from the response.
-    private func tokens(of request: InferenceRequest, _ tap: ResponseTap, from server: NodeID) -> TokenCount {
-        var reportedUsage = tap.reportedUsage
+    /// The token counts that the server reported. Missing ones are estimated.
+    private func tokens(of request: InferenceRequest, from server: NodeID, isComplete: Bool) -> TokenCount {
+        let tap = request.inFlight.tap
+        var reported = tap.reportedUsage
         if server != me, server.siteName != me.siteName {
-            reportedUsage = reportedUsage.within(
-                promptBytes: request.upstreamForm.generatedBody?.bytes.count ?? request.body.count, responseBytes: tap.bytes)
+            // A query is counted once for each document.
+            let repeats = request.route.pairsTexts ? request.longestList : 1
+            reported = reported.within(promptBytes: request.receivedBytes.count * repeats, responseBytes: tap.bytes)
         }
-        let generatesText = request.route.generatesText
-        let textEvents = request.isStream ? tap.textEvents : generatesText ? tap.bytes / 4 : 0
-        // A Messages stream starts with counts that do not include the output yet.
-        let isTruncated = request.isStream && generatesText && reportedUsage.finish == nil
-        let output =
-            isTruncated ? max(reportedUsage.outputTokens ?? 0, textEvents) : reportedUsage.outputTokens ?? textEvents
+        let generatesText = request.attempt.form.route.generatesText
+        // A stream may start with counts that do not include the output yet.
+        let isTruncated = request.isStream && generatesText && !isComplete && reported.finish == nil
+        let isOutputKnown = !generatesText || reported.outputTokens != nil && !isTruncated
         return TokenCount(
-            input: reportedUsage.inputTokens ?? request.needs.promptTokens, output: output,
-            cached: reportedUsage.cachedTokens ?? 0,
-            isEstimated: reportedUsage.inputTokens == nil || isTruncated
-                || generatesText && reportedUsage.outputTokens == nil)
+            input: reported.inputTokens ?? request.estimatedInputTokens,
+            output: max(reported.outputTokens ?? 0, isOutputKnown ? 0 : request.estimatedOutputTokens),
+            cached: reported.cachedTokens ?? 0, isEstimated: reported.inputTokens == nil || !isOutputKnown)
     }
 
     /// Records a finished request for which this node is the entry node.
@@ -129,7 +130,7 @@ extension Router {
             model: model.id,
             variant: model.served.text, route: request.route, entry: peer, server: me, outcome: outcome,
             status: request.sink.status)
-        labels.isContinuation = request.isContinuation
+        labels.isContinuation = request.attempt.isContinuation
         labels.run = part.run
         journal.put(record(of: request, at: arrivalTime(request), share(&labels, request), part), from: request.worker)
     }
@@ -183,7 +184,55 @@ extension Variant {
     var text: String { "revision=\(revision.value ?? "unknown"); dtype=\(dtype.value ?? "unknown")" }
 }
 
+extension InferenceRequest {
+    @inline(never)
+    fileprivate var estimatedInputTokens: Int { route.pairsTexts ? max(receivedBytes.count / 4, 1) : needs.promptTokens }
+
+    /// An estimate from the response so far, and never more than the request allowed.
+    @inline(never)
+    fileprivate var estimatedOutputTokens: Int {
+        let estimate = isStream ? inFlight.tap.textEvents : inFlight.tap.bytes / 4
+        guard let outputLimit else { return estimate }
+        let prompts = route == .completions ? promptRange.map { Self.textCount(receivedBytes, in: $0) } : nil
+        return min(estimate, min(outputLimit, 1 << 32) * (prompts ?? 1))
+    }
+
+    /// The number of texts in the body's longest list, and at least 1.
+    @inline(never)
+    fileprivate var longestList: Int {
+        struct Lists: JSONFieldVisitor {
+            let bytes: UnsafeRawBufferPointer
+            var longest = 1
+            mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) {
+                longest = max(longest, InferenceRequest.textCount(bytes, in: value))
+            }
+        }
+        var lists = Lists(bytes: receivedBytes)
+        try? JSONScanner.object(lists.bytes, visitor: &lists)
+        return lists.longest
+    }
+
+    /// The number of texts in a JSON value. A list of numbers is the tokens of one text.
+    private static func textCount(_ bytes: UnsafeRawBufferPointer, in value: Range<Int>) -> Int {
+        guard bytes[value.lowerBound] == UInt8(ascii: "[") else { return 1 }
+        var count = 0
+        try? JSONScanner.array(bytes, in: value) { (_, kind) throws(JSONSyntaxError) in if kind != .number { count += 1 } }
+        return max(count, 1)
+    }
+}
+
+extension InferenceBody {
+    /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
+    public var outputLimit: Int? { maxTokens.map { $0 * choices } }
+}
+
 extension InferenceRoute {
+    /// Whether the route compares a query with each of a list of texts.
+    fileprivate var pairsTexts: Bool { self == .rerank || self == .score }
+
+    /// Whether a client can ask for vectors as bytes instead of JSON.
+    var mayRespondWithBytes: Bool { self == .embeddings || self == .pooling }
+
     /// Whether responses on this route contain generated tokens.
     package var generatesText: Bool {
         switch self {
@@ -213,7 +262,7 @@ extension Router {
                     recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
                 }
             }
-        } else if !request.inFlight.isBlocked, progress.receipt.wasInterrupted {
+        } else if progress.receipt.wasInterrupted, !request.inFlight.isBlocked, !progress.isInterruptedByRequest {
             recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome)
         }
         if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.slot) }
@@ -229,14 +278,6 @@ extension Router {
 
     private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {
         recent.failed(routes.id, at: site, user: request.user, reason, now: request.loop.now)
-    }
-
-    /// Counts a failed attempt against a candidate.
-    ///
-    /// - Parameter reason: nil if the candidate was unreachable. Its state already shows that, and the fault may be this node's.
-    func recordCandidateFailure(_ candidate: Candidate, _ reason: String?, now: UInt64, startedAt: UInt64?) {
-        candidate.load.failed(now: now, startedAt: startedAt)
-        if let reason { recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now) }
     }
 }
 

@@ -13,7 +13,7 @@ final class BatchPreemption {
 
     /// Returns nil if the request cannot be retried, because its client receives part of the response early.
     static func of(_ request: InferenceRequest, at gate: Gate) -> BatchPreemption? {
-        request.isPreemptible && !request.isStream && !request.sink.isHeadCommitted
+        request.attempt.isPreemptible && !request.isStream && !request.sink.isHeadCommitted
             ? BatchPreemption(request, at: gate) : nil
     }
 

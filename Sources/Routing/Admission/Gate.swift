@@ -22,7 +22,11 @@ public final class Gate: Sendable {
     struct State {
         /// The concurrency limit as configured or reported by the server.
         var cap: Int
-        var limit: ConcurrencyLimit?
+        /// Whether the server's measured limit applies, and that limit if it has one.
+        var isMeasured: Bool
+        var measured: Int?
+        /// Whether a request has found no free slot since `takeDemand`.
+        var wasFull = false
         var running = 0
         /// Whether all requests are rejected.
         var isClosed = false
@@ -39,7 +43,7 @@ public final class Gate: Sendable {
         var statistics = AdmissionStatistics()
 
         /// The effective concurrency limit.
-        var slots: Int { min(cap, limit?.limit ?? cap) }
+        var slots: Int { isMeasured ? min(cap, measured ?? cap) : cap }
         var hasRoom: Bool { running < slots && !isClosed }
 
         /// Whether there is room for a batch request that retries by itself. Some slots are reserved while the model is in interactive use.
@@ -65,15 +69,9 @@ public final class Gate: Sendable {
         var queue = FairQueue<OneShotWaiter>.Settings()
         queue.capacity = settings.queueLimit
         queue.batchShare = settings.batchShare
-        var limit: ConcurrencyLimit?
-        switch settings.feedback {
-        case .off: break
-        case .whereUnknown: if slots == nil { limit = ConcurrencyLimit(settings: settings.limit) }
-        case .on: limit = ConcurrencyLimit(settings: settings.limit)
-        }
-        if let slots { limit?.bound(by: slots) }
-        let cap = slots ?? (limit == nil ? settings.assumedSlots : settings.limit.maximum)
-        state = Locked(State(cap: cap, limit: limit, queue: FairQueue(settings: queue)))
+        let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
+        let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
+        state = Locked(State(cap: cap, isMeasured: isMeasured, queue: FairQueue(settings: queue)))
         state.withLock { report($0) }
     }
 
@@ -83,16 +81,19 @@ public final class Gate: Sendable {
         change { state in
             state.cap = slots
             // A reported limit is more reliable than a measured one.
-            if settings.feedback == .whereUnknown { state.limit = nil } else { state.limit?.bound(by: slots) }
+            if settings.feedback == .whereUnknown { state.isMeasured = false }
         }
     }
 
-    /// Records the first token of a request on the backend.
-    ///
-    /// - Parameter startedAt: when the request was sent, in monotonic nanoseconds.
-    func sawFirstToken(startedAt: UInt64, promptTokens: Int, now: UInt64) {
-        guard settings.feedback != .off else { return }
-        change { $0.limit?.sample(startedAt: startedAt, now: now, promptTokens: promptTokens, running: $0.running) }
+    /// - Parameter limit: nil if the server has none.
+    func setMeasuredLimit(_ limit: Int?) { change { $0.measured = limit } }
+
+    /// The requests that run and wait now, and whether any has found no free slot since the last call.
+    func takeDemand() -> (running: Int, queued: Int, wasFull: Bool) {
+        state.withLock { state in
+            defer { state.wasFull = false }
+            return (state.running, state.queue.count, state.wasFull || !state.queue.isEmpty)
+        }
     }
 
     /// Applies a change to the concurrency limit and admits queued requests up to it.
@@ -130,6 +131,7 @@ public final class Gate: Sendable {
             if priority == .interactive { state.interactiveAt = now }
             guard priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom, state.queue.isEmpty
             else {
+                state.wasFull = true
                 if rejectWhenFull { state.statistics.refused[.full, default: 0] += 1 }
                 return false
             }
@@ -295,7 +297,7 @@ public final class Gate: Sendable {
 
 extension Gate {
     public struct Settings: Sendable {
-        /// Whether the concurrency limit adapts to the time to first token.
+        /// Whether the concurrency limit follows what the server is measured to run.
         public enum Feedback: Sendable {
             case off
             /// Only while neither the configuration nor the server gives a limit.
@@ -311,12 +313,8 @@ extension Gate {
         public var feedback = Feedback.off
         /// Concurrency limit if none is given or measured: what a small vLLM handles comfortably.
         public var assumedSlots = 32
-        /// Upper bound of the adaptive limit if no limit is given.
-        public var mostSlots: Int {
-            get { limit.maximum }
-            set { limit.maximum = newValue }
-        }
-        var limit = ConcurrencyLimit.Settings()
+        /// Concurrency limit of a server that is measured, until it shows that it runs fewer.
+        public var mostSlots = 256
         /// Whether to reject a request that is expected to time out in the queue.
         var rejectsLate = true
 

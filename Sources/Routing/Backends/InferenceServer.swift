@@ -15,6 +15,9 @@ public final class InferenceServer: Sendable {
     package let gateway: FirstGateway?
     var isGateway: Bool { if case .some = gateway { true } else { false } }
     package let nativeRoutes = NativeRoutes()
+    package let limit = ServerLimit()
+    private let isCutting = Atomic<Bool>(false)
+    private let hasResponded = Atomic<Bool>(false)
     private let learned = Locked<[String: Abilities]>([:])
     private let hasSlept = Atomic<Bool>(false)
     private let log: @Sendable (String) -> Void
@@ -44,9 +47,35 @@ public final class InferenceServer: Sendable {
 
     package func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
 
+    /// Whether the server shortens a prompt that is too long instead of rejecting it, as Ollama does.
+    package var cutsPrompts: Bool {
+        get { isCutting.load(ordering: .relaxed) }
+        set { isCutting.store(newValue, ordering: .relaxed) }
+    }
+
+    /// Records that the server has begun a response to a user's request.
+    func didRespond() { hasResponded.store(true, ordering: .relaxed) }
+
+    /// Whether it has done so since the last call.
+    package func takeSignOfLife() -> Bool { hasResponded.exchange(false, ordering: .relaxed) }
+
+    /// How long a request may be silent at a server that no longer listens, in nanoseconds.
+    private static let silencePatience: UInt64 = 2_500_000_000
+
+    /// Ends a worker's requests that have been silent since the server stopped listening, so that they go on elsewhere. A server that is told to
+    /// stop may leave them open for good. Call this repeatedly.
+    ///
+    /// - Parameter stoppedAt: monotonic nanoseconds.
+    package func endSilentRequests(on worker: WorkerContext, stoppedAt: UInt64) {
+        for request in worker.attachment(RequestRegistry.self, { RequestRegistry() }).requests {
+            request.endIfSilent(at: self, stoppedAt: stoppedAt, patience: Self.silencePatience)
+        }
+    }
+
     /// Clears what was learned when the server goes down, because a different one may replace it.
     package func forget() {
         nativeRoutes.forget()
+        limit.forget()
         learned.withLock { $0.removeAll() }
     }
 

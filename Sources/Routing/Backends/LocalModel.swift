@@ -24,6 +24,8 @@ public final class LocalModel: Sendable {
     public let id: String
     /// The server's name for the model.
     public let upstreamModel: String
+    /// The id, if responses have to be given it in place of the server's name.
+    let publicName: String?
     package let backend: Backend
     public let gate: Gate
     /// Declared in the configuration; observation fills the rest.
@@ -55,6 +57,7 @@ public final class LocalModel: Sendable {
         configuredStarter = starter
         id = declared.id
         self.upstreamModel = upstreamModel
+        publicName = upstreamModel == declared.id ? nil : declared.id
         self.backend = backend
         self.gate = gate
         declaration = Locked(declared)
@@ -202,11 +205,40 @@ public final class LocalModel: Sendable {
 
     /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
     func didLoad(_ properties: ServerProperties) {
+        amend {
+            $0.state = .running
+            $0.reason = nil
+            properties.add(to: &$0)
+        }
+    }
+
+    /// Takes the model out right after its server has denied having it, until a poll finds it again.
+    ///
+    /// - Returns: false if no poll would, because the server is not reached directly.
+    func didFindMissing() -> Bool {
+        guard case .server = backend else { return false }
+        amend {
+            $0.state = .stopped
+            $0.reason = "its server does not have \(upstreamModel)"
+        }
+        return true
+    }
+
+    /// Remembers that the model's server has rejected a request for lack of a capability.
+    func didFindLacking(_ capability: Capabilities) {
+        guard case .server(let server) = backend else { return }
+        if var abilities = server.abilities(of: upstreamModel) {
+            abilities.record(capability, false)
+            server.learn(abilities, of: upstreamModel)
+        }
+        amend { $0.abilities.record(capability, false) }
+    }
+
+    /// Changes the last observation between two polls.
+    private func amend(_ change: (inout Observation) -> Void) {
         guard var observed = lastObservation.withLock({ $0 }) else { return }
-        observed.state = .running
-        observed.reason = nil
-        properties.add(to: &observed)
-        if observe(observed) { installedHooks.withLock { $0 }?.changed() }
+        change(&observed)
+        if observe(observed) { hooks?.changed() }
     }
 
     /// Records the server's request counts, which include requests that bypassed this node.
@@ -241,7 +273,7 @@ public struct Slot: ~Copyable, Sendable {
 
 extension InferenceRoute {
     /// Whether the route only counts or converts tokens. Servers do that regardless of load, so it neither takes nor waits for a slot.
-    var countsOnly: Bool {
+    package var countsOnly: Bool {
         switch self {
         case .countTokens, .tokenize, .detokenize: true
         default: false

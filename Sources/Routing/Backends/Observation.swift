@@ -40,12 +40,14 @@ package struct Abilities: Sendable, Equatable {
     /// - Parameter showsCapability: nil if unknown.
     package mutating func record(_ capability: Capabilities, _ showsCapability: Bool?) {
         guard let showsCapability else { return }
-        if showsCapability { has.insert(capability) } else { lacks.insert(capability) }
+        has.subtract(capability)
+        lacks.subtract(capability)
+        if showsCapability { has.formUnion(capability) } else { lacks.formUnion(capability) }
     }
 
     package mutating func add(_ other: Abilities) {
-        has.formUnion(other.has)
-        lacks.formUnion(other.lacks)
+        record(other.has, true)
+        record(other.lacks, false)
     }
 }
 
@@ -63,9 +65,12 @@ package struct ServerProperties: Decodable, Equatable {
     /// Supported input modalities; nil if not reported.
     package var acceptsImages: Bool?
     package var acceptsAudio: Bool?
+    /// Whether the chat template can call tools; nil if not reported.
+    package var callsTools: Bool?
 
     private enum Key: String, CodingKey {
         case role, modalities
+        case template = "chat_template_caps"
         case slots = "total_slots"
         case defaults = "default_generation_settings"
         case loadsOnRequest = "models_autoload"
@@ -75,6 +80,11 @@ package struct ServerProperties: Decodable, Equatable {
     private struct Defaults: Decodable {
         var contextTokens: Int?
         enum CodingKeys: String, CodingKey { case contextTokens = "n_ctx" }
+    }
+
+    private struct Template: Decodable {
+        var callsTools: Bool?
+        enum CodingKeys: String, CodingKey { case callsTools = "supports_tool_calls" }
     }
 
     private struct Modalities: Decodable {
@@ -94,6 +104,7 @@ package struct ServerProperties: Decodable, Equatable {
         let modalities = try? members.decode(Modalities.self, forKey: .modalities)
         acceptsImages = modalities?.vision
         acceptsAudio = modalities?.audio
+        callsTools = (try? members.decode(Template.self, forKey: .template))?.callsTools
     }
 
     /// Parses the body; nil unless it is a JSON object.
@@ -108,5 +119,7 @@ package struct ServerProperties: Decodable, Equatable {
         if let contextTokens { observation.contextTokens = contextTokens }
         observation.abilities.record(.images, acceptsImages)
         observation.abilities.record(.audio, acceptsAudio)
+        // With another template, the server falls back on a generic format.
+        if callsTools == true { observation.abilities.record(.tools, true) }
     }
 }

@@ -68,6 +68,22 @@ public final class Candidate: Sendable {
         case .unreachable, .dead, .left: .disconnected
         }
     }
+
+    /// Whether the model is starting, or a request could start it.
+    var isComing: Bool { state.isStartPending || state != .disconnected && variant.start != nil }
+
+    /// The servers whose streams have extras that a node uses.
+    enum EngineFamily {
+        case vLLM, sglang, other
+    }
+
+    var engineFamily: EngineFamily {
+        switch variant.engine.value?.lowercased() {
+        case "vllm": .vLLM
+        case "sglang": .sglang
+        default: .other
+        }
+    }
 }
 
 /// Why a candidate cannot serve a request. `description` is the text for users.

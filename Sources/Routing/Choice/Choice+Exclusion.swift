@@ -14,6 +14,14 @@ extension Choice {
         if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
         if candidate.isDraining, !candidate.isLocal { return .draining }
         if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
+        if let mismatch = mismatch(of: candidate, with: needs) { return mismatch }
+        guard let now else { return nil }
+        return skipReason(candidate.load.sample(), needs, now: now)
+    }
+
+    /// Why the variant cannot serve the request, whatever its state and that of its node.
+    @inline(__always)
+    func mismatch(of candidate: Candidate, with needs: RequestNeeds) -> Exclusion? {
         if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
         if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
             return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
@@ -29,8 +37,7 @@ extension Choice {
         }
         if let variant = needs.variant, VariantKey(of: candidate.variant) != variant { return .otherVariant }
         if needs.policy == .pinned, let order = needs.order, !order.contains(candidate.node.siteName) { return .notPinned }
-        guard let now else { return nil }
-        return skipReason(candidate.load.sample(), needs, now: now)
+        return nil
     }
 
     /// Why an eligible candidate is skipped while others are available.

@@ -66,7 +66,9 @@ public enum Dialect: Sendable {
             return Array(
                 error(status: status, type: type, code: parsed.code, parameter: parsed.parameter, message: parsed.message)
                     .utf8)
-        case .anthropic where root?["type"]?.text == "error": return body
+        // vLLM's own route has the shape, but Python's names for the types.
+        case .anthropic where root?["type"]?.text == "error" && root?["error"]?["type"]?.text?.hasSuffix("Error") != true:
+            return body
         case .first where root?["error"]?["info"] != nil: return body
         // vLLM's code only repeats the status; FIRST uses this code for any error from a server.
         case .first where parsed.code.flatMap({ Int($0) }) != nil || parsed.code == nil:

@@ -2,87 +2,108 @@ import Base
 import Gossip
 import Transport
 
-/// A request as the client sent it, saved while a translated form is sent to the server.
-final class OriginalRequest {
-    let upstreamForm: InferenceRequest.UpstreamForm
-    let usageSplice: BodySplice?
+/// How a request was changed for its server.
+final class Adaptation {
     /// The parts that have a fallback translation if the server rejects the request.
     var alternatives: LearnedRefusals.Kinds = []
     /// The fallbacks already applied.
     var tried: LearnedRefusals.Kinds = []
     /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
     var trial: LearnedRefusals.Kinds = []
-
-    init(_ upstreamForm: InferenceRequest.UpstreamForm, _ usageSplice: BodySplice?) {
-        self.upstreamForm = upstreamForm
-        self.usageSplice = usageSplice
-    }
 }
 
 extension InferenceRequest {
-    /// Translates the request to chat completions, unless the server's native route accepts it as is.
-    func translate(for model: LocalModel) throws(RoutingFailure) {
-        let original = original ?? OriginalRequest(upstreamForm, usageSplice)
-        upstreamForm = original.upstreamForm
-        let root = try parsedBody()
-        if model.supportsNatively(route), NativeSchema.accepts(root, route) { return }
+    /// Adapts the request to what the model's server is known to accept.
+    @inline(never)
+    func adapt(to model: LocalModel) throws(RoutingFailure) {
+        attempt.model = model
+        if route.isTranslated {
+            let root = try parsedBody()
+            if !model.acceptsNatively(root, route) { try translate(root, for: model) }
+        } else if route == .chat, model.refused.contains(.messageOrder) {
+            orderMessages()
+        }
+    }
+
+    /// Adapts a request that its server has rejected, so that it can be sent again.
+    ///
+    /// - Returns: false if the error stands.
+    /// - Throws: if the model cannot do what the request needs.
+    func adapt(after error: ServerError, by model: LocalModel) throws(RoutingFailure) -> Bool {
+        guard [400, 422, 500, 501].contains(error.status), !error.isEndpointFault else { return false }
+        if translateInstead(for: model) { return true }
+        if attempt.adaptation == nil, route == .chat, orderMessages() {
+            attempt.adaptation?.trial = .messageOrder
+            return true
+        }
+        guard attempt.form.route == .chat else { return false }
+        return try applyFallback(after: error.body, by: model)
+    }
+
+    /// Translates a request that the server's native route has not taken. Servers are stricter there than with chat completions.
+    ///
+    /// - Returns: false if it was not sent to such a route, or cannot be translated.
+    func translateInstead(for model: LocalModel) -> Bool {
+        // Counting by translation would generate, without a slot.
+        guard attempt.form.route.isTranslated, needsSlot else { return false }
+        do throws(RoutingFailure) { try translate(try parsedBody(), for: model) } catch { return false }
+        return true
+    }
+
+    /// Translates the request to chat completions.
+    private func translate(_ root: WireValue, for model: LocalModel) throws(RoutingFailure) {
+        let adaptation = attempt.adaptation ?? Adaptation()
         var traits = model.traits
-        traits.choosesTokenLimit = original.tried.contains(.tokenLimit)
+        traits.choosesTokenLimit = adaptation.tried.contains(.tokenLimit)
         let translation = try Translation.of(root, route, requestID: requestID, traits)
-        original.alternatives = translation.alternatives.subtracting(original.tried)
-        self.original = original
+        adaptation.alternatives = translation.alternatives.subtracting(adaptation.tried)
         try replaceBody(translation.body)
-        upstreamForm.rewriters.insert(translation.rewriter, at: 0)
-        upstreamForm.route = .chat
+        attempt.adaptation = adaptation
+        attempt.form.rewriters = [translation.rewriter] + form.rewriters
+        attempt.form.route = .chat
     }
 
     /// Normalizes the roles and order of chat messages for strict servers.
     ///
     /// - Returns: false if they are already normalized, or the body was already edited to continue a response.
     @discardableResult
-    func orderMessages() -> Bool {
-        guard upstreamForm.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
+    private func orderMessages() -> Bool {
+        guard attempt.form.splices.isEmpty, let root = try? parsedBody(), let messages = root["messages"]?.items else {
             return false
         }
         let ordered = ChatNormalizer.strict(messages)
         guard ordered != messages else { return false }
-        let original = OriginalRequest(upstreamForm, usageSplice)
         do throws(RoutingFailure) { try replaceBody(root.with("messages", .list(ordered)).json) } catch { return false }
-        if usageSplice != nil, let scan = try? InferenceBody.scan(bodyBytes) {
-            usageSplice = Self.usageSplice(scan, bodyBytes)
+        if attempt.form.usageSplice != nil, let scan = try? InferenceBody.scan(bodyBytes) {
+            attempt.form.usageSplice = Self.usageSplice(scan, bodyBytes)
         }
-        original.tried = .messageOrder
-        self.original = original
+        attempt.adaptation = Adaptation()
+        attempt.adaptation?.tried = .messageOrder
         return true
     }
 
-    private func parsedBody() throws(RoutingFailure) -> WireValue {
+    private func parsedBody() throws(RoutingFailure) -> WireValue { try Self.parse(receivedBytes) }
+
+    static func parse(_ body: UnsafeRawBufferPointer) throws(RoutingFailure) -> WireValue {
         // The body already passed this node's own size limits.
         var limits = ParseLimits()
-        limits.bytes = max(limits.bytes, bodyBytes.count)
-        limits.expandedBytes = max(limits.expandedBytes, bodyBytes.count)
-        do throws(WireError) { return try WireJSON.parse(Array(bodyBytes), limits: limits) } catch {
+        limits.bytes = max(limits.bytes, body.count)
+        limits.expandedBytes = max(limits.expandedBytes, body.count)
+        do throws(WireError) { return try WireJSON.parse(Array(body), limits: limits) } catch {
             throw RoutingFailure(.unsupported, status: 400, error.message)
         }
     }
 
     private var hasImages: Bool { bodyBytes.contains(text: "\"image_url\"") }
 
-    /// Whether a rejection might be fixed by a fallback. Only then is the error body read here.
-    fileprivate var mayHaveFallback: Bool {
-        guard route == .chat else { return false }
-        return original.map { !$0.alternatives.isEmpty } ?? false || hasImages
-    }
-
     /// Applies the fallback for what a server rejected.
     ///
     /// - Returns: false if no fallback matches the error.
     /// - Throws: If the request cannot be adapted.
-    fileprivate func applyFallback(after status: Int, _ refusal: [UInt8], by model: LocalModel) throws(RoutingFailure)
-        -> Bool
-    {
-        let text = String(decoding: refusal, as: UTF8.self).lowercased()
-        let alternatives = original?.alternatives ?? []
+    private func applyFallback(after refusal: [UInt8], by model: LocalModel) throws(RoutingFailure) -> Bool {
+        let alternatives = attempt.adaptation?.alternatives ?? []
+        guard !alternatives.isEmpty || hasImages else { return false }
+        let text = String(decoding: refusal.prefix(Router.maxErrorBytes), as: UTF8.self).lowercased()
         let kind: LearnedRefusals.Kinds
         if hasImages, Self.imageRefusals.contains(where: text.contains) {
             kind = .images
@@ -94,13 +115,13 @@ extension InferenceRequest {
             return false
         }
         model.refused.learn(kind)
-        guard let original, alternatives.contains(kind) else {
+        guard let adaptation = attempt.adaptation, alternatives.contains(kind) else {
             throw RoutingFailure(
                 .unsupported, status: 400,
                 "the model \(model.id) does not accept images: send text, or choose a model that has the capability images")
         }
-        original.tried.insert(kind)
-        try translate(for: model)
+        adaptation.tried.insert(kind)
+        try translate(try parsedBody(), for: model)
         return true
     }
 
@@ -129,43 +150,6 @@ extension Router {
             fields: fields)
         return request.isAbandoned ? .clientGone : .answered
     }
-
-    /// Adapts a request that a local server rejected because of its form, so that it can be retried.
-    ///
-    /// - Returns: nil if the server's response stands; its body has then not been read.
-    @inline(never)
-    func applyFallback(
-        after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
-        fields: (any ResponseSink) -> Void
-    ) async -> LocalErrorAction? {
-        guard [400, 422, 500, 501].contains(status), server.gateway == nil, let model = request.model else { return nil }
-        if request.original == nil, request.route == .chat, request.orderMessages() {
-            request.original?.trial = .messageOrder
-            await drain(connection)
-            return .retry
-        }
-        guard request.mayHaveFallback else { return nil }
-        let contentType = connection.head.first(.contentType).map {
-            String(decoding: connection.headBytes[$0], as: UTF8.self)
-        }
-        let refusal = await drain(connection, limit: Self.maxErrorBytes)
-        do throws(RoutingFailure) {
-            if try request.applyFallback(after: status, refusal, by: model) { return .retry }
-        } catch { return .ended(.failed(error)) }
-        if status >= 500 {
-            return .ended(
-                .failed(
-                    RoutingFailure(
-                        status: status, contentType: contentType ?? "application/json", body: refusal,
-                        retryAfterSeconds: nil, site: me.site)))
-        }
-        if request.canRetryWithLongerContext, refusal.withUnsafeBytes({ ContextLengthError.matches(status: status, $0) }) {
-            let failure = refusal.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: me.site) }
-            return .ended(.failed(failure))
-        }
-        let action = GatewayErrorAction.respond(status: status, body: String(decoding: refusal, as: UTF8.self))
-        return .ended(await action.perform(server, request, site: me.site, fields: fields))
-    }
 }
 
 /// A request body that this node generated to replace the client's. Its bytes have a stable address, because sends may suspend.
@@ -186,13 +170,13 @@ extension InferenceRequest {
     ///
     /// - Parameter body: JSON with a `model`.
     /// - Throws: `.unsupported` if it is not, which is this node's fault.
-    func replaceBody(_ body: [UInt8]) throws(RoutingFailure) {
+    private func replaceBody(_ body: [UInt8]) throws(RoutingFailure) {
         let generatedBody = GeneratedBody(body)
         guard let scan = try? InferenceBody.scan(generatedBody.bytes), let model = scan.model else {
             throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
         }
-        upstreamForm.generatedBody = generatedBody
-        upstreamForm.modelRange = model
-        upstreamForm.splices = []
+        attempt.form.generatedBody = generatedBody
+        attempt.form.modelRange = model
+        attempt.form.splices = []
     }
 }

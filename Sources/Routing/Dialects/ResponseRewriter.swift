@@ -19,9 +19,6 @@ extension ResponseRewriter {
 
 /// A response with its rewriters applied, in order.
 final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
-    /// Maximum bytes buffered for a non-streamed response or for one event.
-    static var maxBufferedBytes: Int { 64 << 20 }
-
     private let source: Source
     private let rewriters: [any ResponseRewriter]
     private var buffer = ByteBuffer()
@@ -29,6 +26,8 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     /// The chunk returned last.
     private var output = ByteBuffer()
     private var isEnded = false
+    /// Whether the stream has had an event with data.
+    private var hasBegun = false
     let status: Int
     /// Read once, because a source's head is gone after its body has been read.
     let isEventStream: Bool
@@ -44,6 +43,7 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         source.copyFields(to: sink, from: sender)
     }
+    func didReceiveText() { source.didReceiveText() }
     func didReceiveLastChunk() { source.didReceiveLastChunk() }
     func ended(tokens: Int) { source.ended(tokens: tokens) }
 
@@ -54,8 +54,9 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
             if let part = try await source.nextBodyPart(deadline: deadline) {
                 buffer.append(part)
                 if isEventStream { await passEvents() }
-                guard buffer.count <= Self.maxBufferedBytes else {
-                    throw TransportError(.connectionLost, "the response is larger than \(Self.maxBufferedBytes) bytes")
+                guard buffer.count <= RelayLimits.maxRewrittenBytes else {
+                    throw TransportError(
+                        .connectionLost, "the response is larger than \(RelayLimits.maxRewrittenBytes) bytes")
                 }
             } else {
                 isEnded = true
@@ -71,6 +72,8 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
         var events = Array(buffer.readable[..<completeBytes])
         buffer.consume(completeBytes)
         boundaries.consumed(completeBytes)
+        // An error in place of the response is left to the relay, which needs its status.
+        if !hasBegun, events.withUnsafeBytes(beginWithError) { return output.append(events) }
         for rewriter in rewriters where !events.isEmpty {
             var next: [UInt8] = []
             events.withUnsafeBytes { rewriter.rewrite(events: $0, into: &next) }
@@ -78,6 +81,16 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
             events = next
         }
         output.append(events)
+    }
+
+    private func beginWithError(_ events: UnsafeRawBufferPointer) -> Bool {
+        var rest = EventData(events)
+        while let event = rest.next() {
+            guard event.data != nil else { continue }
+            hasBegun = true
+            return StreamFault(event) != nil
+        }
+        return false
     }
 
     private func passBody() async throws(TransportError) {
@@ -90,13 +103,4 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
         }
         output.append(body)
     }
-}
-
-/// Converts the errors of servers and other nodes to the client's dialect.
-final class ErrorRewriter: ResponseRewriter {
-    private let dialect: Dialect
-    init(_ dialect: Dialect) { self.dialect = dialect }
-
-    func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
-    func rewrite(body: [UInt8], status: Int) -> [UInt8] { dialect.reshaped(body, status: status) }
 }

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Synchronization
 import Transport
@@ -48,12 +49,15 @@ extension LocalModel {
             acceptsHighEfforts: isDirect && !refused.contains(.highEfforts), contextTokens: variant.contextTokens.value)
     }
 
-    /// Whether the model's server supports a route natively.
-    func supportsNatively(_ route: InferenceRoute) -> Bool {
-        guard route.isTranslated else { return true }
+    /// Whether the model's server takes a request on the route for which it was written.
+    func acceptsNatively(_ root: WireValue, _ route: InferenceRoute) -> Bool {
         // Servers behind Globus Compute or a FIRST gateway cannot be probed, and all of them support chat completions.
-        guard case .server(let server) = backend, server.gateway == nil else { return false }
-        return server.nativeRoutes.contains(route)
+        guard case .server(let server) = backend, server.gateway == nil, server.nativeRoutes.contains(route) else {
+            return false
+        }
+        // Without a tool parser, vLLM answers a response's tool call as text. With chat completions it says what is missing.
+        if root["tools"]?.items?.isEmpty == false, variant.lacks.contains("tools") { return false }
+        return NativeSchema.accepts(root, route)
     }
 }
 
@@ -65,7 +69,9 @@ package final class NativeRoutes: Sendable {
 
     package var areKnown: Bool { bits.load(ordering: .relaxed) & Self.known != 0 }
 
-    func contains(_ route: InferenceRoute) -> Bool { bits.load(ordering: .relaxed) & 1 << UInt32(route.rawValue) != 0 }
+    package func contains(_ route: InferenceRoute) -> Bool {
+        bits.load(ordering: .relaxed) & 1 << UInt32(route.rawValue) != 0
+    }
 
     package func learn(_ routes: [InferenceRoute]) {
         bits.store(routes.reduce(Self.known) { $0 | 1 << UInt32($1.rawValue) }, ordering: .relaxed)

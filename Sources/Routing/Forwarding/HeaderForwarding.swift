@@ -39,8 +39,9 @@ public struct HeaderForwarding: Sendable, Equatable {
             && !browserPolicyPrefixes.contains { beginsFolded(name, $0) }
     }
 
+    /// `metadata` is vLLM's description of vectors that it sends as bytes.
     private static let responsePrefixes: [StaticString] = [
-        "x-", "openai-", "anthropic-", "mesh-", "content-", "retry-after-",
+        "x-", "openai-", "anthropic-", "mesh-", "content-", "retry-after-", "metadata",
     ]
     private static let browserPolicyPrefixes: [StaticString] = [
         "content-security-policy", "x-frame-options", "x-xss-protection",

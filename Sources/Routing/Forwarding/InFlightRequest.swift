@@ -53,6 +53,10 @@ public final class InFlightRequest {
 
     /// The slot of the local model that runs the request.
     private var slot: Slot?
+    /// The server that holds the slot.
+    private var server: ObjectIdentifier?
+    /// While that server does not listen: how much of the response had arrived, and since when, in monotonic nanoseconds.
+    private var silence = (bytes: 0, since: UInt64(0))
 
     public init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext
@@ -100,10 +104,30 @@ public final class InFlightRequest {
     func setUser(_ user: RequestUser?) { self.user = user }
 
     /// Holds a slot until `releaseSlot` is called.
-    func holdSlot(with slot: consuming Slot) { self.slot = consume slot }
+    func holdSlot(_ slot: consuming Slot, at server: InferenceServer) {
+        self.slot = consume slot
+        self.server = ObjectIdentifier(server)
+        silence.since = 0
+    }
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
-    func releaseSlot() { slot = nil }
+    func releaseSlot() {
+        slot = nil
+        server = nil
+    }
+
+    /// Breaks the connection to a server that no longer listens, if it has sent nothing for `patience` nanoseconds.
+    ///
+    /// - Parameter stoppedAt: when it stopped listening, in monotonic nanoseconds.
+    func endIfSilent(at stopped: InferenceServer, stoppedAt: UInt64, patience: UInt64) {
+        guard server == ObjectIdentifier(stopped), target == nil else { return }
+        let now = worker.loop.now
+        if silence.since < stoppedAt || silence.bytes != tap.bytes { silence = (tap.bytes, now) }
+        guard now - silence.since >= patience else { return }
+        // Beside a hedge, the first attempt's connection is the second of the pair.
+        (cancellation.attempts.1 ?? cancellation.attempts.0)?
+            .fail(TransportError(.connectionLost, "the server has stopped listening and sends nothing"))
+    }
 
     /// Records that a node produced all or part of the response.
     func addPart(_ part: ResponsePart) { parts.append(part) }

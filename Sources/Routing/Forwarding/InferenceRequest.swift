@@ -4,20 +4,6 @@ import Transport
 
 /// One inference request as it is routed: its content, user, deadline and client. Confined to its worker.
 public final class InferenceRequest {
-    /// The request as it is sent upstream. It differs from the client's if it has to be translated for a server.
-    struct UpstreamForm {
-        /// The upstream API route.
-        var route: InferenceRoute
-        /// A replacement for the client's body, or nil to forward that.
-        var generatedBody: GeneratedBody?
-        /// The model's name inside its quotes, relative to the body's start.
-        var modelRange: Range<Int>
-        /// Edits to the body other than the model name, in order, that make a site continue a response.
-        var splices: [BodySplice] = []
-        /// Transformations applied to the response, in order.
-        var rewriters: [any ResponseRewriter] = []
-    }
-
     public let inFlight: InFlightRequest
     public let id: RequestID
     public let user: String
@@ -30,11 +16,9 @@ public final class InferenceRequest {
     public var needs: RequestNeeds
     /// The range of the body in the client's request bytes.
     public var body: Range<Int>
-    var upstreamForm: UpstreamForm
-    /// The local model that runs the request, if any.
-    var model: LocalModel?
-    /// The client's original form of the request if it was translated for the server, otherwise nil.
-    var original: OriginalRequest?
+    /// The request as the entry node received it.
+    var form: UpstreamForm
+    var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
     /// Where the body has its generation parameters.
@@ -50,39 +34,18 @@ public final class InferenceRequest {
     public var mayWait = true
     /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
     public var isRetried: ((RoutingFailure) -> Bool)?
-    /// Whether the request occupies one of its model's slots.
-    var hasSlot = true
-    /// Whether the request found a free slot and can be preempted by interactive requests. A request that queued for its slot keeps it, as its
-    /// fair share.
-    var isPreemptible = false
     /// Set by `Mesh-Resume: continue`: if the stream breaks, another site continues it.
     public var resumes = false
     /// Whether the response is shared with repeats of this request at this node.
     public var isShared = false
-    /// Maximum number of output tokens, regardless of the expected length.
-    public var maxOutputTokens = 0
-    /// Whether another candidate is available if the current one is slow.
-    var hasAlternative = false
-    /// Whether another candidate has a longer context, in case the prompt is too long for the current one.
-    var canRetryWithLongerContext = false
+    /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
+    public var outputLimit: Int?
     /// The key of the response length statistics for this user and model, or 0 if none are kept.
     public var lengths: UInt64 = 0
-    /// The hedge of the current attempt, or nil if it is not hedged.
-    var hedge: Hedge?
     /// The response that the client has received so far, if it can be continued elsewhere.
     var partialResponse: PartialResponse?
-    /// An SSE comment that names the serving site, if the response head was already sent.
-    var originComment: String?
     /// The request's trace context, or nil if tracing is off.
     public var trace: RequestTrace?
-    /// The parameters for the record of a local run. Nil if there is no record or they cannot be recorded.
-    var parameters: ParameterText?
-    /// The site whose endpoint runs the request while its nodes are down, or nil if a node runs it.
-    var endpointSite: String?
-    /// Whether the request continues text that another site generated.
-    var isContinuation = false
-    /// The edit that makes the stream end with a usage event. Nil if the client asked for one or the request does not support it.
-    var usageSplice: BodySplice?
     /// How long the client waits for a starting model, as a deadline in monotonic nanoseconds.
     public var startDeadline: UInt64
 
@@ -94,7 +57,8 @@ public final class InferenceRequest {
         self.inFlight = inFlight
         dialect = route.dialect
         self.body = body
-        upstreamForm = UpstreamForm(route: route, modelRange: modelRange)
+        form = UpstreamForm(route: route, modelRange: modelRange)
+        attempt = AttemptState(form: form)
         self.needs = needs
         self.id = id
         self.user = user
@@ -103,31 +67,37 @@ public final class InferenceRequest {
     }
 
     var requestID: String { id.description }
-    var route: InferenceRoute { upstreamForm.route }
+    var route: InferenceRoute { form.route }
+    /// Whether the request occupies one of its model's slots.
+    var needsSlot: Bool { !form.route.countsOnly }
     var worker: WorkerContext { inFlight.worker }
     var loop: Loop { inFlight.worker.loop }
     var sink: any ResponseSink { inFlight.sink }
     var cancellation: RequestCancellation { inFlight.cancellation }
     var isAbandoned: Bool { inFlight.isAbandoned }
 
-    /// The body to forward, before any splice.
-    var bodyBytes: UnsafeRawBufferPointer {
-        upstreamForm.generatedBody?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
+    /// The body that the current attempt forwards, before any splice.
+    var bodyBytes: UnsafeRawBufferPointer { bytes(of: attempt.form.generatedBody) }
+    /// The body as the entry node received it.
+    var receivedBytes: UnsafeRawBufferPointer { bytes(of: form.generatedBody) }
+
+    private func bytes(of generated: GeneratedBody?) -> UnsafeRawBufferPointer {
+        generated?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
     }
 
     /// Replaces the client's body and sets the transformations of the response.
     public func replace(body: GeneratedBody?, rewriters: [any ResponseRewriter]) {
-        upstreamForm.generatedBody = body
-        upstreamForm.rewriters = rewriters
+        form.generatedBody = body
+        form.rewriters = rewriters
     }
 }
 
 /// Timeouts for the phases of a forwarded request, in nanoseconds.
 public struct ForwardTimeouts: Sendable {
-    /// From the last request byte to the first response byte.
+    /// From the last request byte to the first response byte, unless the server is known to be alive.
     public var firstByte: UInt64 = 300_000_000_000
     /// Between two chunks of a response.
-    public var stall: UInt64 = 300_000_000_000
+    public var stall: UInt64 = 600_000_000_000
     /// Extra time allowed for the first byte if the request may queue at another site.
     public var queue: UInt64 = 30_000_000_000
     /// Waiting for a starting model, if the client sets no deadline.
@@ -146,17 +116,10 @@ enum Attempt {
     /// Nothing was sent to the client, so another candidate may be tried.
     case failed(RoutingFailure)
     /// The response broke after its first byte, and the client was notified.
-    case interrupted(String)
+    indirect case interrupted(StreamBreak)
     /// The response broke after its first byte, and the client was not notified yet, so another site may continue it.
     indirect case broken(StreamBreak)
     case clientGone
-}
-
-/// Why a stream broke after it started.
-struct StreamBreak: Sendable {
-    var code: String
-    var message: String
-    var site: String
 }
 
 /// Where a response comes from and how the site was selected, as reported in the `X-Mesh-…` headers.
@@ -208,6 +171,8 @@ struct UpstreamCall: ~Copyable {
         case peer(Candidate, queues: Bool)
 
         var server: InferenceServer? { if case .server(let server, _) = self { server } else { nil } }
+        /// The model's name for clients, if the receiver knows it by another.
+        var publicName: String? { if case .server(_, let model) = self { model.publicName } else { nil } }
         var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
 
         /// The receiver's name for the model.

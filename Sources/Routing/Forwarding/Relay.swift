@@ -22,8 +22,6 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     var stall: UInt64 { router.timeouts.stall }
     var deadline: UInt64 { request.deadline }
     var dialect: Dialect { request.dialect }
-    /// Whether the usage event is dropped because the client did not ask for it.
-    var dropsUsage: Bool { request.usageSplice != nil }
     var loop: Loop { request.loop }
     var nextDeadline: UInt64 { min(loop.now &+ stall, deadline) }
 
@@ -33,11 +31,8 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     @inline(never)
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let isStream = source.status == 200 && source.isEventStream
-        if let partial = request.partialResponse, partial.isHeadSent {
-            return await relayRest(of: partial, isStream: isStream)
-        }
         if request.sink.isHeadCommitted {
-            guard isStream else { return await relayErrorAsEvent() }
+            guard isStream else { return failedWithoutStream() }
         } else {
             startResponse(isStream: isStream, decorate)
             guard isStream else {
@@ -53,18 +48,18 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         return await relayEvents(decorate)
     }
 
-    /// Relays an error, or a response that the client gets in another dialect.
+    /// Relays a response that the client gets in another dialect.
     @inline(never)
     func runRewritten(decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let rewriters = source.status >= 400 ? [ErrorRewriter(request.dialect)] : request.upstreamForm.rewriters
+        let rewritten = RewrittenResponse(source, request.attempt.form.rewriters)
         return await Relay<RewrittenResponse<Source>>(
-            request: request, source: RewrittenResponse(source, rewriters), site: site, router: router, server: server,
+            request: request, source: rewritten, site: site, router: router, server: server,
             wait: wait
         ).run(decorate: decorate)
     }
 
     @inline(never)
-    private func startResponse(isStream: Bool, _ decorate: (any ResponseSink) -> Void) {
+    func startResponse(isStream: Bool, _ decorate: (any ResponseSink) -> Void) {
         let sink = request.sink
         sink.startResponse(source.status)
         source.copyFields(to: sink, from: server?.party ?? .otherSite)
@@ -120,9 +115,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     @inline(never)
     private func endHead(before body: UnsafeRawBufferPointer) -> Attempt? {
         source.didReceiveLastChunk()
-        if request.canRetryWithLongerContext, ContextLengthError.matches(status: source.status, body) {
+        if request.inFlight.tap.wasAborted {
             request.sink.retractResponse()
-            return .failed(ContextLengthError.failure(status: source.status, body, site: site))
+            return failed(TransportError(.endOfStream, StreamFault.aborted.message))
         }
         if request.lengths != 0, source.status == 200, let tokens = request.inFlight.tap.reportedUsage.outputTokens {
             router.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
@@ -150,7 +145,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
                 part = try await source.nextBodyPart(deadline: nextDeadline)
             } catch {
                 // The response is left unfinished, so closing the connection signals the truncation.
-                return request.isAbandoned ? .clientGone : .interrupted(error.message)
+                return request.isAbandoned ? .clientGone : .interrupted(streamBreak(after: error))
             }
             guard let part else { return await finish() }
             do throws(TransportError) { try await request.sink.write(part) } catch { return .clientGone }
@@ -189,8 +184,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Forwards each event as soon as it is complete. Sends an error event if the stream breaks.
     @inline(never)
     private func relayEvents(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let stream = EventCutter(request.inFlight, StreamValidator(server?.rules ?? .openAI))
-        if let early = await begin(stream, decorate) { return early }
+        if let early = await holdBeginning(decorate) { return early }
+        do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
+        let stream = EventCutter(request, StreamValidator(server?.rules ?? .openAI))
         defer { request.inFlight.tap.textEvents = stream.observer.tokens }
         let forwarder = stream.validator == nil ? makeForwarder(stream) : nil
         var hasBufferedBytes = stream.holdsBytes
@@ -210,17 +206,6 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         }
     }
 
-    /// Waits for the beginning of a stream and ends the head. Returns nil unless the attempt ends there.
-    @inline(never)
-    private func begin(_ stream: EventCutter, _ decorate: (any ResponseSink) -> Void) async -> Attempt? {
-        request.inFlight.scratch.removeAll()
-        let early =
-            if let validator = stream.validator { await holdFirstEvent(validator, decorate) } else { await holdFirstPart() }
-        if let early { return early }
-        do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
-        return nil
-    }
-
     /// Sends the events that a part completes. Returns nil unless the stream ends there.
     ///
     /// - Parameter part: nil for the bytes that were held back with the head.
@@ -228,46 +213,61 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     private func relay(_ part: UnsafeRawBufferPointer?, of stream: EventCutter) async -> Attempt? {
         do throws(TransportError) {
             if stream.cut(part) {
+                if stream.observer.tokens > 0 { source.didReceiveText() }
                 if stream.observer.finished { source.didReceiveLastChunk() }
-                try await write(events: stream.events, haveText: stream.haveText)
-                if stream.validator?.hasFault == true { return await interrupt(stream, after: nil) }
+                try await write(stream)
+                if let fault = stream.fault { return await interrupt(stream, at: fault) }
                 stream.didSend()
-            } else if !stream.hasSent {
-                // Flush the head, so that the client sees that the response has started.
-                try await request.sink.flush()
             }
         } catch { return .clientGone }
-        return request.inFlight.scratch.count > request.route.maxEventBytes ? await interruptAtLargeEvent(stream) : nil
+        guard request.inFlight.scratch.count > request.route.maxEventBytes else { return nil }
+        return await interrupt(stream, breakAtLargeEvent())
+    }
+
+    /// Writes the events that were cut last.
+    @inline(__always)
+    private func write(_ stream: EventCutter) async throws(TransportError) {
+        if let filtered = stream.usageFilter?.filter(stream.events, haveText: stream.haveText) {
+            if !filtered.isEmpty { try await request.sink.write(array: filtered) }
+        } else if !stream.events.isEmpty {
+            try await request.sink.write(stream.events)
+        }
     }
 
     /// Ends a stream whose upstream has ended it.
     @inline(never)
     private func endEvents(_ stream: EventCutter) async -> Attempt {
-        let observer = stream.observer
-        // The server or another node may already have reported an error in the stream.
-        let hasReportedError =
-            switch dialect {
-            case .anthropic: observer.hadErrorEvent
-            // Clients wait for `response.failed`.
-            case .responses: false
-            case .openAI, .first: observer.hadErrorObject
-            }
-        guard observer.finished || hasReportedError else {
+        guard stream.observer.finished else {
             let code = stream.validator != nil ? "upstream_truncated" : "upstream_incomplete"
-            return await interrupt("the stream ended without its last event", code: code, observer)
+            return await interrupt(
+                stream, StreamBreak(code: code, message: "the stream ended without its last event", site: site))
         }
-        if !hasReportedError { recordTokenCount(observer.tokens) }
+        recordTokenCount(stream.observer.tokens)
         return await finish()
+    }
+
+    /// Prepares to send events: ends the head or, if the client got one while a model was starting, sends the routing headers as a comment.
+    func beginEvents() async throws(TransportError) {
+        guard request.sink.isHeadCommitted else {
+            request.sink.endFields(.streamed)
+            request.sink.respondsWithEvents = true
+            return
+        }
+        if let originComment = request.attempt.originComment { try await request.sink.write(originComment) }
+    }
+
+    /// Discards the response head if it was not sent yet.
+    func retract() {
+        if !request.sink.isHeadCommitted { request.sink.retractResponse() }
     }
 
     /// Returns nil unless the client has its own connection and receives the events unchanged.
     @inline(never)
     private func makeForwarder(_ stream: EventCutter) -> EventForwarder? {
-        guard request.upstreamForm.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
+        guard request.attempt.form.rewriters.isEmpty, let client = request.sink as? HTTPExchange else { return nil }
         // The request stays in this buffer until the stream ends, and nothing points into it now.
         client.stream.input.shrinkToFit()
-        return EventForwarder(
-            stream, to: client, tap: request.inFlight.tap, stall: stall, deadline: deadline, dropsUsage: dropsUsage)
+        return EventForwarder(stream, to: client, tap: request.inFlight.tap, stall: stall, deadline: deadline)
     }
 }
 
@@ -278,153 +278,6 @@ enum RelayLimits {
     static let maxImageEventBytes = 64 << 20
     /// Responses up to this size are buffered, so that a truncated one can be retried elsewhere.
     static let maxBufferedBodyBytes = 65_536
-}
-
-extension Relay {
-    /// Holds back the head until the first bytes of the stream are in `scratch`. Until then, another site can be tried.
-    ///
-    /// - Returns: nil once they have arrived.
-    @inline(never)
-    func holdFirstPart() async -> Attempt? {
-        do throws(TransportError) {
-            if let part = try await firstPart() {
-                request.inFlight.scratch.append(part)
-                return nil
-            }
-            retract()
-            return failed(TransportError(.endOfStream, "the stream ended before its first event"))
-        } catch {
-            retract()
-            return failedWaiting(error)
-        }
-    }
-
-    /// The first chunk of a stream.
-    func firstPart() async throws(TransportError) -> UnsafeRawBufferPointer? {
-        guard let wait else { return try await source.nextBodyPart(deadline: nextDeadline) }
-        var part: UnsafeRawBufferPointer?
-        do throws(TransportError) { part = try await source.nextBodyPart(deadline: wait.deadline) } catch {
-            if router.shouldGiveUp(error, wait, now: loop.now) { throw error }
-            part = try await source.nextBodyPart(deadline: wait.finalDeadline)
-        }
-        wait.ended(now: loop.now)
-        return part
-    }
-
-    /// Prepares to send events: ends the head or, if the client got one while a model was starting, sends the routing headers as a comment.
-    func beginEvents() async throws(TransportError) {
-        guard request.sink.isHeadCommitted else {
-            request.sink.endFields(.streamed)
-            request.sink.respondsWithEvents = true
-            return
-        }
-        if let originComment = request.originComment { try await request.sink.write(originComment) }
-    }
-
-    /// Discards the response head if it was not sent yet.
-    func retract() {
-        if !request.sink.isHeadCommitted { request.sink.retractResponse() }
-    }
-}
-
-/// Cuts the parts of a stream into whole events, and checks and counts them. An incomplete event waits in the request's scratch buffer.
-final class EventCutter {
-    let validator: StreamValidator?
-    fileprivate(set) var observer = StreamObserver()
-    /// The valid events of the last `cut`, and whether each of them carries text.
-    private(set) var events = UnsafeRawBufferPointer(start: nil, count: 0)
-    private(set) var haveText = false
-    private(set) var hasSent = false
-    private let inFlight: InFlightRequest
-    private var boundaries = EventBoundaryScanner()
-    /// How many bytes of the scratch buffer the last `cut` covers.
-    private var cutBytes = 0
-
-    init(_ inFlight: InFlightRequest, _ validator: StreamValidator?) {
-        self.inFlight = inFlight
-        self.validator = validator
-    }
-
-    var holdsBytes: Bool { !inFlight.scratch.isEmpty }
-    /// Whether the stream has begun, has not ended, and no event is incomplete.
-    var isBetweenEvents: Bool { hasSent && !observer.finished && !holdsBytes }
-
-    /// Finds the events that a part completes, and returns whether there are any. Call `didSend` once they are sent.
-    ///
-    /// - Parameter part: nil to cut what the scratch buffer holds.
-    @inline(never)
-    func cut(_ part: UnsafeRawBufferPointer?) -> Bool {
-        if let part, !holdsBytes, boundaries.completeEvents(part) == part.count {
-            boundaries.consumed(part.count)
-            (events, cutBytes) = (part, 0)
-        } else {
-            // `completeEvents` remembers how much of the tail it has scanned, and only the tail is kept.
-            if part == nil || !holdsBytes { boundaries = EventBoundaryScanner() }
-            if let part { inFlight.scratch.append(part) }
-            cutBytes = boundaries.completeEvents(inFlight.scratch.readable)
-            guard cutBytes > 0 else { return false }
-            events = UnsafeRawBufferPointer(rebasing: inFlight.scratch.readable[..<cutBytes])
-        }
-        if let valid = validator?.validate(events) { events = UnsafeRawBufferPointer(rebasing: events[..<valid]) }
-        let others = observer.otherData
-        observer.observe(events)
-        haveText = observer.otherData == others
-        return true
-    }
-
-    @inline(never)
-    func didSend() {
-        hasSent = true
-        guard cutBytes > 0 else { return }
-        inFlight.scratch.consume(cutBytes)
-        if !holdsBytes { inFlight.scratch.release() }
-        boundaries.consumed(cutBytes)
-    }
-}
-
-/// Sends the ordinary events of a stream to an HTTP client directly from the event loop. A token costs one `recv` and one `send`, and wakes no
-/// task. It declines anything that `Relay` must inspect: a partial event, the last event, or one that may have to be dropped.
-final class EventForwarder: BodyForwarder {
-    var nextDeadline: UInt64 { min(client.stream.now &+ stall, deadline) }
-    private let stream: EventCutter
-    private let client: HTTPExchange
-    private let tap: ResponseTap
-    private let stall: UInt64
-    private let deadline: UInt64
-    private let dropsUsage: Bool
-
-    /// - Parameters:
-    ///   - stall: maximum time between two chunks, in nanoseconds.
-    ///   - deadline: the deadline for the whole stream, in monotonic nanoseconds.
-    init(
-        _ stream: EventCutter, to client: HTTPExchange, tap: ResponseTap, stall: UInt64, deadline: UInt64, dropsUsage: Bool
-    ) {
-        self.stream = stream
-        self.client = client
-        self.tap = tap
-        self.stall = stall
-        self.deadline = deadline
-        self.dropsUsage = dropsUsage
-    }
-
-    /// Forwards events until the relay is needed, then flushes them to the client.
-    ///
-    /// - Throws: if the client has disconnected.
-    func run(_ source: some ResponseSource) async throws(TransportError) {
-        await source.forward(to: self)
-        try await client.flush()
-    }
-
-    func forward(_ part: UnsafeRawBufferPointer) -> Forwarding {
-        var boundaries = EventBoundaryScanner()
-        guard boundaries.completeEvents(part) == part.count else { return .declined }
-        let observer = stream.observer
-        var after = observer
-        after.observe(part)
-        let isText = after.otherData == observer.otherData && after.tokens > observer.tokens
-        guard !after.finished, !dropsUsage || after.otherData == observer.otherData else { return .declined }
-        stream.observer = after
-        if isText { tap.observe(text: part, now: client.stream.now) } else { tap.observe(part, now: client.stream.now) }
-        return client.writeNow(part) ? .done : .blocked
-    }
+    /// Maximum size of a non-streamed response, or of one event, that is converted to another dialect.
+    static let maxRewrittenBytes = 64 << 20
 }

@@ -1,3 +1,4 @@
+import Base
 import Transport
 
 /// The input of a `Relay`: a response whose head is known and whose body arrives in chunks.
@@ -7,6 +8,8 @@ protocol ResponseSource {
     var isEventStream: Bool { get }
     /// The body's length where it is known.
     var announcedLength: Int? { get }
+    /// What the head of an error response says. Its body is still to be read.
+    var error: ServerError { get }
     /// Copies the end-to-end headers, omitting hop-by-hop ones.
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party)
     /// The next chunk of the body, or nil at its end. Valid until the next call.
@@ -17,6 +20,8 @@ protocol ResponseSource {
     func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer?
     /// Passes body chunks, possibly none, to `forwarder` for as long as it accepts them. `nextBodyPart` continues from there.
     func forward(to forwarder: any BodyForwarder) async
+    /// Called when the first event with generated text has arrived.
+    func didReceiveText()
     /// Called when the last event of a stream, or a whole non-streamed response, has arrived and is about to be sent to the client.
     func didReceiveLastChunk()
     /// Called when a stream has completed, with its number of text chunks.
@@ -24,6 +29,8 @@ protocol ResponseSource {
 }
 
 extension ResponseSource {
+    var error: ServerError { ServerError(status: status, body: []) }
+    func didReceiveText() {}
     func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? { nil }
     func forward(to forwarder: any BodyForwarder) async {}
     func didReceiveLastChunk() {}
@@ -32,6 +39,13 @@ extension ResponseSource {
 
 extension HTTPClientConnection: ResponseSource {
     var status: Int { head.status }
+
+    var error: ServerError {
+        let contentType = head.first(.contentType).map { String(decoding: headBytes[$0], as: UTF8.self) }
+        return ServerError(
+            status: status, contentType: contentType ?? "application/json", body: [],
+            retryAfterSeconds: status == 429 || status == 503 ? retryAfterSeconds() : nil)
+    }
 
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         let bytes = headBytes
@@ -83,7 +97,7 @@ public struct ResponseRules: Sendable, Equatable {
     }()
 }
 
-/// Wraps a response to measure the time to first token and the generation speed of a local server.
+/// Passes a response through the request's tap, and measures the time to first token and the generation speed of a local server.
 struct TimedResponse<Source: ResponseSource>: ResponseSource {
     let source: Source
     /// Nil if nothing is measured.
@@ -94,58 +108,63 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
     private var loop: Loop { inFlight.worker.loop }
     var status: Int { source.status }
     var isEventStream: Bool { source.isEventStream }
-    var announcedLength: Int? { source.announcedLength }
+    var announcedLength: Int? { inFlight.tap.renames ? nil : source.announcedLength }
+    var error: ServerError { source.error }
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         source.copyFields(to: sink, from: sender)
     }
 
     func nextBodyPart(deadline: UInt64) async throws(TransportError) -> UnsafeRawBufferPointer? {
-        let part = try await source.nextBodyPart(deadline: deadline)
-        if let clock, part != nil, source.status < 300 { clock.firstToken(now: loop.now) }
-        if let part, source.status < 300 { inFlight.tap.observe(part, now: loop.now) }
-        return part
+        while let part = try await source.nextBodyPart(deadline: deadline) {
+            let observed = source.status < 300 ? inFlight.tap.observe(part, now: loop.now) : part
+            if !observed.isEmpty { return observed }
+        }
+        return nil
     }
 
     func takeCompleteBody(limit: Int) -> UnsafeRawBufferPointer? {
         guard let body = source.takeCompleteBody(limit: limit) else { return nil }
-        if source.status < 300 {
-            clock?.firstToken(now: loop.now)
-            inFlight.tap.observe(whole: body, now: loop.now)
-        }
-        return body
+        return source.status < 300 ? inFlight.tap.observe(body, now: loop.now) : body
     }
 
     func forward(to forwarder: any BodyForwarder) async { await source.forward(to: forwarder) }
+
+    func didReceiveText() { clock?.firstToken(now: loop.now) }
 
     func didReceiveLastChunk() { inFlight.releaseSlot() }
 
     func ended(tokens: Int) { clock?.ended(tokens: tokens, now: loop.now) }
 }
 
-/// Reports one request's time to first token and generation speed to a gate.
+/// Reports one stream's time to first token and generation speed.
 final class FirstTokenClock {
-    private let gate: Gate
+    private let speed: GenerationSpeed
+    private let limit: ServerLimit
     private let startedAt: UInt64
-    private let promptTokens: Int
+    /// Whether the server had no other stream when this one began.
+    private let wasAlone: Bool
     /// Arrival time of the first token in monotonic nanoseconds, or 0 if it has not arrived.
     private var first: UInt64 = 0
 
-    init(gate: Gate, startedAt: UInt64, promptTokens: Int) {
-        self.gate = gate
+    init(_ speed: GenerationSpeed, _ limit: ServerLimit, startedAt: UInt64) {
+        self.speed = speed
+        self.limit = limit
         self.startedAt = startedAt
-        self.promptTokens = promptTokens
+        wasAlone = limit.estimate.withLock { $0.begin(at: startedAt) }
     }
+
+    deinit { limit.estimate.withLock { $0.end(startedAt: startedAt, sawText: first != 0) } }
 
     func firstToken(now: UInt64) {
         guard first == 0 else { return }
         first = max(now, 1)
-        gate.sawFirstToken(startedAt: startedAt, promptTokens: promptTokens, now: now)
-        gate.speed.addFirstToken(seconds: Double(now - min(now, startedAt)) * 1e-9)
+        limit.estimate.withLock { $0.sawText(startedAt: startedAt, wasAlone: wasAlone, now: now) }
+        speed.addFirstToken(seconds: Double(now - min(now, startedAt)) * 1e-9)
     }
 
     /// - Parameter tokens: the token count of the whole response.
     func ended(tokens: Int, now: UInt64) {
         guard first != 0, now > first else { return }
-        gate.speed.add(tokens: tokens - 1, seconds: Double(now - first) * 1e-9)
+        speed.add(tokens: tokens - 1, seconds: Double(now - first) * 1e-9)
     }
 }

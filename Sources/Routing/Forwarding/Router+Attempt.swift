@@ -16,14 +16,13 @@ extension Router {
             enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: me.siteName)
         if isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused { return refused }
-        return await run(request, model, Slot(of: request.hasSlot ? model.gate : nil), queues: queues, fields: fields)
+        return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
     }
 
-    /// Admits a request if it need not wait. If it then holds a slot (`hasSlot`), wrap that in a `Slot` immediately so that it is released.
+    /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
     @inline(never)
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
-        request.hasSlot = !request.route.countsOnly
-        return !request.hasSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
+        !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
     }
 
     /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
@@ -64,7 +63,7 @@ extension Router {
         let attempt: Attempt
         if let failure = beginRun(of: request, by: model, queues: queues) {
             attempt = .failed(failure)
-        } else if request.hasSlot || request.original == nil {
+        } else if request.needsSlot || request.attempt.adaptation == nil {
             attempt = await callBackend(model, slot, request, fields: fields)
         } else {
             attempt = await countByGenerating(request, model, fields: fields)
@@ -76,8 +75,8 @@ extension Router {
     /// Prepares a request for a local server. Returns the failure if it cannot be adapted to that server.
     @inline(never)
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) -> RoutingFailure? {
-        request.parameters = parameters(of: request)
-        request.isPreemptible = request.priority == .batch && !queues
+        request.attempt.parameters = parameters(of: request)
+        request.attempt.isPreemptible = request.priority == .batch && !queues
         if isTracing { request.trace?.beginServerCall(now: request.loop.now) }
         do throws(RoutingFailure) { try request.adapt(to: model) } catch { return error }
         return nil
@@ -85,7 +84,6 @@ extension Router {
 
     @inline(never)
     private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        request.restoreUpstreamForm()
         recordRun(of: request, by: model)
         if isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
     }
@@ -96,10 +94,15 @@ extension Router {
     ) async -> Attempt {
         switch model.backend {
         case .server(let server):
-            request.inFlight.holdSlot(with: slot)
+            request.inFlight.holdSlot(slot, at: server)
             let preemption = BatchPreemption.of(request, at: model.gate)
-            var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model))
-            let attempt = await attempt(request, &call, fields: fields)
+            var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
+            let attempt: Attempt
+            if server.cutsPrompts, let refusal = await refuseIfCut(request, model, at: server, fields: fields) {
+                attempt = refusal
+            } else {
+                attempt = await self.attempt(request, &call, fields: fields)
+            }
             request.inFlight.releaseSlot()
             return preemption?.end(attempt) ?? attempt
         case .tasks(let backend): return await runTask(request, model, backend, slot, fields: fields)
@@ -108,10 +111,8 @@ extension Router {
 
     /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
     @inline(never)
-    private func clock(_ request: InferenceRequest, _ model: LocalModel) -> FirstTokenClock? {
-        guard request.isStream else { return nil }
-        return FirstTokenClock(
-            gate: model.gate, startedAt: request.loop.now, promptTokens: request.needs.promptTokens)
+    private func clock(_ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer) -> FirstTokenClock? {
+        request.isStream ? FirstTokenClock(model.gate.speed, server.limit, startedAt: request.loop.now) : nil
     }
 
     /// Sends a request to another node's mesh port.
@@ -127,7 +128,7 @@ extension Router {
         return await attempt(request, &call, fields: fields)
     }
 
-    /// Sends the request on one connection, and retries on a fresh one if a pooled connection turns out to be closed.
+    /// Sends the request on one connection, and again if a pooled connection turns out to be closed or the request was adapted to its server.
     @inline(never)
     private func attempt(_ request: InferenceRequest, _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void) async
         -> Attempt
@@ -152,9 +153,9 @@ extension Router {
             let status: Int
             do throws(TransportError) {
                 let remainder = try write(request, to: connection, &call)
-                if request.hedge == nil, remainder == .nothing {
+                if request.attempt.hedge == nil, remainder == .nothing {
                     if !connection.stream.flushSoon() { try await connection.stream.flush() }
-                    status = try await readHead(connection, stopAtContinue: false, wait)
+                    status = try await readHead(connection, stopAtContinue: false, wait, of: request)
                 } else {
                     switch try await sendAndReadHead(request, remainder, connection, call.destination, wait, fields: fields)
                     {
@@ -166,14 +167,15 @@ extension Router {
                 guard let attempt = closeFailedConnection(connection, error, request, &call, wait) else { continue }
                 return attempt
             }
-            if let server = call.destination.server, status >= 400 || request.original != nil {
-                switch await inspect(status, connection, server, request, &call, fields: fields) {
+            if status >= 400, let server = call.destination.server, server.credential != nil || server.isGateway {
+                switch await handleAccessError(status, connection, server, request, &call, fields: fields) {
                 case .relay: break
                 case .retry: continue
                 case .ended(let attempt): return attempt
                 }
             }
-            return await handleResponse(status, connection, request, &call, wait, fields: fields)
+            let attempt = await handleResponse(status, connection, request, &call, wait, fields: fields)
+            guard attempt.isAdapted else { return attempt }
         }
     }
 
@@ -238,16 +240,16 @@ extension Router {
         _ destination: UpstreamCall.Destination, _ wait: FirstByteWait, fields: (any ResponseSink) -> Void
     ) async throws(TransportError) -> Head {
         try await RequestWriter.send(remainder, of: request, to: connection, destination)
-        if let hedge = request.hedge {
+        if let hedge = request.attempt.hedge {
             switch try await race(request, connection, wait, hedge) {
             case .first(let status): return .status(status)
             case .second(let flight): return .ended(await continueSecondAttempt(with: flight, request, fields: fields))
             }
         }
-        let status = try await readHead(connection, stopAtContinue: remainder == .bodyAfterContinue, wait)
+        let status = try await readHead(connection, stopAtContinue: remainder == .bodyAfterContinue, wait, of: request)
         guard remainder == .bodyAfterContinue, status == 100 else { return .status(status) }
         try await RequestWriter.send(.body, of: request, to: connection, destination)
-        return .status(try await readHead(connection, stopAtContinue: false, wait))
+        return .status(try await readHead(connection, stopAtContinue: false, wait, of: request))
     }
 
     /// Handles a response whose head has arrived: relays it, or returns why another candidate should be tried.
@@ -258,15 +260,24 @@ extension Router {
     ) async -> Attempt {
         recordHead(status, connection, &call, wait)
         let site = site(of: call)
-        if status >= 400, let early = await interceptError(status, connection, site: site) {
+        if status >= 400, let refusal = await refusalByPeer(status, connection, site: site) {
             request.worker.pool.release(connection, for: request.cancellation)
-            return early
+            return refusal
         }
+        request.inFlight.tap.begin(isEventStream: connection.isEventStream, publicName: call.destination.publicName)
+        if request.route.mayRespondWithBytes { observeDescription(of: connection, request) }
         let attempt = await relay(
             TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight),
             request, site: site, server: call.destination.server, wait: wait, fields: fields)
-        release(connection, after: attempt, request, call.destination)
+        release(connection, after: attempt, status: status, request, call.destination)
         return attempt
+    }
+
+    /// vLLM describes vectors that it sends as bytes in a header, which has their usage too.
+    @inline(never)
+    private func observeDescription(of connection: HTTPClientConnection, _ request: InferenceRequest) {
+        guard let range = connection.head.first(named: "metadata", in: connection.headBytes) else { return }
+        request.inFlight.tap.observe(description: UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
     }
 
     @inline(never)
@@ -274,8 +285,9 @@ extension Router {
         _ status: Int, _ connection: HTTPClientConnection, _ call: inout UpstreamCall, _ wait: borrowing FirstByteWait
     ) {
         let now = connection.stream.now
-        if case .peer(let peer, _) = call.destination, applyLoadReport(connection, peer.load, now: now) {
-            call.isLoadReported = status < 300
+        switch call.destination {
+        case .peer(let peer, _): if applyLoadReport(connection, peer.load, now: now) { call.isLoadReported = status < 300 }
+        case .server(let server, _): server.didRespond()
         }
         if status == 200 { wait.recordNonStreamedResponse(now: now) }
         // A stream may last for minutes, so free the request's send buffer.
@@ -284,14 +296,15 @@ extension Router {
 
     @inline(never)
     private func release(
-        _ connection: HTTPClientConnection, after attempt: Attempt, _ request: InferenceRequest,
+        _ connection: HTTPClientConnection, after attempt: Attempt, status: Int, _ request: InferenceRequest,
         _ destination: UpstreamCall.Destination
     ) {
-        guard case .answered = attempt else {
+        if case .answered = attempt {
+            if case .peer(let peer, _) = destination { peer.load.succeeded(now: request.loop.now) }
+        } else if status < 400 {
             request.cancellation.attempts.0 = nil
             return connection.stream.close()
         }
-        if case .peer(let peer, _) = destination { peer.load.succeeded(now: request.loop.now) }
         request.worker.pool.release(connection, for: request.cancellation)
     }
 
@@ -306,187 +319,31 @@ extension Router {
         _ source: some ResponseSource, _ request: InferenceRequest, site: String,
         server: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        request.inFlight.tap.begin()
         let delivered = request.partialResponse?.tokensDelivered ?? 0
         let relay = Relay(request: request, source: source, site: site, router: self, server: server, wait: wait)
-        let isUnchanged = source.status < 400 && request.upstreamForm.rewriters.isEmpty
+        guard source.status < 400 else { return await relay.relayError(fields) }
+        if let adaptation = request.attempt.adaptation { request.attempt.model?.refused.learn(adaptation.trial) }
+        let isUnchanged = request.attempt.form.rewriters.isEmpty
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)
         if let partial = request.partialResponse { request.inFlight.tap.textEvents = partial.tokensDelivered - delivered }
+        request.inFlight.tap.didSend()
         if source.status < 300 { recordPart(in: request, attempt) }
         return attempt
     }
 
     @inline(__always)
     func readHead(
-        _ connection: HTTPClientConnection, stopAtContinue: Bool, _ wait: FirstByteWait
+        _ connection: HTTPClientConnection, stopAtContinue: Bool, _ wait: FirstByteWait, of request: InferenceRequest
     ) async throws(TransportError) -> Int {
-        do throws(TransportError) {
-            return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.deadline)
-        } catch {
-            if shouldGiveUp(error, wait, now: connection.stream.now) { throw error }
-            return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: wait.finalDeadline)
+        var deadline = wait.deadline
+        while true {
+            do throws(TransportError) {
+                return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: deadline)
+            } catch { deadline = try extend(wait, of: request, after: error) }
         }
     }
 }
 
-/// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.
-enum RequestWriter {
-    /// Larger bodies are sent to a peer only after its `100 Continue`.
-    static let expectAbove = 65_536
-
-    /// What is left to send after the output buffer.
-    enum Remainder {
-        case nothing, body
-        /// The body, once the peer has answered `100 Continue`.
-        case bodyAfterContinue
-    }
-
-    /// Begins the head of a request to an inference server.
-    static func start(
-        _ request: InferenceRequest, to server: InferenceServer, authorization: String?, _ connection: HTTPClientConnection
-    ) {
-        if server.basePath.isEmpty {
-            connection.startRequest("POST", request.route.path)
-        } else {
-            connection.startRequest("POST", server.basePath + request.route.path.description)
-        }
-        if let authorization { connection.field("Authorization", authorization) }
-        request.id.withBytes { connection.field("X-Request-Id", $0) }
-    }
-
-    /// Begins the head of a request to a node's mesh port.
-    ///
-    /// - Parameter identity: our signed assertion of the user's identity.
-    static func start(
-        _ request: InferenceRequest, to peer: Candidate, queues: Bool, identity: [UInt8]?, _ connection: HTTPClientConnection
-    ) {
-        connection.startRequest("POST", request.route.path)
-        request.id.withBytes { connection.field("Meshnode-Request-Id", $0) }
-        connection.field("Meshnode-Model", peer.variant.id)
-        connection.field("Meshnode-User", request.user)
-        PeerFields.write(request, queues: queues, to: connection)
-        identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
-        let classes = request.needs.data.classes
-        if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
-    }
-
-    /// Ends the head, and copies a small body behind it.
-    static func finish(
-        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: UpstreamCall.Destination,
-        _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding
-    ) -> Remainder {
-        let (body, name, changes) = (request.bodyBytes, request.upstreamForm.modelRange, request.changes)
-        let model = destination.model
-        let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
-        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
-        connection.field("Content-Length", length)
-        let expectsContinue = destination.server == nil && length > expectAbove
-        if expectsContinue { connection.field("Expect", "100-continue") }
-        connection.endFields()
-        guard !expectsContinue else { return .bodyAfterContinue }
-        guard body.count <= expectAbove else { return .body }
-        var at = 0
-        func copy(before range: Range<Int>) {
-            connection.stream.output.append(UnsafeRawBufferPointer(rebasing: body[at..<range.lowerBound]))
-            at = range.upperBound
-        }
-        if changes.isEmpty {
-            copy(before: name)
-            connection.stream.output.append(model)
-        } else {
-            for splice in changes.with(BodySplice(name, Array(model.utf8))) {
-                copy(before: splice.range)
-                connection.stream.output.append(splice.bytes)
-            }
-        }
-        copy(before: body.count..<body.count)
-        return .nothing
-    }
-
-    /// Sends the output buffer and, unless it must wait for `100 Continue`, a body that is not in it.
-    static func send(
-        _ remainder: Remainder, of request: InferenceRequest, to connection: HTTPClientConnection,
-        _ destination: UpstreamCall.Destination
-    ) async throws(TransportError) {
-        guard remainder == .body else { return try await connection.stream.flush() }
-        let splices = request.changes.with(BodySplice(request.upstreamForm.modelRange, Array(destination.model.utf8)))
-        try await send(request.bodyBytes, with: splices, to: connection)
-    }
-
-    private static func send(
-        _ body: UnsafeRawBufferPointer, with splices: [BodySplice], to connection: HTTPClientConnection
-    ) async throws(TransportError) {
-        var at = 0
-        for splice in splices {
-            try await put(UnsafeRawBufferPointer(rebasing: body[at..<splice.range.lowerBound]), connection)
-            connection.stream.output.append(splice.bytes)
-            at = splice.range.upperBound
-        }
-        try await put(UnsafeRawBufferPointer(rebasing: body[at...]), connection)
-        try await connection.stream.flush()
-    }
-
-    private static func put(_ slice: UnsafeRawBufferPointer, _ connection: HTTPClientConnection) async throws(TransportError)
-    {
-        if slice.count <= expectAbove {
-            connection.stream.output.append(slice)
-        } else {
-            try await connection.stream.flush(then: slice)
-        }
-    }
-
-    /// Copies the client headers that concern the receiver. Never copies the token, cookies or node-to-node headers.
-    @inline(never)
-    private static func copyFields(
-        of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
-        _ receiver: HeaderForwarding.Party
-    ) {
-        let bytes = client.bytes
-        for field in client.head.fields {
-            switch field.name {
-            case .traceparent where trace != nil: continue
-            case .contentType, .accept, .userAgent, .traceparent, .other:
-                let name = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
-                if field.name == .other,
-                    !headers.passes(name, to: receiver) || client.head.isHopByHop(field, in: bytes)
-                {
-                    continue
-                }
-                if trace?.isNew == true, equalsFolded(name, "tracestate") { continue }
-                connection.field(name: name, value: UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
-            default: continue
-            }
-        }
-        trace?.context.withValue { connection.field("traceparent", $0) }
-    }
-}
-
-extension HTTPClientConnection {
-    fileprivate func startRequest(_ method: StaticString, _ path: StaticString) {
-        startRequest(method, UnsafeRawBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
-    }
-
-    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
-}
-
-extension InferenceRequest {
-    /// Adapts the request to what the model's server accepts, until `restoreUpstreamForm`.
-    @inline(never)
-    func adapt(to model: LocalModel) throws(RoutingFailure) {
-        self.model = model
-        if route.isTranslated {
-            try translate(for: model)
-        } else if route == .chat, model.refused.contains(.messageOrder) {
-            orderMessages()
-        }
-    }
-
-    @inline(never)
-    func restoreUpstreamForm() {
-        model = nil
-        guard let original else { return }
-        upstreamForm = original.upstreamForm
-        usageSplice = original.usageSplice
-        self.original = nil
-    }
+extension Attempt {
+    var isAdapted: Bool { if case .failed(let failure) = self { failure.isAdapted } else { false } }
 }

@@ -32,28 +32,17 @@ extension Router {
             candidate: direct.candidate, reason: .direct, tries: progress.receipt.tries,
             candidates: routes.candidates.count,
             ageSeconds: now > direct.lastContactAt ? Double(now - direct.lastContactAt) / 1e9 : 0)
-        if request.sink.isHeadCommitted { request.originComment = origin.comment }
+        request.beginAttempt(at: direct.candidate)
+        request.attempt.endpointSite = direct.node.site
+        if request.sink.isHeadCommitted { request.attempt.originComment = origin.comment }
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
-        progress.receipt.ended(attempt, now: request.loop.now)
-        switch attempt {
-        case .answered:
-            progress.receipt.outcome = "answered"
-            counters.answered.increment()
-            counters.ranDirectly.increment()
-            return .ended(nil)
-        case .interrupted(let reason):
-            progress.receipt.outcome = "interrupted: \(reason)"
-            counters.interrupted.increment()
-            return .ended(nil)
-        case .broken(let broken):
-            return .ended(await resumeStream(request, routes, from: direct.candidate, broken, &progress))
-        case .clientGone: return .ended(.clientGone)
-        case .failed(let failure): return .ended(failure)
-        case .refused(let seconds):
+        let placement = Placement(candidate: direct.candidate, index: nil, wasLastChoice: true, startedAt: now)
+        switch conclude(attempt, at: placement, request, &progress) {
+        case .end(let failure): return .ended(failure)
+        case .tryAnother: return .ended(progress.lastFailure ?? noCandidateFailure(routes, request))
+        case .broken(let broken, let continues):
             return .ended(
-                RoutingFailure(
-                    .overloaded, status: 503, "every server for \(routes.id) is at capacity",
-                    retryAfterSeconds: min(progress.retryAfterSeconds ?? seconds, seconds)))
+                await resumeStream(request, routes, from: direct.candidate, broken, continues: continues, &progress))
         }
     }
 
@@ -83,8 +72,6 @@ extension Router {
         _ request: InferenceRequest, _ direct: DirectRoute, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.setTarget(to: direct.node)
-        request.endpointSite = direct.node.site
-        defer { request.endpointSite = nil }
         let attempt = await runLocally(request, direct.model, queues: true, fields: fields)
         if case .refused = attempt { return attempt }
         directUses.record(

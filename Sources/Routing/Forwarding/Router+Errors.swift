@@ -38,32 +38,14 @@ extension Router {
         return .failed(failure)
     }
 
-    /// Inspects the status that a local server gave to a translated request, or its error.
+    /// Reads a node's own refusal of a request. Returns nil for an error that comes from its server.
     @inline(never)
-    func inspect(
-        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
-        _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void
-    ) async -> LocalErrorAction {
-        guard status >= 400 else {
-            if let trial = request.original?.trial, !trial.isEmpty { request.model?.refused.learn(trial) }
-            return .relay
-        }
-        let action = await handleServerError(
-            status, connection, server, request, authorization: call.authorization, mayRetry: !call.isRetry, fields: fields)
-        if case .relay = action { return action }
-        request.worker.pool.release(connection, for: request.cancellation)
-        call.isRetry = true
-        return action
-    }
-
-    /// Intercepts responses that are not passed to the client yet: rejections, and failures that another site may recover from.
-    @inline(never)
-    func interceptError(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
+    func refusalByPeer(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
         if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
             let isStale = equalsFolded(reason, "not_running")
-            let seconds = retryAfterSeconds(connection)
+            let seconds = connection.retryAfterSeconds()
             await drain(connection)
             return isStale
                 ? .failed(.stale("site \(site) does not run the model any more")) : .refused(retryAfterSeconds: seconds)
@@ -73,24 +55,7 @@ extension Router {
         {
             return .failed(await forbidden(connection, reasonRange, site: site))
         }
-        guard status >= 500 || status == 429 else { return nil }
-        let contentType = connection.head.first(.contentType).map {
-            String(decoding: connection.headBytes[$0], as: UTF8.self)
-        }
-        let seconds = status == 429 || status == 503 ? retryAfterSeconds(connection) : nil
-        let body = await drain(connection)
-        return .failed(
-            RoutingFailure(
-                status: status, contentType: contentType ?? "application/json", body: body, retryAfterSeconds: seconds,
-                site: site))
-    }
-
-    /// The `Retry-After` of a full upstream, clamped to 1...`maximum` seconds. Defaults to 5.
-    func retryAfterSeconds(_ connection: HTTPClientConnection, maximum: Int = 3600) -> Int {
-        guard let range = connection.head.first(.retryAfter),
-            let seconds = Int(String(decoding: connection.headBytes[range].prefix(16), as: UTF8.self))
-        else { return 5 }
-        return min(max(seconds, 1), maximum)
+        return nil
     }
 
     /// Maximum size of a local server's error body that is read. A longer one is truncated and usually cannot be parsed.
@@ -111,9 +76,9 @@ extension Router {
 
     /// How to handle an error response from a local server.
     enum LocalErrorAction {
-        /// Relay it to the client unchanged.
+        /// Treat it like any server's error.
         case relay
-        /// Retry at the same server, with a renewed token or an adapted request.
+        /// Retry at the same server, with a renewed token.
         case retry
         case ended(Attempt)
     }
@@ -128,18 +93,28 @@ extension Router {
             RoutingFailure(.unreachable, status: 502, "site \(me.site) currently has no access token for its server"))
     }
 
-    /// Inspects a local server's error before any of it is sent to the client.
-    ///
+    /// Handles the errors of a server that needs a key, or is a gateway.
+    @inline(never)
+    func handleAccessError(
+        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
+        _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void
+    ) async -> LocalErrorAction {
+        let action = await action(
+            after: status, connection, server, request, authorization: call.authorization, mayRetry: !call.isRetry,
+            fields: fields)
+        if case .relay = action { return action }
+        request.worker.pool.release(connection, for: request.cancellation)
+        call.isRetry = true
+        return action
+    }
+
     /// - Parameters:
     ///   - authorization: the `Authorization` value that was sent.
     ///   - mayRetry: whether the request has not been retried yet.
-    @inline(never)
-    func handleServerError(
-        _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
+    private func action(
+        after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         authorization: String?, mayRetry: Bool, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
-        if let action = await applyFallback(after: status, connection, server, request, fields: fields) { return action }
-        guard server.credential != nil || server.isGateway else { return .relay }
         if status == 401, let credential = server.credential {
             let body = await drain(connection, limit: Self.maxErrorBytes)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
@@ -165,7 +140,6 @@ extension Router {
         let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
         return .ended(await action.perform(server, request, site: me.site, fields: fields))
     }
-
 }
 
 extension GatewayErrorAction {
@@ -181,19 +155,17 @@ extension GatewayErrorAction {
             if let operatorMessage { server.report(operatorMessage) }
             return .failed(failure)
         case .respond(let status, let body):
-            if request.isAbandoned { return .clientGone }
-            if request.sink.isHeadCommitted {
-                let refusal = LateFailure(status: status, body: Array(body.utf8), site: site)
-                do throws(TransportError) { try await request.sink.sendError(refusal, request.dialect) } catch {
-                    return .clientGone
-                }
-                return .answered
-            }
-            await request.sink.respond(
-                status: status, contentType: "application/json",
-                body: request.dialect.reshaped(Array(body.utf8), status: status),
-                fields: fields)
-            return .answered
+            return await request.respond(status: status, body: Array(body.utf8), site: site, fields: fields)
         }
+    }
+}
+
+extension HTTPClientConnection {
+    /// The `Retry-After` of a full upstream, clamped to 1...`maximum` seconds. Defaults to 5.
+    func retryAfterSeconds(maximum: Int = 3600) -> Int {
+        guard let range = head.first(.retryAfter),
+            let seconds = Int(String(decoding: headBytes[range].prefix(16), as: UTF8.self))
+        else { return 5 }
+        return min(max(seconds, 1), maximum)
     }
 }

@@ -35,7 +35,7 @@ extension Router {
     func noCandidateFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
         let needs = request.needs
         let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
-        let serving = zip(routes.candidates, exclusions).map { "\($0.node.siteName): \($1)" }.joined(separator: "; ")
+        let serving = zip(routes.candidates, exclusions).map(Self.explanation).joined(separator: "; ")
         if exclusions.allSatisfy({ if case .siteNotAllowed = $0 { true } else { false } }) {
             let sites = Set(routes.candidates.map(\.node.siteName)).sorted().joined(separator: ", ")
             return RoutingFailure(
@@ -53,15 +53,41 @@ extension Router {
             return RoutingFailure(
                 .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
         }
-        if exclusions.contains(where: \.isTransient) {
+        let excluded = Array(zip(routes.candidates, exclusions))
+        if excluded.contains(where: { $1.isTransient && mayServeLater($0, needs, exclusions) }) {
             return RoutingFailure(
                 .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
         }
         for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
-        for case .contextTooShort in exclusions {
-            return RoutingFailure(.contextTooShort, status: 400, "the request is too long for \(routes.id): \(serving)")
+        let mismatches = excluded.map { $1.isTransient ? choice.mismatch(of: $0, with: needs) ?? $1 : $1 }
+        let reasons = zip(routes.candidates, mismatches).map(Self.explanation).joined(separator: "; ")
+        for case .contextTooShort in mismatches {
+            // Clients recognize the error by the words "maximum context length".
+            return RoutingFailure(
+                .contextTooShort, status: 400,
+                "the request is too long for \(routes.id), as it exceeds the maximum context length: \(reasons)")
         }
-        return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(serving)")
+        return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(reasons)")
+    }
+
+    private static func explanation(_ candidate: Candidate, _ exclusion: Exclusion) -> String {
+        guard case .notRunning = exclusion, let reason = candidate.variant.stateReason else {
+            return "\(candidate.node.siteName): \(exclusion)"
+        }
+        return "\(candidate.node.siteName): \(exclusion) (\(reason))"
+    }
+
+    /// Whether waiting for a candidate that is down may help. If running ones cannot serve the request, it has to be known to do better.
+    private func mayServeLater(_ candidate: Candidate, _ needs: RequestNeeds, _ exclusions: [Exclusion]) -> Bool {
+        guard choice.mismatch(of: candidate, with: needs) == nil else { return false }
+        return candidate.isComing
+            || exclusions.allSatisfy { exclusion in
+                switch exclusion {
+                case .contextTooShort: candidate.variant.contextTokens.value != nil
+                case .lacks(let missing): candidate.capabilities?.isSuperset(of: missing) == true
+                default: true
+                }
+            }
     }
 
     private func lacks(_ routes: ModelRoutes, _ needs: RequestNeeds) -> String {

@@ -21,22 +21,25 @@ extension Router {
         if let reason = backend.unavailableReason(of: model.id, at: me.site, requestID: request.requestID, now: loop.now) {
             return .failed(.stale(reason))
         }
-        let left = request.deadline == .max ? .infinity : Double(request.deadline &- min(loop.now, request.deadline)) / 1e9
         let held = HeldSlot(slot)
-        let task: any SubmittedTask
-        do throws(RoutingFailure) {
-            let order = TaskOrder(
-                path: request.route.path, body: Self.bodyText(request, model: model.upstreamModel),
-                isStream: request.isStream, requestID: request.requestID,
-                trace: request.trace?.context ?? TraceContext(of: request.inFlight.client), deadlineSeconds: left)
-            task = try backend.submit(order, holding: backend.outlivesClients ? held : nil)
-        } catch {
-            return .failed(error)
+        defer { withExtendedLifetime(held) {} }
+        while true {
+            let left =
+                request.deadline == .max ? .infinity : Double(request.deadline &- min(loop.now, request.deadline)) / 1e9
+            let task: any SubmittedTask
+            do throws(RoutingFailure) {
+                let order = TaskOrder(
+                    path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
+                    isStream: request.isStream, requestID: request.requestID,
+                    trace: request.trace?.context ?? TraceContext(of: request.inFlight.client), deadlineSeconds: left)
+                task = try backend.submit(order, holding: backend.outlivesClients ? held : nil)
+            } catch {
+                return .failed(error)
+            }
+            let attempt = await relay(task, request, model, fields: fields)
+            if case .answered = attempt { task.didComplete() } else { task.abandon() }
+            guard attempt.isAdapted else { return attempt }
         }
-        let attempt = await relay(task, request, model, fields: fields)
-        if case .answered = attempt { task.didComplete() } else { task.abandon() }
-        withExtendedLifetime(held) {}
-        return attempt
     }
 
     /// Waits for the head of a task's response. The first-byte timeout counts from the start of the task.
@@ -62,11 +65,10 @@ extension Router {
                 return try result.get()
             }
             if let expired {
-                if shouldGiveUp(error, expired, now: loop.now) { throw error }
-                wait?.extendToFinalDeadline()
-            } else if wait == nil, request.hasAlternative || task.reportsStart {
+                wait?.deadline = try extend(expired, of: request, after: error)
+            } else if wait == nil, request.attempt.hasAlternative || task.reportsStart {
                 // Globus Compute is down, or the user endpoint restarts.
-                let isUnsent = request.hasAlternative && !task.isAccepted
+                let isUnsent = request.attempt.hasAlternative && !task.isAccepted
                 if loop.now &- startedAt >= (isUnsent ? task.acceptTimeout : timeouts.firstByte) {
                     throw error
                 }
@@ -96,38 +98,23 @@ extension Router {
         }
         if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
-        if head.status >= 500 || head.status == 429 {
-            return .failed(await failure(head, source, now: request.loop.now))
-        }
+        request.inFlight.tap.begin(isEventStream: source.isEventStream, publicName: model.publicName)
         return await self.relay(
             TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
             site: me.site, server: nil, wait: wait, fields: fields)
     }
 
-    /// Converts a task's error response to a failure that another site may recover from.
-    private func failure(_ head: ResponseChannel.Head, _ source: TaskResponse, now: UInt64) async -> RoutingFailure {
-        var body: [UInt8] = []
-        do throws(TransportError) {
-            while body.count < 65_536, let part = try await source.nextBodyPart(deadline: now &+ 5_000_000_000) {
-                body.append(contentsOf: part)
-            }
-        } catch {}
-        return RoutingFailure(
-            status: head.status, contentType: head.contentType, body: body, retryAfterSeconds: head.retryAfterSeconds,
-            site: me.site, isEndpointFault: head.isEndpointFault)
-    }
-
     /// The client's body with the model's name as its server knows it.
     private static func bodyText(_ request: InferenceRequest, model: String) -> String {
         let bytes = request.bodyBytes
-        let changes = request.changes
+        let changes = request.attempt.form.changes
         if !changes.isEmpty {
-            let splices = changes.with(BodySplice(request.upstreamForm.modelRange, Array(model.utf8)))
+            let splices = changes.with(BodySplice(request.attempt.form.modelRange, Array(model.utf8)))
             return String(decoding: splices.applied(in: bytes), as: UTF8.self)
         }
-        var text = String(decoding: bytes[..<request.upstreamForm.modelRange.lowerBound], as: UTF8.self)
+        var text = String(decoding: bytes[..<request.attempt.form.modelRange.lowerBound], as: UTF8.self)
         text += model
-        text += String(decoding: bytes[request.upstreamForm.modelRange.upperBound...], as: UTF8.self)
+        text += String(decoding: bytes[request.attempt.form.modelRange.upperBound...], as: UTF8.self)
         return text
     }
 }
@@ -150,6 +137,11 @@ private final class TaskResponse: ResponseSource {
     var status: Int { head.status }
     var isEventStream: Bool { head.contentType.lowercased().hasPrefix("text/event-stream") }
     var announcedLength: Int? { nil }
+    var error: ServerError {
+        ServerError(
+            status: head.status, contentType: head.contentType, body: [], retryAfterSeconds: head.retryAfterSeconds,
+            isEndpointFault: head.isEndpointFault && head.status >= 500)
+    }
 
     func copyFields(to sink: any ResponseSink, from sender: HeaderForwarding.Party) {
         sink.field("Content-Type", head.contentType)

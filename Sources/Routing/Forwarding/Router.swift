@@ -150,6 +150,8 @@ extension Router {
         var retryAfterSeconds: Int?
         /// Whether the client disconnected from a task that cannot be cancelled.
         var taskKeepsRunning = false
+        /// Whether the server rejected the request in the middle of its stream.
+        var isInterruptedByRequest = false
 
         init(_ slot: TrailSlot) { self.slot = slot }
 
@@ -173,15 +175,6 @@ extension Router {
 
         @inline(never)
         func origin(now: UInt64) -> ResponseOrigin { hedge?.origin(origin, now: now) ?? origin }
-    }
-
-    /// What follows an attempt.
-    private enum Next {
-        /// The failure, or nil if the client got a response.
-        case end(RoutingFailure?)
-        case tryAnother
-        /// The stream broke at this candidate, and another may continue it.
-        indirect case resume(Candidate, StreamBreak)
     }
 
     @inline(never)
@@ -210,8 +203,9 @@ extension Router {
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
             case .tryAnother: continue
-            case .resume(let candidate, let broken):
-                return await resumeStream(request, routes, from: candidate, broken, &progress)
+            case .broken(let broken, let continues):
+                let origin = routes.candidates[plan.hedge?.winnerIndex ?? plan.index]
+                return await resumeStream(request, routes, from: origin, broken, continues: continues, &progress)
             }
         }
     }
@@ -245,13 +239,15 @@ extension Router {
         let origin = ResponseOrigin(
             candidate: candidate, reason: step.reason, tries: progress.receipt.tries,
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
-        request.hasAlternative = hasAlternative(request, than: step.index, candidates, progress.attemptPlan, now: now)
-        request.canRetryWithLongerContext =
+        request.beginAttempt(at: candidate)
+        request.attempt.hasAlternative = hasAlternative(
+            request, than: step.index, candidates, progress.attemptPlan, now: now)
+        request.attempt.canRetryWithLongerContext =
             !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
-        if request.sink.isHeadCommitted { request.originComment = origin.comment }
+        if request.sink.isHeadCommitted { request.attempt.originComment = origin.comment }
         let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
-        request.hedge = hedge
+        request.attempt.hedge = hedge
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
             index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
@@ -265,104 +261,13 @@ extension Router {
         _ progress: inout Progress
     ) -> Next {
         var attempt = attempt
-        let now = request.loop.now
-        request.hedge = nil
-        let index = plan.hedge?.finish(&progress, &attempt, now: now) ?? plan.index
-        let candidate = routes.candidates[index]
-        progress.receipt.ended(attempt, now: now)
-        switch attempt {
-        case .answered:
-            progress.receipt.outcome = "answered"
-            affinities.served(request.needs.affinity, by: candidate.tag)
-            counters.answered.increment()
-            if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
-            return .end(nil)
-        case .interrupted(let reason):
-            progress.receipt.outcome = "interrupted: \(reason)"
-            // A block by our own operator is not the candidate's fault.
-            if !request.inFlight.isBlocked { recordCandidateFailure(candidate, reason, now: now, startedAt: plan.startedAt) }
-            counters.interrupted.increment()
-            return .end(nil)
-        case .broken(let broken):
-            if !request.inFlight.isBlocked {
-                recordCandidateFailure(candidate, broken.message, now: now, startedAt: plan.startedAt)
-            }
-            return .resume(candidate, broken)
-        case .clientGone:
-            if case .local(let model) = routes.targets[index] { progress.taskKeepsRunning = model.outlivesClients }
-            return .end(.clientGone)
-        case .refused(let seconds):
-            progress.retryAfterSeconds = min(progress.retryAfterSeconds ?? seconds, seconds)
-            if plan.choiceQueues {
-                // Its queue is full too, or the request may not queue, and no better candidate exists.
-                progress.attemptPlan.failed(index)
-                progress.rejectedBy.append(candidate.node)
-                progress.lastFailure = RoutingFailure(
-                    .overloaded, status: 503, "every site that serves \(routes.id) is at capacity",
-                    retryAfterSeconds: progress.retryAfterSeconds)
-                return request.mayWait ? .tryAnother : .end(progress.lastFailure)
-            }
-            progress.attemptPlan.refused(index)
-            // Batch requests are rejected while slots are reserved for others, so that does not contradict the load report.
-            if request.priority == .interactive { candidate.load.refused(now: now) }
-            progress.receipt.bounces += 1
-            counters.bounces.increment()
-            return .tryAnother
-        case .failed(let failure): return next(after: failure, at: index, candidate, plan, request, &progress)
+        let index = plan.hedge?.finish(&progress, &attempt, now: request.loop.now) ?? plan.index
+        if case .clientGone = attempt, case .local(let model) = routes.targets[index] {
+            progress.taskKeepsRunning = model.outlivesClients
         }
-    }
-
-    /// Decides what follows a failure before any response reached the client.
-    @inline(never)
-    private func next(
-        after failure: RoutingFailure, at index: Int, _ candidate: Candidate, _ plan: Plan,
-        _ request: InferenceRequest,
-        _ progress: inout Progress
-    ) -> Next {
-        let now = request.loop.now
-        if now >= request.deadline {
-            if wasSilent(candidate, request, startedAt: plan.startedAt, queues: plan.queues, now: now) {
-                recordCandidateFailure(candidate, failure.message, now: now, startedAt: plan.startedAt)
-            }
-            return .end(.deadline)
-        }
-        // The request has reached the queue timeout, and another queue would not be shorter.
-        if plan.queues, failure.kind == .overloaded, failure.upstreamResponse == nil { return .end(failure) }
-        progress.attemptPlan.failed(index, isUnreached: failure.isUnreached)
-        if failure.isUnreached { progress.unreached |= 1 << UInt64(index) }
-        if failure.isStale {
-            progress.lastFailure = progress.lastFailure ?? failure
-            progress.rejectedBy.append(candidate.node)
-            candidate.load.refused(now: now)
-            return .tryAnother
-        }
-        progress.failed(failure)
-        if failure.kind == .contextTooShort, failure.upstreamResponse != nil {
-            // The candidate is healthy. Retry once at one with a longer context.
-            progress.retriedWithLongerContext = true
-            progress.rejectedBy.append(candidate.node)
-            request.needs.requireLongerContext(than: candidate)
-            return .tryAnother
-        }
-        // The request would fail the same way everywhere.
-        if failure.kind == .unsupported, failure.upstreamResponse != nil { return .end(failure) }
-        // A server with a full queue is healthy. This request goes elsewhere, and the next may find room.
-        if failure.kind == .overloaded {
-            progress.rejectedBy.append(candidate.node)
-            counters.failovers.increment()
-            return .tryAnother
-        }
-        // A site that rejects one user still serves others, and a block by our own operator is not its fault.
-        if failure.kind.isPolicy || failure.kind == .userBlocked || failure.kind == .unsupported || failure.kind.isQuota
-            || request.inFlight.isBlocked
-        {
-            progress.rejectedBy.append(candidate.node)
-            return .tryAnother
-        }
-        recordCandidateFailure(candidate, failure.isUnreached ? nil : failure.message, now: now, startedAt: plan.startedAt)
-        counters.failovers.increment()
-        // An unreachable candidate did no work, so the retry does not use the retry budget.
-        return failure.isUnreached || retries.take(now: now) ? .tryAnother : .end(failure)
+        let placement = Placement(
+            candidate: routes.candidates[index], index: index, wasLastChoice: plan.choiceQueues, startedAt: plan.startedAt)
+        return conclude(attempt, at: placement, request, &progress)
     }
 
     /// Checks for a block on the whole request. Call this after registering the request, so that later blocks find it.

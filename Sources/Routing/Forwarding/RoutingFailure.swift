@@ -50,6 +50,10 @@ public struct RoutingFailure: Error, Sendable {
         var isUnreached = false
         /// Whether the candidate reported that the model is not running, so that our view of it is stale.
         var isStale = false
+        /// Whether a server rejected the request for a reason that another site's server may not have.
+        var isSpecificToSite = false
+        /// Whether the request was changed after its server rejected it, and is to be sent there again.
+        var isAdapted = false
         /// The site where the requested model is starting, if any.
         var site: String?
         public var status: Int
@@ -83,6 +87,13 @@ public struct RoutingFailure: Error, Sendable {
 }
 
 extension RoutingFailure {
+    /// Never reaches a client: the caller of the server sends the request again.
+    static let adapted: RoutingFailure = {
+        var failure = RoutingFailure(.unsupported, status: 400, "the request was adapted to its server")
+        failure.isAdapted = true
+        return failure
+    }()
+
     /// The failure when policy excludes every candidate.
     ///
     /// - Parameters:
@@ -114,98 +125,6 @@ extension Router {
     }
 }
 
-/// The cause of an inference server's 429 or 5xx. Servers use these statuses for more than their own failures.
-enum ServerFailure: Equatable {
-    /// The prompt exceeds this variant's context length.
-    case promptTooLong
-    /// The request is malformed or needs something that the model cannot do. It would fail at every site.
-    case badRequest
-    /// The server is healthy, but its queue is full or it is not ready yet. Another site may have room.
-    case busy
-    case broken
-
-    /// Phrases in llama.cpp's 500 responses to images or audio for a text-only model, and to tools or messages that it cannot parse.
-    private static let faults: [StaticString] = ["input is not supported", "Failed to parse "]
-
-    init(status: Int, _ body: UnsafeRawBufferPointer) {
-        switch status {
-        // With a full queue, vLLM and SGLang return 503 and TGI returns 429.
-        case 429, 503: self = .busy
-        case 501: self = .badRequest
-        case 500 where ContextLengthError.matches(status: status, body): self = .promptTooLong
-        case 500 where Self.faults.contains(where: body.contains(text:)): self = .badRequest
-        default: self = .broken
-        }
-    }
-}
-
-extension RoutingFailure {
-    /// The failure for a 429 or 5xx from an inference server, or from a node that relays one.
-    ///
-    /// - Parameters:
-    ///   - retryAfterSeconds: the server's retry delay, if it is busy.
-    ///   - isEndpointFault: whether the site is known to be at fault, whatever the response says.
-    init(
-        status: Int, contentType: String, body: [UInt8], retryAfterSeconds: Int?, site: String, isEndpointFault: Bool = false
-    ) {
-        let fault = isEndpointFault ? .broken : body.withUnsafeBytes { ServerFailure(status: status, $0) }
-        switch fault {
-        case .promptTooLong:
-            self = body.withUnsafeBytes { ContextLengthError.failure(status: status, $0, site: site) }
-        case .badRequest:
-            let upstreamError = FirstError(
-                status: status, body: body, otherwise: "the server at site \(site) cannot do this")
-            self.init(.unsupported, status: 400, upstreamError.message)
-            let text = Dialect.openAI.error(
-                status: 400, type: "invalid_request_error", code: Kind.unsupported.rawValue, parameter: nil,
-                message: upstreamError.message)
-            self.upstreamResponse = (400, "application/json", Array(text.utf8))
-        case .busy, .broken:
-            // Show operators the message only if it comes from a node. A server's message could quote the prompt.
-            let general = "the server at site \(site) answered \(status)"
-            let upstreamError = FirstError(status: status, body: body, otherwise: general)
-            let isFromNode =
-                upstreamError.code == Kind.overloaded.rawValue || upstreamError.code == Kind.noneRunning.rawValue
-            self.init(
-                fault == .busy ? .overloaded : .unreachable, status: status,
-                isFromNode ? String(upstreamError.message.prefix(300)) : general, retryAfterSeconds: retryAfterSeconds)
-            self.upstreamResponse = (status, contentType, body)
-        }
-    }
-}
-
-/// Recognizes a server's error that a prompt is too long for its variant. Only the server counts tokens, and a node only estimates them.
-enum ContextLengthError {
-    private static let words: [StaticString] = [
-        // OpenAI and FIRST's vLLM; vLLM and SGLang.
-        "context_length_exceeded", "maximum context length",
-        // vLLM, for prompts with images, for responses, and where a text is scored.
-        "maximum model length", "the max_model_len", "than max_model_len",
-        // SGLang.
-        "model's context length", "the maximum allowed length", "embedding input budget", "the KV memory budget",
-        // llama.cpp, and its servers of embeddings, whose batch has to hold a whole text.
-        "exceed_context_size", "available context size", "too large to process",
-        // TGI.
-        "`inputs` tokens + `max_new_tokens` must be <=", "`inputs` must have less than",
-    ]
-
-    /// Whether a response is such an error.
-    static func matches(status: Int, _ body: UnsafeRawBufferPointer) -> Bool {
-        guard status == 400 || status == 413 || status == 422 || status == 500 else { return false }
-        return words.contains(where: body.contains(text:))
-    }
-
-    /// A failure that another candidate may recover from. It carries the response, which is returned if none can.
-    static func failure(status: Int, _ body: UnsafeRawBufferPointer, site: String) -> RoutingFailure {
-        // llama.cpp returns 500 here, although it is not a server fault.
-        let status = status < 500 ? status : 400
-        var failure = RoutingFailure(
-            .contextTooShort, status: status, "the prompt is too long for the variant at site \(site)")
-        failure.upstreamResponse = (status, "application/json", Array(body))
-        return failure
-    }
-}
-
 extension ModelRoutes {
     /// Whether another candidate may have a longer context. If this one's is unknown, any other may.
     func mayHaveLongerContext(than candidate: Candidate) -> Bool {
@@ -217,21 +136,32 @@ extension ModelRoutes {
     private static let likelyExcess = 2
     private static let maxExcess = 8
 
-    /// The minimum context length that a candidate needs for a request. It includes the output limit if any candidate has that much room.
-    /// Otherwise the server decides whether to truncate or reject. If the prompt seems too long everywhere but might still fit, it goes to the
-    /// servers with the longest context, which count its tokens.
+    /// The minimum context length that a candidate needs for a request. It includes the output limit if a candidate that can serve now has that
+    /// much room. Otherwise the server decides whether to truncate or reject. If the prompt seems too long everywhere but might still fit, it
+    /// goes to the servers with the longest context, which count its tokens.
     ///
     /// - Parameters:
     ///   - prompt: prompt tokens, estimated from its size.
-    ///   - answer: the output token limit, or 0 if there is none.
+    ///   - output: the output token limit, or 0 if there is none.
     ///   - needs: the request's needs, without a context length.
     public func contextNeeded(prompt: Int, output: Int, for needs: RequestNeeds, _ choice: Choice) -> Int {
         let likely = max(prompt / Self.likelyExcess, 1)
-        if candidates.contains(where: { likely + output <= $0.maxContextTokens }) { return likely + output }
-        if candidates.contains(where: { likely <= $0.maxContextTokens }) { return likely }
-        let capable = candidates.filter { choice.exclusion(of: $0, for: needs) == nil }
-        guard let maximum = capable.map(\.maxContextTokens).max(), prompt / Self.maxExcess <= maximum else { return likely }
-        return maximum
+        if candidates.allSatisfy({ likely + output <= $0.maxContextTokens }) { return likely + output }
+        let serving = candidates.filter { choice.exclusion(of: $0, for: needs) == nil }
+        let longest = (serving.isEmpty ? candidates : serving).map(\.maxContextTokens).max() ?? .max
+        if likely + output <= longest { return likely + output }
+        // A model that has to be started first may have room for what the running ones would reject.
+        let isStartable = candidates.contains { $0.isComing && likely <= $0.maxContextTokens }
+        return likely <= longest || isStartable || serving.isEmpty || prompt / Self.maxExcess > longest ? likely : longest
+    }
+
+    /// Whether any candidate may have a capability. While some run, one that is down counts only with what it is known to have.
+    public func offers(_ capability: Capabilities) -> Bool {
+        let isRunning = candidates.contains { $0.state == .running }
+        return candidates.contains {
+            $0.usableCapabilities.contains(capability)
+                && (!isRunning || $0.state == .running || $0.isComing || $0.capabilities?.contains(capability) == true)
+        }
     }
 }
 

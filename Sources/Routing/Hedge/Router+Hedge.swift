@@ -11,9 +11,9 @@ extension Router {
         _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ attemptPlan: AttemptPlan
     ) -> Hedge? {
         guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1,
-            (1...rule.promptTokens).contains(request.needs.promptTokens), request.upstreamForm.generatedBody == nil,
+            (1...rule.promptTokens).contains(request.needs.promptTokens), request.form.generatedBody == nil,
             request.body.count < RequestWriter.expectAbove / 2,
-            request.upstreamForm.splices.isEmpty, routes.candidates[step.index].variant.state == .running
+            routes.candidates[step.index].variant.state == .running
         else { return nil }
         let time: FirstByteTime
         switch routes.targets[step.index] {
@@ -52,18 +52,17 @@ extension Router {
             do throws(TransportError) {
                 if let status = try connection.firstByteNow() {
                     if let second {
-                        if let end = refusal(status, connection, hedge.routes.candidates[hedge.step.index]) {
+                        if let end = failure(status, connection, hedge.routes.candidates[hedge.step.index]) {
                             abandonFirstAttempt(connection, wait, end, to: second, request, hedge)
                             return .second(second)
                         }
-                        drop(second, .outrun, request, hedge)
+                        drop(second, nil, request, hedge)
                     }
                     return .first(status)
                 }
-                if loop.now >= limit,
-                    second != nil || limit == wait.finalDeadline || shouldGiveUp(.timedOut, wait, now: loop.now)
-                {
-                    throw TransportError.timedOut
+                if loop.now >= limit {
+                    guard second == nil else { throw TransportError.timedOut }
+                    limit = try extend(wait, of: request, after: .timedOut)
                 }
             } catch {
                 guard let second, !request.isAbandoned else {
@@ -71,22 +70,21 @@ extension Router {
                     throw error
                 }
                 if error.code == .timedOut { counters.firstBytesLate.increment() }
-                abandonFirstAttempt(connection, wait, .failed(error.message), to: second, request, hedge)
+                abandonFirstAttempt(connection, wait, Self.lost(error), to: second, request, hedge)
                 return .second(second)
             }
-            if loop.now >= limit { limit = wait.finalDeadline }
             if let flight = second {
                 do throws(TransportError) {
                     if let status = try flight.connection.firstByteNow() {
-                        guard let end = refusal(status, flight.connection, flight.candidate) else {
-                            abandonFirstAttempt(connection, wait, .outrun, to: flight, request, hedge)
+                        guard let end = failure(status, flight.connection, flight.candidate) else {
+                            abandonFirstAttempt(connection, wait, nil, to: flight, request, hedge)
                             return .second(flight)
                         }
                         drop(flight, end, request, hedge)
                         second = nil
                     }
                 } catch {
-                    drop(flight, .failed(error.message), request, hedge)
+                    drop(flight, Self.lost(error), request, hedge)
                     second = nil
                 }
             } else if !hedge.isSecondDecided, loop.now >= due {
@@ -112,9 +110,10 @@ extension Router {
             return nil
         }
         hedge.recordSecondAttempt()
-        // Restore the first attempt's trace afterwards.
-        let trace = request.trace
-        defer { request.trace = trace }
+        // The first attempt goes on afterwards.
+        let (trace, firstAttempt) = (request.trace, request.attempt)
+        defer { (request.trace, request.attempt) = (trace, firstAttempt) }
+        request.beginAttempt(at: candidate)
         request.trace?.beginAttempt(hedge.receipt)
         candidate.load.recordStart(now: now)
         request.cancellation.attempts.1 = first.stream
@@ -126,13 +125,13 @@ extension Router {
             opened = connection
             var call = UpstreamCall(to: upstream, .peer(candidate, queues: false))
             let remainder = try write(request, to: connection, &call)
-            var wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
-            wait.extendToFinalDeadline()
+            let wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
             try await RequestWriter.send(remainder, of: request, to: connection, call.destination)
             return Hedge.Flight(connection: connection, candidate: candidate, index: index, wait: wait)
         } catch {
             opened?.stream.close()
-            endSecondAttempt(candidate, request.isAbandoned ? .clientGone : .failed(error.message), hedge, now: now)
+            let placement = Placement(candidate: candidate, index: index, startedAt: now)
+            endSecondAttempt(at: placement, request.isAbandoned ? .clientGone : Self.lost(error), request, hedge)
             request.cancellation.attempts = (first.stream, nil)
             return nil
         }
@@ -147,13 +146,14 @@ extension Router {
         with flight: Hedge.Flight, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.setTarget(to: flight.candidate.node)
+        request.beginAttempt(at: flight.candidate)
         // A block that was set while this was the second attempt has not been applied to it yet.
         if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: Self.nowSeconds) }
         var call = UpstreamCall(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
         defer { flight.candidate.load.ended(reported: call.isLoadReported) }
         let site = flight.candidate.node.siteName
         do throws(TransportError) {
-            let status = try await readHead(flight.connection, stopAtContinue: false, flight.wait)
+            let status = try await readHead(flight.connection, stopAtContinue: false, flight.wait, of: request)
             let attempt = await handleResponse(
                 status, flight.connection, request, &call, flight.wait, fields: fields)
             if case .answered = attempt { hedges.won.increment() }
@@ -169,53 +169,60 @@ extension Router {
     }
 
     /// Ends the first attempt in favor of the second.
+    ///
+    /// - Parameter end: nil if it was only slower.
     private func abandonFirstAttempt(
-        _ connection: HTTPClientConnection, _ wait: FirstByteWait, _ end: ReceiptTrail.End, to flight: Hedge.Flight,
+        _ connection: HTTPClientConnection, _ wait: FirstByteWait, _ end: Attempt?, to flight: Hedge.Flight,
         _ request: InferenceRequest, _ hedge: Hedge
     ) {
         let now = request.loop.now
-        let first = hedge.routes.candidates[hedge.step.index]
         // Record the elapsed time as a lower bound.
         wait.recordTimeout(now: now)
-        if case .failed(let reason) = end {
-            counters.failovers.increment()
-            if !request.inFlight.isBlocked { recordCandidateFailure(first, reason, now: now, startedAt: wait.startedAt) }
+        if let end {
+            let index = hedge.step.index
+            judge(
+                end, at: Placement(candidate: hedge.routes.candidates[index], index: index, startedAt: wait.startedAt),
+                request)
+            if case .failed = end { counters.failovers.increment() }
         }
-        hedge.secondTookOver(flight.index, end, now: now)
+        hedge.secondTookOver(flight.index, end.map(ReceiptTrail.End.init) ?? .outrun, now: now)
         connection.stream.close()
         request.cancellation.attempts = (flight.connection.stream, nil)
     }
 
     /// Ends the second attempt; the first continues.
-    private func drop(
-        _ flight: Hedge.Flight, _ end: ReceiptTrail.End, _ request: InferenceRequest, _ hedge: Hedge
-    ) {
+    ///
+    /// - Parameter end: nil if it was only slower.
+    private func drop(_ flight: Hedge.Flight, _ end: Attempt?, _ request: InferenceRequest, _ hedge: Hedge) {
         // Keep only the first attempt's stream.
         request.cancellation.attempts = (request.cancellation.attempts.1, nil)
         flight.connection.stream.close()
-        endSecondAttempt(flight.candidate, end, hedge, now: request.loop.now, startedAt: flight.wait.startedAt)
+        let placement = Placement(candidate: flight.candidate, index: flight.index, startedAt: flight.wait.startedAt)
+        endSecondAttempt(at: placement, end, request, hedge)
     }
 
-    private func endSecondAttempt(
-        _ candidate: Candidate, _ end: ReceiptTrail.End, _ hedge: Hedge, now: UInt64, startedAt: UInt64? = nil
-    ) {
-        candidate.load.ended(reported: false)
-        switch end {
-        case .failed(let reason): recordCandidateFailure(candidate, reason, now: now, startedAt: startedAt)
-        case .refused: candidate.load.refused(now: now)
-        default: break
-        }
-        hedge.secondEnded(end, now: now)
+    private func endSecondAttempt(at placement: Placement, _ end: Attempt?, _ request: InferenceRequest, _ hedge: Hedge) {
+        placement.candidate.load.ended(reported: false)
+        if let end { judge(end, at: placement, request) }
+        hedge.secondEnded(end.map(ReceiptTrail.End.init) ?? .outrun, now: request.loop.now)
     }
 
-    /// Why a response counts as a failed attempt; nil if it is usable. Client errors are usable responses from any candidate.
-    private func refusal(
-        _ status: Int, _ connection: HTTPClientConnection, _ candidate: Candidate
-    ) -> ReceiptTrail.End? {
+    private static func lost(_ error: TransportError) -> Attempt {
+        .failed(RoutingFailure(.unreachable, status: 502, error.message))
+    }
+
+    /// How an attempt has failed, from what has arrived of its response; nil if the response is usable. Client errors are usable responses from
+    /// any candidate.
+    private func failure(_ status: Int, _ connection: HTTPClientConnection, _ candidate: Candidate) -> Attempt? {
         if connection.head.first(named: "meshnode-refused", in: connection.headBytes) != nil {
             _ = applyLoadReport(connection, candidate.load, now: connection.stream.now)
-            return status == 503 ? .refused : .failed("refused with \(status)")
+            return status == 503
+                ? .refused(retryAfterSeconds: connection.retryAfterSeconds())
+                : .failed(RoutingFailure(.forbidden, status: status, "refused with \(status)"))
         }
-        return status >= 500 || status == 429 ? .failed("answered \(status)") : nil
+        guard status >= 500 || status == 429 else { return nil }
+        var error = connection.error
+        error.body = connection.takeCompleteBody(limit: RelayLimits.maxBufferedBodyBytes).map(Array.init) ?? []
+        return .failed(RoutingFailure(error, error.cause, site: candidate.node.siteName))
     }
 }

@@ -109,7 +109,7 @@ extension MeshPort {
             await refuse(exchange, model, withoutSlot: refused)
             return false
         }
-        let slot = Slot(of: request.hasSlot ? model.gate : nil)
+        let slot = Slot(of: request.needsSlot ? model.gate : nil)
         guard await read(exchange, model, into: request) else { return false }
         let attempt = await router.run(request, model, slot, queues: queues) {
             $0.field("Meshnode-Load", Self.loadReport(model).text)
@@ -169,13 +169,15 @@ extension MeshPort {
             throw HTTPSyntaxError(status: 400, reason: "the model in the body does not match Meshnode-Model")
         }
         request.body = range
-        request.upstreamForm.modelRange = named
+        request.form.modelRange = named
+        request.attempt.form.modelRange = named
+        request.outputLimit = scan.outputLimit
         request.promptRange = scan.prompt
         request.parameterRanges = scan.parameters
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
-        request.isContinuation = request.isContinuation && ResumePlan.isContinuation(bytes)
+        request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
     }
 
     // MARK: Refusals

@@ -154,7 +154,7 @@ struct PeerFields: Equatable {
         request.needs.answerTokens = answerTokens
         request.priority = priority
         request.project = user?.project
-        request.isContinuation = continues
+        request.attempt.isContinuation = continues
         return request
     }
 
@@ -166,7 +166,7 @@ struct PeerFields: Equatable {
         if let left = secondsLeft(request.deadline, now: connection.stream.now) {
             connection.field("Meshnode-Deadline", left)
         }
-        if request.isContinuation { connection.field("Meshnode-Continues", "1") }
+        if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
     }
 
     static func tokens(_ prompt: Int, _ answer: Int) -> ShortText {

@@ -15,7 +15,7 @@ final class PartialResponse {
     let plan: ResumePlan
     /// Events ready to be sent to the client.
     private(set) var output: [UInt8] = []
-    /// Text events delivered to the client, which approximates the number of tokens.
+    /// Tokens delivered to the client: the server's count if its events have one, otherwise one for each event with text.
     private(set) var tokens = 0
     /// Whether `data: [DONE]` has been added to the output.
     private(set) var isFinished = false
@@ -26,18 +26,24 @@ final class PartialResponse {
 
     private var observer = StreamObserver()
     private var text: [UInt8] = []
-    /// The number of trailing events in `text` that were only whitespace.
+    /// The tokens of the trailing events in `text` that were only whitespace.
     private var blankTokens = 0
     /// Whether the response has content that a text prefix cannot express.
     private var isUnresumable = false
     private var hasFinishReason = false
     private var hasUsage = false
+    /// Whether the current site has counts in its events with text.
+    private var hasRunningUsage = false
     private var identity: (id: [UInt8], created: [UInt8], model: [UInt8])?
 
     /// The comment that announces the continuing site to the client; nil once it is sent.
     private var announcement: String?
     /// Tokens of the prefix that the continuing site was given.
     private var prefixTokens = 0
+    /// The first site's count of the prompt, if it has reported one.
+    private var promptTokens: Int?
+    /// The output tokens that the current site has reported so far.
+    private var reportedTokens = 0
     /// Whether the continuing site is asked only for the end of the response.
     private var sendsEndOnly = false
     /// Trailing whitespace that the continuing site was not given and may generate again.
@@ -76,6 +82,7 @@ final class PartialResponse {
         announcement = ": continued at site \(printable)\n\n"
         overlap = WhitespaceOverlap(WhitespaceOverlap.trailingSpace(text).space)
         prefixTokens = tokens - blankTokens
+        (reportedTokens, hasRunningUsage) = (0, false)
         sendsEndOnly = isOnlyEndMissing
     }
 
@@ -102,7 +109,7 @@ final class PartialResponse {
     /// Consumes complete events from a site and appends those for the client to `output`.
     ///
     /// - Returns: The fault that ends the stream; nil if there is none.
-    func take(_ events: UnsafeRawBufferPointer) -> ReportedStreamFault? {
+    func take(_ events: UnsafeRawBufferPointer) -> StreamFault? {
         var events = EventData(events)
         while let event = events.next() {
             if isFinished { return nil }
@@ -112,7 +119,7 @@ final class PartialResponse {
             }
             if data.elementsEqual("[DONE]".utf8) {
                 if !hasFinishReason, isContinuing {
-                    return ReportedStreamFault(
+                    return StreamFault(
                         code: "upstream_truncated", message: "the stream sent [DONE] without a finish reason")
                 }
                 announce()
@@ -126,7 +133,12 @@ final class PartialResponse {
                 output.append(contentsOf: event.bytes)
                 continue
             }
-            if let error = chunk.error { return ReportedStreamFault(data, error: error) }
+            if chunk.error != nil, let fault = StreamFault(event) { return fault }
+            if let reason = chunk.finishReason.map({ JSONScanner.text(data, in: $0.dropFirst().dropLast()) }),
+                ResponseTap.isAbort(finishReason: reason)
+            {
+                return .aborted
+            }
             if let fault = isContinuing ? takeContinuation(chunk, data) : takeFirst(chunk, data, event.bytes) {
                 return fault
             }
@@ -136,47 +148,81 @@ final class PartialResponse {
 
     private var isContinuing: Bool { announcement != nil || continuations > 0 }
 
-    private func markUnresumable(_ message: String) -> ReportedStreamFault {
+    private func markUnresumable(_ message: String) -> StreamFault {
         isUnresumable = true
-        return ReportedStreamFault(code: "continuation_unfit", message: message)
+        return StreamFault(code: "continuation_unfit", message: message)
     }
 
     private func takeFirst(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer, _ bytes: UnsafeRawBufferPointer)
-        -> ReportedStreamFault?
+        -> StreamFault?
     {
         if identity == nil {
             func value(_ range: Range<Int>?) -> [UInt8] { range.map { Array(data[$0]) } ?? [] }
             identity = (value(chunk.id), value(chunk.created), value(chunk.model))
         }
-        record(chunk, content: chunk.content.map { UnsafeRawBufferPointer(rebasing: data[$0]) })
-        if plan.wantsUsage || !UsageEvent.isUsageChunk(chunk) { output.append(contentsOf: bytes) }
+        promptTokens = Self.number(data, chunk.usage.promptTokens) ?? promptTokens
+        let content = chunk.content.map { UnsafeRawBufferPointer(rebasing: data[$0]) }
+        record(chunk, content: content, tokens: newTokens(in: chunk, data))
+        guard plan.wantsUsage || !UsageEvent.isUsageChunk(chunk) else { return nil }
+        if let unwanted = unwantedUsage(in: chunk) {
+            output += Array("data: ".utf8) + [unwanted].applied(in: data) + Array("\n\n".utf8)
+        } else {
+            output.append(contentsOf: bytes)
+        }
         return nil
     }
 
+    /// The tokens of an event with text. Servers may send several in one.
+    private func newTokens(in chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> Int {
+        guard chunk.content != nil, let total = Self.number(data, chunk.usage.completionTokens), total > reportedTokens
+        else {
+            return 1
+        }
+        defer { reportedTokens = total }
+        return total - reportedTokens
+    }
+
+    /// The edit that removes the running count which this node has asked for, and the client has not.
+    private func unwantedUsage(in chunk: ChatChunk) -> BodySplice? {
+        guard !plan.wantsRunningUsage, chunk.choices > 0, let range = chunk.usage.range else { return nil }
+        // Some servers have the usage of the whole response in its last event with a choice.
+        if chunk.finishReason != nil, plan.wantsUsage, !hasRunningUsage { return nil }
+        hasRunningUsage = true
+        return BodySplice(range, Array("null".utf8))
+    }
+
+    private static func number(_ data: UnsafeRawBufferPointer, _ range: Range<Int>?) -> Int? {
+        range.flatMap { Int(String(decoding: data[$0], as: UTF8.self)) }.map { min(max($0, 0), 1 << 40) }
+    }
+
     /// Records what the client receives.
-    private func record(_ chunk: ChatChunk, content: UnsafeRawBufferPointer?) {
+    private func record(_ chunk: ChatChunk, content: UnsafeRawBufferPointer?, tokens added: Int) {
         if !chunk.isPlain { isUnresumable = true }
         if chunk.finishReason != nil { hasFinishReason = true }
         if chunk.usage.isPresent, chunk.choices == 0 { hasUsage = true }
         guard let content, !content.isEmpty else { return }
-        tokens += 1
+        tokens += added
         guard !isUnresumable, text.count + content.count <= Self.maxTextBytes else {
             isUnresumable = true
             text = []
             return
         }
         text.append(contentsOf: content)
-        blankTokens = WhitespaceOverlap.isSpace(content) ? blankTokens + 1 : 0
+        blankTokens = WhitespaceOverlap.isSpace(content) ? blankTokens + added : 0
     }
 
-    private func takeContinuation(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> ReportedStreamFault? {
+    private func takeContinuation(_ chunk: ChatChunk, _ data: UnsafeRawBufferPointer) -> StreamFault? {
         guard chunk.isPlain else { return markUnresumable("the server continued with something other than text") }
         if !plan.wantsUsage, UsageEvent.isUsageChunk(chunk) { return nil }
+        let (added, unwanted) = (newTokens(in: chunk, data), unwantedUsage(in: chunk))
         var content = chunk.content.map { Array(data[$0]) } ?? []
         let isFinalChunk = chunk.finishReason != nil && !hasFinishReason
         if isOnlyEndMissing { content = [] } else { content = overlap.join(content) }
         // Drop events with nothing new for the client: a repeated role, whitespace or end.
-        guard !content.isEmpty || isFinalChunk || chunk.usage.isPresent || (chunk.choices == 0 && chunk.delta == nil) else {
+        guard
+            !content.isEmpty || isFinalChunk || chunk.usage.isPresent && unwanted == nil
+                || (chunk.choices == 0 && chunk.delta == nil)
+        else {
             return nil
         }
         announce()
@@ -200,8 +246,8 @@ final class PartialResponse {
                 splices.append(BodySplice(reason, Array(#""length""#.utf8)))
             }
         }
-        splices += usage(chunk.usage, data)
-        content.withUnsafeBytes { record(chunk, content: $0) }
+        splices += unwanted.map { [$0] } ?? usage(chunk.usage, data)
+        content.withUnsafeBytes { record(chunk, content: $0, tokens: added) }
         output += Array("data: ".utf8)
         output += splices.sorted { $0.range.lowerBound < $1.range.lowerBound }.applied(in: data)
         output += Array("\n\n".utf8)
@@ -210,12 +256,9 @@ final class PartialResponse {
 
     /// Adjusts usage to cover the whole response: the prefix given to this site counts as output, not as prompt.
     private func usage(_ usage: ChatChunk.Usage, _ data: UnsafeRawBufferPointer) -> [BodySplice] {
-        func number(_ range: Range<Int>?) -> Int? {
-            range.flatMap { Int(String(decoding: data[$0], as: UTF8.self)) }.map { Swift.min(Swift.max($0, 0), 1 << 40) }
-        }
-        let prompt = number(usage.promptTokens).map { max($0 - prefixTokens, 0) }
+        let prompt = Self.number(data, usage.promptTokens).map { promptTokens ?? max($0 - prefixTokens, 0) }
         // If only the end was missing, the one token that had to be requested is not delivered.
-        let completion = number(usage.completionTokens).map { sendsEndOnly ? tokens : prefixTokens + $0 }
+        let completion = Self.number(data, usage.completionTokens).map { sendsEndOnly ? tokens : prefixTokens + $0 }
         var splices: [BodySplice] = []
         func put(_ range: Range<Int>?, _ value: Int?) {
             if let range, let value { splices.append(BodySplice(range, Array("\(value)".utf8))) }
@@ -295,46 +338,5 @@ struct WhitespaceOverlap {
         var count = 0
         while count < end, text[end - 1 - count] == 0x5C { count += 1 }
         return count
-    }
-}
-
-/// Why a stream failed from some event on, as the stream reports it.
-struct ReportedStreamFault: Error, Equatable {
-    var code: String
-    var message: String
-
-    init(code: String, message: String) {
-        self.code = code
-        self.message = message
-    }
-
-    /// Parses an error event: a node's `mesh_stream_interrupted`, or a server's own error.
-    ///
-    /// - Parameter error: The range of the event's `error` value.
-    init(_ data: UnsafeRawBufferPointer, error: Range<Int>) {
-        var fields = ErrorFields(bytes: data)
-        // A server's error may be just a string.
-        try? JSONScanner.object(data, in: error, visitor: &fields)
-        let isFromNode = fields.type == "mesh_stream_interrupted"
-        code = isFromNode ? fields.code ?? "upstream_lost" : "upstream_error"
-        message = fields.message ?? "the server reported an error"
-    }
-}
-
-private struct ErrorFields: JSONFieldVisitor {
-    let bytes: UnsafeRawBufferPointer
-    var message: String?
-    var type: String?
-    var code: String?
-
-    mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        guard kind == .string, key.count <= 64 else { return }
-        let text = JSONScanner.text(bytes, in: (value.lowerBound + 1)..<(value.upperBound - 1))
-        switch JSONScanner.text(bytes, in: key) {
-        case "message": message = String(text.prefix(2000))
-        case "type": type = text
-        case "code": code = String(text.prefix(100))
-        default: break
-        }
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Transport
 
@@ -15,6 +16,10 @@ struct ResumePlan {
     let limit: Int?
     /// Whether the response ends with a usage event.
     let wantsUsage: Bool
+    /// Whether the client asks for the usage so far in every event.
+    let wantsRunningUsage: Bool
+    /// The edit that makes vLLM and SGLang report that. Their events may hold several tokens, so counting events would miscount what is left.
+    let countingSplice: BodySplice
 
     /// Fields that prevent continuation: they ask for more than plain text, or mean something different for the rest of a response than for all
     /// of it. Each is allowed if it is null, false or empty.
@@ -39,6 +44,13 @@ struct ResumePlan {
         noLimit = fields.noLimit
         limit = fields.limits.map(\.tokens).max()
         wantsUsage = fields.wantsUsage
+        wantsRunningUsage = fields.wantsUsage && fields.wantsRunningUsage
+        let given = fields.options.flatMap { try? WireJSON.parse(Array(body[$0])) }
+        let options = (given?.pairs == nil ? nil : given) ?? .members([:])
+        let counting = options.with("include_usage", .bool(true)).with("continuous_usage_stats", .bool(true)).json
+        countingSplice =
+            fields.options.map { BodySplice($0, counting) }
+            ?? BodySplice(start..<start, Array(#""stream_options":"#.utf8) + counting + [UInt8(ascii: ",")])
     }
 
     /// Whether a body ends with an assistant message to continue.
@@ -86,7 +98,10 @@ private struct Fields: JSONFieldVisitor {
     var limits: [(range: Range<Int>, tokens: Int)] = []
     /// The range of a token limit that is null.
     var noLimit: Range<Int>?
+    /// The value of `stream_options`, which may be null.
+    var options: Range<Int>?
     var wantsUsage = false
+    var wantsRunningUsage = false
     /// The longest name has 26 letters, each at most six bytes as an escape.
     static let longestKey = 26 * 6
     static let emptyValues: Set<String> = ["false", "[]", "{}"]
@@ -97,6 +112,7 @@ private struct Fields: JSONFieldVisitor {
         let name = JSONScanner.text(bytes, in: key)
         // The added field would be a duplicate.
         if ResumePlan.addedFields.contains(name) { isResumable = false }
+        if name == "stream_options" { options = value }
         if kind == .null {
             if name == "max_tokens" || name == "max_completion_tokens" { noLimit = value }
             return
@@ -118,7 +134,7 @@ private struct Fields: JSONFieldVisitor {
         case "stream_options":
             var options = Options(bytes: bytes)
             if kind == .object { try JSONScanner.object(bytes, in: value, visitor: &options) }
-            wantsUsage = options.wantsUsage
+            (wantsUsage, wantsRunningUsage) = (options.wantsUsage, options.wantsRunningUsage)
         default:
             if ResumePlan.unresumableFields.contains(name), !Self.emptyValues.contains(text(value)) { isResumable = false }
         }
@@ -154,10 +170,16 @@ private struct Role: JSONFieldVisitor {
 private struct Options: JSONFieldVisitor {
     let bytes: UnsafeRawBufferPointer
     var wantsUsage = false
+    var wantsRunningUsage = false
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        guard kind == .bool, key.count <= 128, JSONScanner.text(bytes, in: key) == "include_usage" else { return }
-        wantsUsage = bytes[value.lowerBound] == UInt8(ascii: "t")
+        guard kind == .bool, key.count <= 256 else { return }
+        let isSet = bytes[value.lowerBound] == UInt8(ascii: "t")
+        switch JSONScanner.text(bytes, in: key) {
+        case "include_usage": wantsUsage = isSet
+        case "continuous_usage_stats": wantsRunningUsage = isSet
+        default: break
+        }
     }
 }
 

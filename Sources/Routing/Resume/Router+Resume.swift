@@ -8,112 +8,71 @@ extension Router {
     /// The tracker for a resumable request's response; nil if it could not be continued elsewhere.
     func partialResponse(of request: InferenceRequest) -> PartialResponse? {
         guard request.resumes, request.isStream, request.route == .chat else { return nil }
-        return PartialResponse(of: request.bodyBytes)
+        return PartialResponse(of: request.receivedBytes)
     }
 
     /// Continues at other candidates a response that broke at one. The client is informed where it continues, or that it has ended.
+    ///
+    /// - Parameter continues: false if the break would recur at any site.
     @inline(never)
     func resumeStream(
-        _ request: InferenceRequest, _ routes: ModelRoutes,
-        from origin: Candidate, _ broken: StreamBreak, _ progress: inout Progress
+        _ request: InferenceRequest, _ routes: ModelRoutes, from origin: Candidate, _ broken: StreamBreak, continues: Bool,
+        _ progress: inout Progress
     ) async -> RoutingFailure? {
         guard let partial = request.partialResponse else {
             preconditionFailure("only a resumable response is interrupted silently")
         }
-        var broken = broken
+        var (broken, continues) = (broken, continues)
         var failedNodes = [origin.node]
-        if partial.isOnlyDoneMissing { return await sendDone(request, &progress) }
-        while partial.canResume,
-            let next = await continueElsewhere(request, partial, routes, origin, &failedNodes, &progress)
-        {
-            switch next {
-            case .ended(let failure): return failure
-            case .broken(let nextBreak):
-                broken = nextBreak
-                if partial.isOnlyDoneMissing { return await sendDone(request, &progress) }
+        while !partial.isOnlyDoneMissing {
+            guard continues, partial.canResume else { return await reportInterruption(broken, partial, request, &progress) }
+            switch await continueElsewhere(request, partial, routes, origin, &failedNodes, &progress) {
+            case .broken(let nextBreak, let mayGoOn): (broken, continues) = (nextBreak, mayGoOn)
+            case .end(nil): return nil
+            case .end(let failure?) where failure.kind == .clientGone: return failure
+            case .end, .tryAnother: continues = false
             }
         }
-        return await reportInterruption(broken, partial, request, &progress)
+        return await sendDone(request, &progress)
     }
 
-    private enum Next {
-        /// The request is over; nil means that the client has its response.
-        case ended(RoutingFailure?)
-        /// The response was continued, and broke again.
-        case broken(StreamBreak)
-    }
-
-    /// Continues at the best capable candidate; nil if there is none, or all fail.
+    /// Continues at the best capable candidate. Returns `tryAnother` if there is none left.
     private func continueElsewhere(
         _ request: InferenceRequest, _ partial: PartialResponse, _ routes: ModelRoutes, _ origin: Candidate,
         _ failedNodes: inout [NodeID], _ progress: inout Progress
-    ) async -> Next? {
+    ) async -> Next {
         let loop = request.loop
         let random = random(request.worker)
         // Use the current view, because the request's routes may be stale.
         let eligible = (view.routes[routes.id] ?? routes).continuationRoutes(with: origin.variant, besides: failedNodes)
-        var attempts = AttemptPlan()
         // A continuation repeats work, so it is charged to the retry budget.
-        guard !eligible.candidates.isEmpty, retries.take(now: loop.now) else { return nil }
+        guard !eligible.candidates.isEmpty, retries.take(now: loop.now) else { return .tryAnother }
+        progress.attemptPlan = AttemptPlan()
         progress.receipt.startPlan(among: eligible.candidates)
         while loop.now < request.deadline, checkBlocks(request) == nil {
-            if request.isAbandoned { return .ended(.clientGone) }
+            if request.isAbandoned { return .end(.clientGone) }
             var needs = request.needs
             needs.answerTokens = max(needs.answerTokens - partial.tokens, 1)
-            let step = progress.slot.trail.next(&attempts, choice, for: needs, now: loop.now, random: &random.generator)
-            guard let step else { return nil }
+            let step = progress.slot.trail.next(
+                &progress.attemptPlan, choice, for: needs, now: loop.now, random: &random.generator)
+            guard let step else { break }
             request.trace?.beginAttempt(progress.receipt)
             let candidate = eligible.candidates[step.index]
             prepareContinuation(of: partial, at: candidate, request)
-            request.hasAlternative = hasAlternative(request, than: step.index, eligible.candidates, attempts, now: loop.now)
+            request.attempt.hasAlternative = hasAlternative(
+                request, than: step.index, eligible.candidates, progress.attemptPlan, now: loop.now)
             progress.receipt.tries += 1
             progress.receipt.site = candidate.node.siteName
             progress.receipt.reason = .continued
-            let startedAt = loop.now
+            let placement = Placement(
+                candidate: candidate, index: step.index, wasLastChoice: step.queues, startedAt: loop.now)
             let attempt = await sendContinuation(request, step, among: eligible)
-            progress.receipt.ended(attempt, now: loop.now)
             if partial.hasOutputFromCurrentSite { counters.continued.increment() }
-            switch attempt {
-            case .answered:
-                progress.receipt.outcome = "answered"
-                affinities.served(request.needs.affinity, by: candidate.tag)
-                counters.answered.increment()
-                if candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
-                return .ended(nil)
-            case .broken(let broken):
-                failedNodes.append(candidate.node)
-                if !request.inFlight.isBlocked {
-                    recordCandidateFailure(candidate, broken.message, now: loop.now, startedAt: startedAt)
-                }
-                return .broken(broken)
-            case .interrupted(let reason):
-                // The client has already been notified.
-                progress.receipt.outcome = "interrupted: \(reason)"
-                counters.interrupted.increment()
-                return .ended(nil)
-            case .clientGone: return .ended(.clientGone)
-            case .refused:
-                if step.queues {
-                    attempts.failed(step.index)
-                } else {
-                    attempts.refused(step.index)
-                    candidate.load.refused(now: loop.now)
-                    progress.receipt.bounces += 1
-                    counters.bounces.increment()
-                }
-            case .failed(let failure):
-                failedNodes.append(candidate.node)
-                attempts.failed(step.index)
-                if failure.kind.isPolicy || failure.kind == .userBlocked || failure.isStale || request.inFlight.isBlocked {
-                    continue
-                }
-                recordCandidateFailure(
-                    candidate, failure.isUnreached ? nil : failure.message, now: loop.now, startedAt: startedAt)
-                counters.failovers.increment()
-                if !failure.isUnreached, !retries.take(now: loop.now) { return nil }
-            }
+            if case .refused = attempt {} else { failedNodes.append(candidate.node) }
+            let next = conclude(attempt, at: placement, request, &progress)
+            guard case .tryAnother = next else { return next }
         }
-        return nil
+        return .tryAnother
     }
 
     /// Edits the request so that a candidate continues from what the client has received.
@@ -121,8 +80,9 @@ extension Router {
         guard let style = candidate.variant.prefixStyle else {
             preconditionFailure("a candidate that cannot resume the response")
         }
-        request.upstreamForm.splices = partial.splices(style)
-        request.isContinuation = partial.hasText
+        request.beginAttempt(at: candidate)
+        request.attempt.form.splices = partial.splices(style)
+        request.attempt.isContinuation = partial.hasText
         partial.switchSite(at: candidate.node.siteName)
     }
 
@@ -156,8 +116,7 @@ extension Router {
         do throws(TransportError) {
             try await request.sink.writeInterruption(broken, tokens: partial.tokensDelivered, .openAI)
         } catch { return .clientGone }
-        progress.receipt.outcome = "interrupted: \(broken.message)"
-        counters.interrupted.increment()
+        recordInterruption(broken, &progress)
         return nil
     }
 }
@@ -176,76 +135,45 @@ extension ModelRoutes {
 
 /// Streams that another site may continue: a break is not reported to the client here.
 extension Relay {
-    /// Relays the events of the first site.
+    /// Relays the events of the first site, or of one that continues the response.
+    ///
+    /// The head is sent with the first event, so an earlier failure can be retried elsewhere without the client noticing.
     @inline(never)
     func relayEvents(of partial: PartialResponse, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
-        request.inFlight.scratch.removeAll()
-        let validator = StreamValidator(server?.rules ?? .openAI)
-        if let validator, let early = await holdFirstEvent(validator, decorate) { return early }
-        return await pump(partial, validator)
-    }
-
-    /// Relays the events of a site that continues a response.
-    @inline(never)
-    func relayRest(of partial: PartialResponse, isStream: Bool) async -> Attempt {
-        request.inFlight.scratch.removeAll()
-        guard isStream else {
-            return .failed(
-                RoutingFailure(.unreachable, status: 502, "site \(site) did not continue the response: \(source.status)"))
-        }
-        return await pump(partial, nil)
-    }
-
-    /// The head is sent with the first event, so an earlier failure can be retried elsewhere without the client noticing.
-    private func pump(_ partial: PartialResponse, _ validator: StreamValidator?) async -> Attempt {
+        if let early = await holdBeginning(decorate) { return early }
+        let validator = partial.isHeadSent ? nil : StreamValidator(server?.rules ?? .openAI)
         var boundaries = EventBoundaryScanner()
-        var hasBufferedBytes = !request.inFlight.scratch.isEmpty
-        var isFirst = !hasBufferedBytes
         while true {
-            if !hasBufferedBytes {
-                let part: UnsafeRawBufferPointer?
-                do throws(TransportError) {
-                    part = isFirst ? try await firstPart() : try await source.nextBodyPart(deadline: nextDeadline)
-                } catch {
-                    if request.isAbandoned { return .clientGone }
-                    if isFirst, error.code == .timedOut, loop.now < deadline, let wait {
-                        let failure = router.firstByteTimeoutFailure(wait, site: site, now: loop.now)
-                        return streamBroke(partial, failure.message, code: code(of: error), failure)
-                    }
-                    if partial.isFinished { return await finish(partial) }
-                    if let failure = interruptionFailure(error) {
-                        return streamBroke(partial, failure.message, code: failure.kind.rawValue, failure)
-                    }
-                    return streamBroke(partial, error.message, code: code(of: error))
-                }
-                guard let part else {
-                    if partial.isFinished { return await finish(partial) }
-                    return streamBroke(partial, "the stream ended without its last event", code: "upstream_incomplete")
-                }
-                request.inFlight.scratch.append(part)
-            }
-            isFirst = false
-            hasBufferedBytes = false
             let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
-            var fault: ReportedStreamFault?
             if completeBytes > 0 {
                 var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<completeBytes])
                 if let validBytes = validator?.validate(events) {
                     events = UnsafeRawBufferPointer(rebasing: events[..<validBytes])
                 }
-                fault =
-                    partial.take(events) ?? validator?.fault.map { ReportedStreamFault(code: $0.code, message: $0.message) }
+                let fault = partial.take(events) ?? validator?.fault
                 request.inFlight.scratch.consume(completeBytes)
                 boundaries.consumed(completeBytes)
+                if partial.hasText { source.didReceiveText() }
                 if partial.isFinished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await send(partial) } catch { return .clientGone }
+                if let fault { return streamBroke(partial, StreamBreak(fault, site: site)) }
             }
-            if let fault { return streamBroke(partial, fault.message, code: fault.code) }
             if request.inFlight.scratch.count > RelayLimits.maxEventBytes {
-                return streamBroke(
-                    partial, "an event is larger than \(RelayLimits.maxEventBytes) bytes", code: "upstream_event_too_large")
+                return streamBroke(partial, breakAtLargeEvent())
+            }
+            do throws(TransportError) {
+                guard let part = try await source.nextBodyPart(deadline: nextDeadline) else { break }
+                request.inFlight.scratch.append(part)
+            } catch {
+                if request.isAbandoned { return .clientGone }
+                if partial.isFinished { break }
+                return streamBroke(partial, streamBreak(after: error), interruptionFailure(error))
             }
         }
+        if partial.isFinished { return await finish(partial) }
+        return streamBroke(
+            partial, StreamBreak(code: "upstream_incomplete", message: "the stream ended without its last event", site: site)
+        )
     }
 
     private func finish(_ partial: PartialResponse) async -> Attempt {
@@ -263,13 +191,12 @@ extension Relay {
         partial.sent()
     }
 
-    private func streamBroke(
-        _ partial: PartialResponse, _ message: String, code: String, _ failure: RoutingFailure? = nil
-    ) -> Attempt {
+    private func streamBroke(_ partial: PartialResponse, _ broken: StreamBreak, _ failure: RoutingFailure? = nil) -> Attempt
+    {
         request.inFlight.scratch.removeAll()
-        if partial.hasOutputFromCurrentSite { return .broken(StreamBreak(code: code, message: message, site: site)) }
-        if !partial.isHeadSent { retract() }
+        if partial.hasOutputFromCurrentSite { return .broken(broken) }
+        retract()
         return .failed(
-            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(message)"))
+            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(broken.summary)"))
     }
 }

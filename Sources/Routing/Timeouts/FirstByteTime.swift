@@ -67,13 +67,30 @@ struct FirstByteWait {
     var nonStreamed: FirstByteTime?
     let promptTokens: Int
     let answerTokens: Int
-    /// In monotonic nanoseconds: when the request was sent, the deadline while there is another candidate, and the final deadline.
+    /// Whether another candidate is available.
+    let hasAlternative: Bool
+    /// When the request was sent. This and the deadlines are in monotonic nanoseconds.
     let startedAt: UInt64
-    private(set) var deadline: UInt64
+    /// When to decide whether to wait on.
+    var deadline: UInt64
+    /// How long to wait for a server that is alive if another candidate could be tried.
+    let patientDeadline: UInt64
+    /// How long to wait for a server that is not known to be alive.
     let finalDeadline: UInt64
 
-    /// Extends the wait to the final deadline, because there is no other candidate.
-    mutating func extendToFinalDeadline() { deadline = finalDeadline }
+    /// Interval between two looks at whether a slow server is still alive, in nanoseconds.
+    static let checkInterval: UInt64 = 5_000_000_000
+
+    /// When to decide again; nil to give up now.
+    ///
+    /// - Parameter mayRetry: whether the retry budget allows another attempt.
+    func extended(isAlive: Bool, mayRetry: Bool, clientDeadline: UInt64, now: UInt64) -> UInt64? {
+        let mayFailOver = hasAlternative && mayRetry
+        let limit =
+            isAlive
+            ? mayFailOver ? min(patientDeadline, clientDeadline) : clientDeadline : mayFailOver ? now : finalDeadline
+        return now < limit ? min(now &+ Self.checkInterval, limit) : nil
+    }
 
     /// Records the arrival of a non-streamed response.
     func recordNonStreamedResponse(now: UInt64) {
@@ -102,9 +119,9 @@ struct FirstByteWait {
 /// more for a long prompt.
 ///
 /// A non-streamed response's first byte comes with its last token. So its timeout depends on the possible response length, and giving up too
-/// early duplicates the whole response's work.
+/// early duplicates the whole response's work. A server that is alive gets as long as the allowed tokens could take.
 ///
-/// The rule applies only to requests that have another candidate. Other requests, and those waiting for a model that is not running yet, use the
+/// The rule applies only to requests that have another candidate. Others wait for as long as the server is alive, and otherwise for the
 /// configured timeout.
 struct FirstByteRule: Sendable, Equatable {
     /// Minimum timeout, in nanoseconds.
@@ -119,6 +136,9 @@ struct FirstByteRule: Sendable, Equatable {
 
     /// The rule for non-streamed responses, based on their possible token count.
     static let nonStreamed = FirstByteRule(floor: 30_000_000_000, unmeasuredSecondsPerToken: 0.1, minSecondsPerToken: 0.03)
+
+    /// The slowest generation that a live server is given time for, in nanoseconds a token.
+    static let slowestToken: UInt64 = 250_000_000
 
     /// - Parameters:
     ///   - promptTokens: The prompt length; for a non-streamed response, the response length.
@@ -181,16 +201,26 @@ extension Router {
         let finalDeadline = min(now &+ timeouts.firstByte, request.deadline)
         let tokens = request.needs.promptTokens
         var deadline = finalDeadline
-        if request.hasAlternative {
+        var patientDeadline = request.deadline
+        if request.attempt.hasAlternative {
             deadline = min(
                 now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
+            patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
         }
         // A queued request says little about the server, and one from another node has no prompt estimate.
         let isStreamSample = request.isStream && !queues && tokens > 0
         let isNonStreamedSample = !request.isStream && !queues && tokens > 0
         return FirstByteWait(
             time: isStreamSample ? time : nil, nonStreamed: isNonStreamedSample ? time : nil, promptTokens: tokens,
-            answerTokens: request.needs.answerTokens, startedAt: now, deadline: deadline, finalDeadline: finalDeadline)
+            answerTokens: request.needs.answerTokens, hasAlternative: request.attempt.hasAlternative, startedAt: now,
+            deadline: deadline, patientDeadline: patientDeadline, finalDeadline: finalDeadline)
+    }
+
+    /// How long a live server may work before its first byte, beyond the usual timeout, in nanoseconds.
+    private func generationTime(of request: InferenceRequest) -> UInt64 {
+        guard !request.isStream else { return 0 }
+        guard request.route.generatesText, let tokens = request.outputLimit else { return .max }
+        return UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken
     }
 
     /// The first-byte timeout of a request at a candidate, in nanoseconds.
@@ -200,7 +230,8 @@ extension Router {
                 time.measured, promptTokens: request.needs.promptTokens, queueTime: queueTime,
                 configured: timeouts.firstByte)
             : FirstByteRule.nonStreamed.firstByteTimeout(
-                time.measuredNonStreamed, promptTokens: max(request.maxOutputTokens, request.needs.answerTokens),
+                time.measuredNonStreamed,
+                promptTokens: max(min(request.outputLimit ?? .max, 4096), request.needs.answerTokens),
                 queueTime: queueTime, configured: timeouts.firstByte)
     }
 
@@ -209,8 +240,9 @@ extension Router {
     func wasSilent(_ candidate: Candidate, _ request: InferenceRequest, startedAt: UInt64, queues: Bool, now: UInt64)
         -> Bool
     {
-        now &- min(startedAt, now)
-            > firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? timeouts.queue : 0)
+        let silence = now &- min(startedAt, now)
+        let timeout = firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? timeouts.queue : 0)
+        return silence > timeout && (silence - timeout > generationTime(of: request) || !isAlive(request))
     }
 
     /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
@@ -230,10 +262,26 @@ extension Router {
         }
     }
 
-    /// Whether a timed-out wait ends now. If no retry is left, it continues until the configured timeout.
-    func shouldGiveUp(_ error: TransportError, _ wait: FirstByteWait, now: UInt64) -> Bool {
-        guard error.code == .timedOut, wait.deadline < wait.finalDeadline, now < wait.finalDeadline else { return true }
-        return retries.hasRetry(now: now)
+    /// The next deadline of a wait that has timed out.
+    ///
+    /// - Throws: `error` if the wait ends.
+    @inline(never)
+    func extend(_ wait: FirstByteWait, of request: InferenceRequest, after error: TransportError) throws(TransportError)
+        -> UInt64
+    {
+        let now = request.loop.now
+        guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true,
+            let deadline = wait.extended(
+                isAlive: isAlive(request), mayRetry: retries.hasRetry(now: now), clientDeadline: request.deadline, now: now)
+        else { throw error }
+        return deadline
+    }
+
+    /// Whether the server of the current attempt answers its health checks, as far as this node knows.
+    private func isAlive(_ request: InferenceRequest) -> Bool {
+        if let model = request.attempt.model { return model.lastState == .running }
+        let target = request.inFlight.target
+        return view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
     }
 
     /// Records a first-byte timeout and returns its failure.

@@ -20,6 +20,8 @@ public struct ChatChunk: Sendable {
 
     /// Ranges of the token counts.
     public struct Usage: Sendable {
+        /// The whole object.
+        public fileprivate(set) var range: Range<Int>?
         public fileprivate(set) var promptTokens: Range<Int>?
         public fileprivate(set) var completionTokens: Range<Int>?
         public fileprivate(set) var totalTokens: Range<Int>?
@@ -57,6 +59,7 @@ private struct ChunkFields: JSONFieldVisitor {
                 var usage = UsageFields(bytes: bytes)
                 try JSONScanner.object(bytes, in: value, visitor: &usage)
                 chunk.usage = usage.usage
+                chunk.usage.range = value
             }
         case 7:
             if isText(bytes, key, "created") { chunk.created = value }

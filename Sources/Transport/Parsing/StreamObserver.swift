@@ -8,9 +8,8 @@ public struct StreamObserver: Sendable {
     /// Whether the stream signaled its end: `data: [DONE]`, or the final event of the responses, messages, transcription or image routes.
     public private(set) var finished = false
 
-    /// Whether there was an event named `error`, and whether one's data was an object that starts with `error`.
-    public private(set) var hadErrorEvent = false
-    public private(set) var hadErrorObject = false
+    /// Number of lines that may report an error: the names of such events, and data that begins like an error object.
+    public private(set) var errors = 0
 
     /// Number of Responses API events, which carry sequence numbers.
     public private(set) var responseEvents = 0
@@ -69,7 +68,7 @@ public struct StreamObserver: Sendable {
             countsDeltasOnly = true
             responseEvents &+= 1
         }
-        if Self.equals(name, count, "error") { hadErrorEvent = true }
+        if Self.equals(name, count, "error") || Self.equals(name, count, "response.failed") { errors &+= 1 }
         if Self.equals(name, count, "message_stop") || Self.equals(name, count, "response.completed")
             || Self.equals(name, count, "response.incomplete") || Self.equals(name, count, "response.failed")
             || Self.endsMedia(name, count)
@@ -81,9 +80,10 @@ public struct StreamObserver: Sendable {
     @inline(__always)
     private mutating func data(_ pointer: UnsafePointer<UInt8>, _ count: Int) {
         if Self.equals(pointer, count, "[DONE]") { finished = true }
-        if Self.begins(pointer, count, "{\"error\":") { hadErrorObject = true }
+        if Self.begins(pointer, count, "{\"error\"") { errors &+= 1 }
         // Transcription events have no `event:` line; the type is in the data.
         if Self.begins(pointer, count, "{\"type\":") { inspectType(pointer + 8, count &- 8) }
+        if Self.begins(pointer, count, "{\"object\":") { inspectType(pointer + 10, count &- 10) }
         guard !counted, carriesText(pointer, count) else {
             otherData &+= 1
             return
@@ -97,7 +97,9 @@ public struct StreamObserver: Sendable {
         guard count > skip, pointer[skip &- 1] == 0x22 else { return }
         let name = pointer + skip
         guard let quote = memchr(name, 0x22, count &- skip) else { return }
-        if Self.endsMedia(name, UnsafeRawPointer(quote) - UnsafeRawPointer(name)) { finished = true }
+        let length = UnsafeRawPointer(quote) - UnsafeRawPointer(name)
+        if Self.endsMedia(name, length) { finished = true }
+        if Self.equals(name, length, "error") { errors &+= 1 }
     }
 
     /// Whether this is the final event of a transcription, image or speech stream, which need not be followed by `[DONE]`.

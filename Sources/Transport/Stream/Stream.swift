@@ -164,7 +164,7 @@ public final class Stream: Source {
     }
 
     /// Whether `fail` was called, leaving the stream unusable.
-    var hasFailed: Bool { failure != nil }
+    public var hasFailed: Bool { failure != nil }
 
     func checkOpen() throws(TransportError) {
         if let failure { throw failure }

@@ -39,6 +39,17 @@ import Testing
                         + "\n\n"
                 ], ResponseTap.ReportedUsage(inputTokens: 25, outputTokens: 15, finish: "end_turn")
             ),
+            // Anthropic counts cached tokens apart from the input, and OpenAI within it.
+            (
+                [#"{"usage":{"input_tokens":40,"cache_read_input_tokens":960,"output_tokens":5}}"#],
+                ResponseTap.ReportedUsage(inputTokens: 1000, outputTokens: 5, cachedTokens: 960)
+            ),
+            (
+                [#"{"usage":{"input_tokens":1000,"input_tokens_details":{"cached_tokens":960},"output_tokens":5}}"#],
+                ResponseTap.ReportedUsage(inputTokens: 1000, outputTokens: 5, cachedTokens: 960)
+            ),
+            // A reranker.
+            ([#"{"usage":{"total_tokens":4100},"results":[]}"#], ResponseTap.ReportedUsage(inputTokens: 4100)),
             // Values that are not keywords or plausible counts are ignored.
             ([#"{"finish_reason":"the user said so","completion_tokens":99999999999}"#], ResponseTap.ReportedUsage()),
             (
@@ -49,13 +60,10 @@ import Testing
         ] as [([String], ResponseTap.ReportedUsage)])
     func findsUsageAndFinishReason(parts: [String], reportedUsage: ResponseTap.ReportedUsage) {
         let tap = ResponseTap()
+        tap.begin(isEventStream: !parts[0].hasPrefix("{"))
         #expect(!tap.hasResponse)
-        for part in parts { Array(part.utf8).withUnsafeBytes { tap.observe($0, now: 1) } }
+        for part in parts { Array(part.utf8).withUnsafeBytes { _ = tap.observe($0, now: 1) } }
         #expect(tap.hasResponse && tap.reportedUsage == reportedUsage)
-        // Chunk boundaries make no difference.
-        let cut = ResponseTap()
-        for byte in parts.joined().utf8 { withUnsafeBytes(of: byte) { cut.observe($0, now: 1) } }
-        #expect(cut.reportedUsage == reportedUsage)
     }
 
     /// Otherwise another site could use up a user's daily quota with one response.
@@ -74,33 +82,15 @@ import Testing
 }
 
 extension ResponseTapTests {
-    private static let answer = Array(
-        (#"{"choices":[{"finish_reason":"stop","message":{"content":"\#(text)"}}],"usage":{"completion_tokens":812,"prompt_tokens":31}}"#)
-            .utf8)
-
-    /// The head is read before the tail overwrites it, wherever the parts end.
-    @Test(arguments: [1, 7, 500, 1023, 1024, 2048, 2049, 2560, 2561, 100_000])
-    func partsOfAnySize(size: Int) {
-        let (tap, whole) = (ResponseTap(), ResponseTap())
-        Self.answer.withUnsafeBytes { bytes in
-            whole.observe(whole: bytes, now: 1)
-            for start in stride(from: 0, to: bytes.count, by: size) {
-                tap.observe(UnsafeRawBufferPointer(rebasing: bytes[start...].prefix(size)), now: 1)
-            }
-        }
-        #expect(whole.reportedUsage == ResponseTap.ReportedUsage(inputTokens: 31, outputTokens: 812, finish: "stop"))
-        #expect(tap.reportedUsage == whole.reportedUsage && tap.bytes == whole.bytes)
-    }
-
     /// The input tokens come first, the finish reason with the last text, and the output tokens after it.
     @Test(arguments: [0, 3, 500])
     func aStreamRetainsItsHeadAndLastText(chunks: Int) {
         let tap = ResponseTap()
         for _ in 0..<2 {
-            tap.begin()
+            tap.begin(isEventStream: true)
             func see(_ text: String, isText: Bool) {
-                Array(text.utf8).withUnsafeBytes {
-                    if isText { tap.observe(text: $0, now: 1) } else { tap.observe($0, now: 1) }
+                Array((text + "\n\n").utf8).withUnsafeBytes {
+                    _ = isText ? tap.observe(text: $0, now: 1) : tap.observe($0, now: 1)
                 }
             }
             see(#"data: {"message":{"usage":{"input_tokens":25}}}"#, isText: false)

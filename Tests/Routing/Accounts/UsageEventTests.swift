@@ -56,3 +56,20 @@ import Transport
     ])
     func addsIncludeUsageOnlyIfMissing(body: String, expected: String?) throws { #expect(try spliced(body) == expected) }
 }
+
+/// vLLM puts its fingerprint on the last event, which is the usage event only because the node has asked for one.
+@Test(arguments: [1, 2, 4])
+func theFingerprintOfADroppedUsageEventGoesToTheEventBefore(eventsAtOnce: Int) {
+    let events = [
+        #"{"choices":[{"delta":{"content":"a"},"finish_reason":null,"token_ids":null}]}"#,
+        #"{"choices":[{"delta":{"content":"b"},"finish_reason":"stop"}]}"#,
+        #"{"choices":[],"usage":{"prompt_tokens":1},"system_fingerprint":"v1"}"#, "[DONE]",
+    ].map { "data: \($0)\n\n" }
+    var filter = UsageEventFilter(keepsFingerprint: true)
+    let output = stride(from: 0, to: events.count, by: eventsAtOnce).flatMap { start in
+        let part = Array(events[start...].prefix(eventsAtOnce).joined().utf8)
+        return part.withUnsafeBytes { filter.filter($0, haveText: false) } ?? part
+    }
+    let finish = events[1].replacing("]}", with: #"],"system_fingerprint":"v1"}"#)
+    #expect(String(decoding: output, as: UTF8.self) == events[0] + finish + events[3])
+}

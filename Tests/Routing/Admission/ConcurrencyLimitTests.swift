@@ -2,100 +2,76 @@ import Testing
 
 @testable import Routing
 
-/// A backend that slows down sharply above its capacity.
-private struct Backend {
-    var capacity: Int
-    var seconds = 0.1
-    var random: SplitMix64
+private let second: UInt64 = 1_000_000_000
 
-    mutating func firstToken(running: Int) -> Double {
-        let unit = Double(random.next() >> 11) * 0x1p-53
-        let crowd = running > capacity ? Double(running - capacity) * 0.2 : 0
-        return seconds * (1 + 0.5 * Double(running) / Double(capacity)) * (0.7 + 0.6 * unit) + crowd
+/// The limit after each poll of a server that runs `capacity` requests, with `demand` requests at the node.
+private func poll(_ limit: inout ConcurrencyLimit, capacity: Int, demand: Int, times: Int) -> [Int?] {
+    (0..<times).map { _ in
+        let sent = min(demand, limit.limit ?? demand)
+        limit.observe(
+            .init(
+                running: min(sent, capacity), waiting: max(sent - capacity, 0), wasReached: sent < demand,
+                queued: demand - sent))
+        return limit.limit
     }
-}
-
-/// Returns the limit after each simulated second. As many requests run as the limit and `demand` allow.
-private func run(
-    _ limit: inout ConcurrencyLimit, _ backend: inout Backend, seconds: Int, from start: Int = 1, demand: Int = .max
-) -> [Int] {
-    var limits: [Int] = []
-    for second in start..<(start + seconds) {
-        for step in 0..<20 as Range<UInt64> {
-            let running = min(limit.limit, demand)
-            let startedAt = UInt64(second) * 1_000_000_000 + step * 50_000_000
-            let took = UInt64(backend.firstToken(running: running) * 1e9)
-            limit.sample(startedAt: startedAt, now: startedAt + took, promptTokens: 0, running: running)
-        }
-        limits.append(limit.limit)
-    }
-    return limits
 }
 
 @Suite struct ConcurrencyLimitTests {
-    @Test(arguments: [6, 24, 60, 150], 1...4 as ClosedRange<UInt64>)
-    func convergesOnBackendCapacity(capacity: Int, seed: UInt64) {
+    @Test(arguments: [0, 1, 32, 200])
+    func aServerThatIsNotSaturatedHasNoLimit(demand: Int) {
         var limit = ConcurrencyLimit()
-        var backend = Backend(capacity: capacity, random: SplitMix64(seed: seed))
-        _ = run(&limit, &backend, seconds: 120)
-        let limits = run(&limit, &backend, seconds: 3600, from: 200).sorted()
-        // The limit is mostly near the capacity, and never far above it.
-        #expect(limits[limits.count / 2] >= capacity * 2 / 3)
-        #expect(limits[limits.count * 99 / 100] <= capacity * 3 / 2 + 4)
-        #expect(limits.allSatisfy { $0 >= 1 && $0 <= 256 })
+        #expect(poll(&limit, capacity: 200, demand: demand, times: 50).allSatisfy { $0 == nil })
     }
 
-    @Test func followsShrinkingCapacity() {
+    @Test(arguments: [(1, 3), (4, 6), (32, 36), (200, 225)])
+    func aSaturatedServerKeepsAShortQueue(capacity: Int, expected: Int) {
         var limit = ConcurrencyLimit()
-        var backend = Backend(capacity: 64, random: SplitMix64(seed: 5))
-        _ = run(&limit, &backend, seconds: 300)
-        backend.capacity = 8
-        let limits = run(&limit, &backend, seconds: 300, from: 400)
-        #expect(limits.suffix(100).allSatisfy { $0 <= 16 })
+        #expect(poll(&limit, capacity: capacity, demand: 256, times: 20) == [nil] + Array(repeating: expected, count: 19))
+        #expect(poll(&limit, capacity: capacity, demand: 1, times: 20).allSatisfy { $0 == expected })
     }
 
-    @Test func staysLowUnderLowDemand() {
+    @Test func aBurstWhosePromptsAreStillBeingReadIsNoSaturation() {
         var limit = ConcurrencyLimit()
-        var backend = Backend(capacity: 64, random: SplitMix64(seed: 6))
-        #expect(run(&limit, &backend, seconds: 3000, demand: 3).dropFirst(10).allSatisfy { $0 == 8 })
+        for running in [0, 0, 2, 9, 20, 32] { limit.observe(.init(running: running, waiting: 32 - running)) }
+        #expect(limit.limit == nil)
     }
 
-    @Test func longPromptsDoNotSignalOverload() {
+    @Test func allThatWaitAtTheNodeGoOnOnceTheServerHasRoom() {
         var limit = ConcurrencyLimit()
-        var random = SplitMix64(seed: 7)
-        for index in 1...4000 as ClosedRange<UInt64> {
-            // Short prompts first, then long ones that take proportionally longer.
-            let prompt = index < 2000 ? 100 : Int(random.next() % 32_000)
-            let took = UInt64((0.1 + 0.2 * Double(prompt) / 2048) * 1e9)
-            limit.sample(startedAt: index * 100_000_000, now: index * 100_000_000 + took, promptTokens: prompt, running: 3)
+        _ = poll(&limit, capacity: 8, demand: 100, times: 3)
+        #expect(poll(&limit, capacity: 256, demand: 100, times: 1) == [100])
+    }
+
+    @Test func requestsThatGoElsewhereRaiseTheLimitEverFaster() {
+        var limit = ConcurrencyLimit()
+        _ = poll(&limit, capacity: 8, demand: 100, times: 3)
+        let limits = (0..<4).map { _ in
+            limit.observe(.init(running: limit.limit ?? 0, waiting: 0, wasReached: true))
+            return limit.limit
         }
-        #expect(limit.limit == 8)
+        #expect(limits == [12, 16, 24, 40])
+    }
+}
+
+@Suite struct QueueEstimateTests {
+    /// A server whose first stream got its text after `idleSeconds`, and that has been sent five more at second 100.
+    private func estimate(idleSeconds: UInt64) -> QueueEstimate {
+        var estimate = QueueEstimate()
+        let wasAlone = estimate.begin(at: 0)
+        estimate.sawText(startedAt: 0, wasAlone: wasAlone, now: idleSeconds * second)
+        for index in 0..<5 as Range<UInt64> { _ = estimate.begin(at: 100 * second + index) }
+        return estimate
     }
 
-    @Test func neverExceedsTheReportedCapacity() {
-        var settings = ConcurrencyLimit.Settings()
-        settings.maximum = 0
-        #expect(ConcurrencyLimit(settings: settings).limit == 1)
-        var limit = ConcurrencyLimit()
-        limit.bound(by: 10)
-        var backend = Backend(capacity: 1000, random: SplitMix64(seed: 8))
-        let limits = run(&limit, &backend, seconds: 1000)
-        #expect(limits.max() == 10)
-        limit.bound(by: 0)
-        #expect(limit.limit == 1)
-        backend.capacity = 1
-        backend.seconds = 100
-        #expect(run(&limit, &backend, seconds: 100, from: 2000).allSatisfy { $0 == 1 })
+    @Test(arguments: [(1, 102, 0), (1, 104, 5), (0, 101, 0), (20, 150, 0)] as [(UInt64, UInt64, Int)])
+    func streamsThatWaitFarLongerThanAtAnIdleServerAreQueued(idleSeconds: UInt64, at: UInt64, waiting: Int) {
+        #expect(estimate(idleSeconds: idleSeconds).waiting(minimumWait: 2 * second, now: at * second) == waiting)
     }
 
-    @Test func toleratesBackwardClocksAndExtremePrompts() {
-        var limit = ConcurrencyLimit()
-        for prompt in [Int.min, -1, 0, Int.max] {
-            for now in [0, 5, UInt64.max] as [UInt64] {
-                limit.sample(startedAt: 10, now: now, promptTokens: prompt, running: 1)
-                limit.sample(startedAt: now, now: now, promptTokens: prompt, running: Int.max / 8)
-            }
-        }
-        #expect(limit.limit >= 1)
+    @Test func streamsThatWereOvertakenOrHaveEndedAreNot() {
+        var estimate = estimate(idleSeconds: 1)
+        estimate.sawText(startedAt: 100 * second + 2, wasAlone: false, now: 101 * second)
+        estimate.end(startedAt: 100 * second + 4, sawText: false)
+        #expect(estimate.waiting(minimumWait: 2 * second, now: 110 * second) == 1)
     }
 }

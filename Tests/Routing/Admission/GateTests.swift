@@ -231,18 +231,16 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         var settings = Gate.Settings()
         settings.feedback = .whereUnknown
         let gate = Gate(slots: nil, settings: settings)
+        #expect(gate.counts.slots == 256 && gate.load.sample().slots == 256)
+        let limit = ServerLimit()
+        for _ in 0..<2 { limit.observe((running: 2, waiting: 9), gates: [gate], interval: 1, now: 1) }
         #expect(gate.counts.slots == 4 && gate.load.sample().slots == 4)
-        for startedAt in 1...40 as ClosedRange<UInt64> {
-            _ = gate.tryEnter()
-            gate.sawFirstToken(
-                startedAt: startedAt * 100_000_000, promptTokens: 0, now: startedAt * 100_000_000 + 50_000_000)
-        }
-        let found = gate.counts.slots
-        #expect(found > 4 && found <= 256 && gate.load.sample().slots == found)
-        gate.resize(slots: 5)
-        #expect(gate.counts.slots == 5 && gate.load.sample().slots == 5)
-        gate.sawFirstToken(startedAt: 1, promptTokens: 0, now: 2)
-        #expect(gate.counts.slots == 5)
+        while gate.tryEnter() {}
+        limit.observe((running: 4, waiting: 0), gates: [gate], interval: 1, now: 1)
+        #expect(gate.counts.slots == 6)
+        gate.resize(slots: 9)
+        for _ in 0..<2 { limit.observe((running: 2, waiting: 9), gates: [gate], interval: 1, now: 1) }
+        #expect(gate.counts.slots == 9 && gate.load.sample().slots == 9)
     }
 
     @Test func admissionsAndRejectionsAreCounted() {

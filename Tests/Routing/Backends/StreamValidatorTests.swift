@@ -52,7 +52,7 @@ private let done = "data: [DONE]\n\n"
         let (valid, fault) = validate(word + word + done, piece: piece)
         #expect(valid == word + word)
         #expect(fault?.code == "upstream_truncated")
-        #expect(fault?.error == nil)
+        #expect(fault?.status == nil)
     }
 
     @Test(
@@ -68,7 +68,7 @@ private let done = "data: [DONE]\n\n"
         for piece in [1, Int.max] {
             let (valid, fault) = validate(word + "data: \(text)\n\n" + done, piece: piece)
             #expect(valid == word)
-            #expect(fault?.code == "upstream_error" && fault?.error?.status == status && fault?.error?.message == "m")
+            #expect(fault?.code == "upstream_error" && fault?.status == status && fault?.message == "m")
         }
     }
 

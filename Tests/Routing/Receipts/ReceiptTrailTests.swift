@@ -130,7 +130,7 @@ import Testing
         var trail = startedTrail(candidates(5))
         var attemptPlan = AttemptPlan()
         let first = try #require(step(&trail, &attemptPlan))
-        trail.ended(.interrupted("it died"), now: 3_000)
+        trail.ended(.interrupted(StreamBreak(code: "upstream_error", message: "it died", site: "s0")), now: 3_000)
         let others = Array(candidates(3).reversed())
         trail.begin(
             requestID: RequestID("req_1"), user: "alice", entry: NodeID(site: "here", node: "h1"),

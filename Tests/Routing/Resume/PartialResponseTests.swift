@@ -15,7 +15,7 @@ struct PartialResponseTests {
     }
 
     /// What goes to the client.
-    private func take(_ partial: PartialResponse, _ events: String) -> (String, ReportedStreamFault?) {
+    private func take(_ partial: PartialResponse, _ events: String) -> (String, StreamFault?) {
         let fault = Array(events.utf8).withUnsafeBytes { partial.take($0) }
         let output = String(decoding: partial.output, as: UTF8.self)
         partial.isHeadSent = partial.isHeadSent || !output.isEmpty
@@ -59,6 +59,33 @@ struct PartialResponseTests {
         #expect(partial.tokensDelivered == 3)
     }
 
+    @Test("events with several tokens are counted by the server's running count, which the client does not get")
+    func runningCount() throws {
+        func counted(_ text: String, _ prompt: Int, _ tokens: Int) -> String {
+            chunk(#"{"content":"\#(text)"}"#)
+                .replacing("]}", with: #"],"usage":{"prompt_tokens":\#(prompt),"completion_tokens":\#(tokens)}}"#)
+        }
+        let fields = #","max_tokens":48,"stream_options":{"include_usage":true}"#
+        let partial = try partial(fields)
+        let (first, _) = take(partial, counted("a b c d", 39, 4) + counted(" e f g h", 39, 8))
+        #expect(partial.tokens == 8 && !first.contains("completion_tokens"))
+        let body = Array(#"{"messages":[{"role":"user","content":"a"}]\#(fields)}"#.utf8)
+        let sent = body.withUnsafeBytes { partial.splices(.fields).with(partial.plan.countingSplice).applied(in: $0) }
+        #expect(
+            String(decoding: sent, as: UTF8.self)
+                .hasSuffix(#""max_tokens":40,"stream_options":{"include_usage":true,"continuous_usage_stats":true}}"#))
+        partial.switchSite(at: "beta")
+        let end = #"data: {"choices":[],"usage":{"prompt_tokens":48,"completion_tokens":40}}"# + "\n\n"
+        let (rest, _) = take(partial, counted(" i j", 48, 40) + end)
+        #expect(partial.tokens == 48 && rest.hasSuffix(#""usage":{"prompt_tokens":39,"completion_tokens":48}}"# + "\n\n"))
+    }
+
+    @Test("a response that its server aborts is a fault")
+    func aborted() throws {
+        let (output, fault) = take(try partial(), chunk("{}", finish: #""abort""#) + "data: [DONE]\n\n")
+        #expect(output.isEmpty && fault == .aborted)
+    }
+
     @Test("a node's interruption event is withheld, and earlier events pass")
     func reportedStreamFaultIsWithheld() throws {
         let partial = try partial()
@@ -68,7 +95,7 @@ struct PartialResponseTests {
                 + #"data: {"error":{"message":"why","type":"mesh_stream_interrupted","param":null,"code":"upstream_stalled","site":"b"}}"#
                 + "\n\n" + chunk(#"{"content":"more"}"#))
         #expect(output == chunk(#"{"content":"One"}"#))
-        #expect(fault == ReportedStreamFault(code: "upstream_stalled", message: "why"))
+        #expect(fault?.code == "upstream_stalled" && fault?.message == "why")
     }
 
     @Test(

@@ -92,3 +92,22 @@ struct FirstByteRuleTests {
         #expect(estimate.seconds == 1)
     }
 }
+
+/// The wait began at second 0. It may fail over from 30 on, and at 100 if the server is alive; `firstByteSeconds` is 300, the deadline 900.
+@Test(
+    arguments: [
+        // Alone: for as long as the client waits, or `firstByteSeconds` without a sign of life.
+        (false, true, true, 300, 305), (false, true, true, 898, 900), (false, true, true, 900, nil),
+        (false, false, true, 300, nil),
+        (true, true, true, 30, 35), (true, true, true, 100, nil), (true, false, true, 30, nil),
+        // No retry is left.
+        (true, true, false, 100, 105), (true, false, false, 30, 35), (true, false, false, 300, nil),
+    ] as [(Bool, Bool, Bool, UInt64, UInt64?)])
+func aLiveServerIsWaitedFor(hasAlternative: Bool, isAlive: Bool, mayRetry: Bool, at seconds: UInt64, until: UInt64?) {
+    let second: UInt64 = 1_000_000_000
+    let wait = FirstByteWait(
+        time: nil, promptTokens: 1, answerTokens: 1, hasAlternative: hasAlternative, startedAt: 0, deadline: 30 * second,
+        patientDeadline: 100 * second, finalDeadline: 300 * second)
+    let extended = wait.extended(isAlive: isAlive, mayRetry: mayRetry, clientDeadline: 900 * second, now: seconds * second)
+    #expect(extended == until.map { $0 * second })
+}

@@ -50,7 +50,7 @@ import Testing
         ] as [(String, Int?)])
     func lengthComesFromReportedUsage(body: String, tokens: Int?) {
         let tap = ResponseTap()
-        Array(body.utf8).withUnsafeBytes { tap.observe($0, now: 1) }
+        Array(body.utf8).withUnsafeBytes { _ = tap.observe($0, now: 1) }
         #expect(tap.reportedUsage.outputTokens == tokens)
     }
 

@@ -192,10 +192,11 @@ struct ResponseAssembler {
     }
 
     /// The response marked as failed, with its partial output.
-    mutating func fail(_ message: String, code: String = "server_error") -> WireValue {
+    /// - Parameter reason: the node's own code for it.
+    mutating func fail(_ message: String, code: String = "server_error", reason: String = "upstream_error") -> WireValue {
         begin()
         for index in items.indices where items[index].status == .inProgress { items[index].status = .incomplete }
-        let error = WireValue.members(["code": .string(code), "message": .string(message)])
+        let error = WireValue.members(["code": .string(code), "message": .string(message), "reason": .string(reason)])
         let response = frame.object(.failed, model: model, output: items.map(\.value), usage: usage, error: error)
         events.add("failed", ["response": response])
         return response

@@ -155,7 +155,8 @@ final class ResponsesRewriter: ResponseRewriter {
             } else if let chunk = try? WireJSON.parse(Array(data)) {
                 if let error = FirstError(event: chunk) {
                     hasEnded = true
-                    _ = streamAssembler.fail(error.message, code: BrokenStream.code(error.code))
+                    _ = streamAssembler.fail(
+                        error.message, code: BrokenStream.code(error.code), reason: StreamFault.code(status: error.status))
                 } else {
                     streamAssembler.take(chunk)
                 }

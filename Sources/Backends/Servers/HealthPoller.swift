@@ -1,0 +1,115 @@
+import Base
+import Gossip
+import Routing
+import Synchronization
+import Transport
+
+/// Polls one inference server at an interval, and immediately when its idle connection closes, which is the first sign that a local server has
+/// died.
+final class HealthPoller: Sendable {
+    /// A server is offline after this many polls in a row have timed out, with no response to any request meanwhile. A busy one can be late.
+    static let maxLatePolls = 3
+    /// Maximum interval between polls while requests wait for a server that no longer listens, in nanoseconds.
+    private static let stoppedInterval: UInt64 = 1_000_000_000
+
+    private let server: InferenceServer
+    private let models: [LocalModel]
+    private let interval: UInt64
+    private let timeout: UInt64
+    private let workers: [Worker]
+    private let changed: @Sendable () -> Void
+    private let isStopped = Atomic<Bool>(false)
+
+    /// - Parameters:
+    ///   - interval: Nanoseconds between polls.
+    ///   - timeout: Timeout of each request of a poll, in nanoseconds.
+    ///   - workers: All workers, which may have requests at the server.
+    ///   - changed: Called after the first poll and after each that changes the catalog.
+    init(
+        server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64, workers: [Worker],
+        changed: @escaping @Sendable () -> Void
+    ) {
+        self.server = server
+        self.models = models
+        self.interval = interval
+        self.timeout = timeout
+        self.workers = workers
+        self.changed = changed
+    }
+
+    /// Polls until `stop`.
+    func start(on worker: Worker) {
+        worker.spawn { context in await self.watch(context) }
+    }
+
+    /// Whether it polls exactly these models at this server.
+    func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
+        server === self.server && models.elementsEqual(self.models, by: ===)
+    }
+
+    /// Stops before the next poll; returns immediately.
+    func stop() { isStopped.store(true, ordering: .relaxed) }
+
+    private func pollServer(_ context: WorkerContext, _ profile: ServerProfile) async -> ServerPoll.Report {
+        if let credential = server.credential, credential.authorization == nil {
+            await credential.prepare()
+            if credential.authorization == nil {
+                return ServerPoll.Report(
+                    unlistedState: .failed, reason: "the key of its server cannot be read: see the node's log")
+            }
+        }
+        let wanted = Set(models.map(\.upstreamModel))
+        guard let gateway = server.gateway else {
+            return await ServerPoll(
+                pool: context.pool, loop: context.loop, server: server, profile: profile, wanted: wanted, timeout: timeout
+            ).run()
+        }
+        let poll = FirstPoll(
+            pool: context.pool, server: server, gateway: gateway, wanted: wanted, deadline: context.loop.now &+ timeout)
+        return await poll.run()
+    }
+
+    private func watch(_ context: WorkerContext) async {
+        let alarm = Alarm(loop: context.loop)
+        var profile = ServerProfile()
+        var isFirst = true
+        var latePolls = 0
+        var stoppedAt: UInt64?
+        while !isStopped.load(ordering: .relaxed) {
+            let report = await pollServer(context, profile)
+            let isLate = report.error?.code == .timedOut
+            let isAnswering = server.takeSignOfLife()
+            latePolls = isLate && !isAnswering ? latePolls + 1 : 0
+            if !isLate || isFirst || latePolls >= Self.maxLatePolls {
+                if !report.isUp {
+                    // Another server may take its place.
+                    server.forget()
+                    profile = ServerProfile()
+                }
+                if apply(report, now: context.loop.now) || isFirst { changed() }
+                isFirst = false
+            }
+            let hasRequests = models.contains { $0.gate.counts.running > 0 }
+            stoppedAt = report.hasStoppedListening && hasRequests ? stoppedAt ?? context.loop.now : nil
+            if let stoppedAt {
+                for worker in workers { worker.spawn { self.server.endSilentRequests(on: $0, stoppedAt: stoppedAt) } }
+            }
+            context.pool.onceIdleCloses(server.upstream) { alarm.ring() }
+            await alarm.sleep(nanoseconds: stoppedAt == nil ? interval : min(interval, Self.stoppedInterval))
+        }
+    }
+
+    /// - Returns: whether the catalog has changed.
+    private func apply(_ report: ServerPoll.Report, now: UInt64) -> Bool {
+        var hasChanged = false
+        for model in models {
+            if model.observe(report.observation(of: model.upstreamModel)) { hasChanged = true }
+            let load = report.load(of: model.upstreamModel)
+            model.observeLoad(running: load.running ?? 0, waiting: load.waiting ?? 0)
+            model.runMaintenance()
+        }
+        let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
+        server.limit.observe(counts, gates: models.map(\.gate), interval: interval, now: now)
+        return hasChanged
+    }
+}

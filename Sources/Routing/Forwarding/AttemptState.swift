@@ -1,0 +1,63 @@
+/// A request as it is sent upstream. It differs from the client's if it is translated for a server, or continues a response.
+struct UpstreamForm {
+    /// The upstream API route.
+    var route: InferenceRoute
+    /// A replacement for the client's body, or nil to forward that.
+    var generatedBody: GeneratedBody?
+    /// The model's name inside its quotes, relative to the body's start.
+    var modelRange: Range<Int>
+    /// Edits to the body other than the model name, in order, that make a site continue a response.
+    var splices: [BodySplice] = []
+    /// The edit that makes a stream report its usage. Nil if the client asked for that or the request does not support it.
+    var usageSplice: BodySplice?
+    /// Transformations applied to the response, in order.
+    var rewriters: [any ResponseRewriter] = []
+
+    /// All edits to the body other than the model name, in order.
+    var changes: [BodySplice] {
+        guard let usageSplice else { return splices }
+        return splices.isEmpty ? [usageSplice] : splices.with(usageSplice)
+    }
+}
+
+/// Everything that lasts for one attempt of a request. Each attempt begins with a new value, so nothing has to be undone after it.
+struct AttemptState {
+    var form: UpstreamForm
+    /// Whether another candidate is available if this one is slow.
+    var hasAlternative = false
+    /// Whether another candidate has a longer context, in case the prompt is too long for this one.
+    var canRetryWithLongerContext = false
+    /// Whether the attempt continues text that another site generated.
+    var isContinuation = false
+    /// Whether the server moves its fingerprint to the usage event if there is one, as vLLM does.
+    var movesFingerprint = false
+    /// Nil if the attempt is not hedged.
+    var hedge: Hedge?
+    /// An SSE comment that names the serving site, if the response head was already sent.
+    var originComment: String?
+    /// The site whose endpoint runs the request while its nodes are down, or nil if a node runs it.
+    var endpointSite: String?
+
+    // MARK: At a model of this node
+
+    var model: LocalModel?
+    /// Nil if the server gets the request as the client wrote it.
+    var adaptation: Adaptation?
+    /// Whether the request found a free slot and can be preempted by interactive requests. A request that queued for its slot keeps it, as its
+    /// fair share.
+    var isPreemptible = false
+    /// The parameters for the record of the run. Nil if there is no record or they cannot be recorded.
+    var parameters: ParameterText?
+}
+
+extension InferenceRequest {
+    /// Begins an attempt at a candidate.
+    func beginAttempt(at candidate: Candidate) {
+        attempt = AttemptState(form: form)
+        guard isStream else { return }
+        attempt.movesFingerprint = candidate.engineFamily == .vLLM
+        if let partialResponse, candidate.engineFamily != .other {
+            attempt.form.usageSplice = partialResponse.plan.countingSplice
+        }
+    }
+}

@@ -1,0 +1,220 @@
+import Base
+import Transport
+
+/// What a relay does when a response fails: until the client has got something another site may be tried, afterwards it gets an error event.
+extension Relay {
+    /// Relays an error response, unless another attempt may do better.
+    @inline(never)
+    func relayError(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
+        var error = source.error
+        if !request.sink.isHeadCommitted { startResponse(isStream: false, decorate) }
+        // The user gets all of a rejection, which may quote the whole request. Of a server's failure, the start is enough.
+        let isFailure = error.status >= 500 || error.status == 429
+        let limit = isFailure ? RelayLimits.maxBufferedBodyBytes : RelayLimits.maxRewrittenBytes
+        do throws(TransportError) {
+            let failureDeadline = loop.now &+ 5_000_000_000
+            while error.body.count < limit,
+                let part = try await source.nextBodyPart(deadline: isFailure ? failureDeadline : nextDeadline)
+            {
+                error.body.append(contentsOf: part)
+            }
+        } catch let cut {
+            guard isFailure else {
+                retract()
+                return failed(cut)
+            }
+        }
+        if let failure = router.failure(after: error, request, site: site) {
+            retract()
+            return .failed(failure)
+        }
+        source.didReceiveLastChunk()
+        guard !request.sink.isHeadCommitted else {
+            return await request.respond(status: error.status, body: error.body, site: site, fields: decorate)
+        }
+        let body = dialect.reshaped(error.body, status: error.status)
+        request.sink.endFields(.length(body.count))
+        do throws(TransportError) { try await request.sink.write(array: body) } catch { return .clientGone }
+        return await finish()
+    }
+
+    /// Holds back the head until the beginning of the stream shows that the request succeeded. Until then another site can be tried, and an error
+    /// event becomes an error response.
+    ///
+    /// - Returns: nil if the stream is valid so far. The bytes read are in `scratch`.
+    @inline(never)
+    func holdBeginning(_ decorate: (any ResponseSink) -> Void) async -> Attempt? {
+        // On these routes vLLM opens a stream before it has checked the request. An invalid one then looks like a crash.
+        let awaitsText = server != nil && request.attempt.form.route.isTranslated
+        var boundaries = EventBoundaryScanner()
+        var observer = StreamObserver()
+        var checkedBytes = 0
+        request.inFlight.scratch.removeAll()
+        while request.inFlight.scratch.count <= RelayLimits.maxEventBytes {
+            do throws(TransportError) {
+                guard let part = try await beginningPart() else {
+                    throw TransportError(.endOfStream, "the stream ended before its first event")
+                }
+                request.inFlight.scratch.append(part)
+            } catch { return failedAtBeginning(error, hasOpened: checkedBytes > 0) }
+            let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
+            guard completeBytes > checkedBytes else { continue }
+            let events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[checkedBytes..<completeBytes])
+            checkedBytes = completeBytes
+            if let fault = faultAtBeginning(events, awaitsText: awaitsText) { return await reject(fault, decorate) }
+            guard awaitsText else { break }
+            observer.observe(events)
+            if observer.tokens > 0 || observer.finished { break }
+        }
+        wait?.ended(now: loop.now)
+        return nil
+    }
+
+    private func beginningPart() async throws(TransportError) -> UnsafeRawBufferPointer? {
+        guard let wait else { return try await source.nextBodyPart(deadline: nextDeadline) }
+        var deadline = wait.deadline
+        while true {
+            do throws(TransportError) { return try await source.nextBodyPart(deadline: deadline) } catch {
+                deadline = try router.extend(wait, of: request, after: error)
+            }
+        }
+    }
+
+    /// The fault among complete events, unless the response has begun before it.
+    @inline(never)
+    private func faultAtBeginning(_ events: UnsafeRawBufferPointer, awaitsText: Bool) -> StreamFault? {
+        var found = StreamFault.first(in: events).map { (fault: $0.fault, offset: $0.range.lowerBound) }
+        if found == nil, let validator = StreamValidator(server?.rules ?? .openAI) {
+            let validBytes = validator.validate(events)
+            found = validator.fault.map { ($0, validBytes) }
+        }
+        guard let found else { return nil }
+        var before = StreamObserver()
+        before.observe(UnsafeRawBufferPointer(rebasing: events[..<found.offset]))
+        return before.tokens == 0 && (awaitsText || before.otherData == 0) ? found.fault : nil
+    }
+
+    /// Handles a fault at the beginning of a stream like an error response.
+    @inline(never)
+    private func reject(_ fault: StreamFault, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
+        request.inFlight.scratch.removeAll()
+        retract()
+        guard let status = fault.status else { return failed(TransportError(.endOfStream, fault.message)) }
+        if let server, server.isGateway, let error = (try? WireJSON.parse(fault.body)).flatMap({ FirstError(event: $0) }) {
+            return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
+                .perform(server, request, site: site, fields: decorate)
+        }
+        if let failure = router.failure(after: ServerError(status: status, body: fault.body), request, site: site) {
+            return .failed(failure)
+        }
+        request.inFlight.tap.begin(isEventStream: false)
+        return await request.respond(status: status, body: fault.body, site: site, fields: decorate)
+    }
+
+    /// - Parameter hasOpened: whether the server has sent events that were held back.
+    @inline(never)
+    private func failedAtBeginning(_ error: TransportError, hasOpened: Bool) -> Attempt {
+        request.inFlight.scratch.removeAll()
+        retract()
+        if request.isAbandoned { return .clientGone }
+        if error.code == .timedOut, let wait, loop.now < deadline {
+            return .failed(router.firstByteTimeoutFailure(wait, site: site, now: loop.now))
+        }
+        // A server that has crashed refuses the next connection. One that has not says why it rejects the translated request.
+        if hasOpened, error.code == .connectionLost || error.code == .endOfStream, let model = request.attempt.model,
+            request.translateInstead(for: model)
+        {
+            return .failed(.adapted)
+        }
+        return failed(error)
+    }
+
+    /// Handles a non-streamed response to a client that already has the head of a stream.
+    @inline(never)
+    func failedWithoutStream() -> Attempt {
+        .failed(RoutingFailure(.unreachable, status: 502, "site \(site) answered \(source.status) without a stream"))
+    }
+
+    // MARK: After the beginning
+
+    @inline(never)
+    func interrupt(_ stream: EventCutter, after error: TransportError) async -> Attempt {
+        request.isAbandoned ? .clientGone : await interrupt(stream, streamBreak(after: error))
+    }
+
+    /// Ends a stream at a fault that it has reported itself.
+    @inline(never)
+    func interrupt(_ stream: EventCutter, at fault: StreamFault) async -> Attempt {
+        let broken = StreamBreak(fault, site: site)
+        guard fault.endsStreamIn.contains(dialect) else { return await interrupt(stream, broken) }
+        let attempt = await finish(after: stream.faultEvent)
+        request.inFlight.scratch.removeAll()
+        if case .clientGone = attempt { return attempt }
+        return .interrupted(broken)
+    }
+
+    /// Ends a broken stream with an error event.
+    @inline(never)
+    func interrupt(_ stream: EventCutter, _ broken: StreamBreak) async -> Attempt {
+        request.inFlight.scratch.removeAll()
+        do throws(TransportError) {
+            if let held = stream.usageFilter?.takeHeldEvent() { try await request.sink.write(array: held) }
+            let sent = BrokenStream(
+                requestID: request.requestID, model: request.needs.model, events: stream.observer.responseEvents)
+            try await request.sink.writeInterruption(broken, tokens: stream.observer.tokens, dialect, of: sent)
+        } catch { return .clientGone }
+        return .interrupted(broken)
+    }
+
+    func streamBreak(after error: TransportError) -> StreamBreak {
+        if let failure = interruptionFailure(error) {
+            return StreamBreak(code: failure.kind.rawValue, message: failure.message, site: site)
+        }
+        let code =
+            switch error.code {
+            case .timedOut: loop.now >= deadline ? "deadline_exceeded" : "upstream_stalled"
+            case .expired: "certificate_ended"
+            default: "upstream_lost"
+            }
+        return StreamBreak(code: code, message: error.message, site: site)
+    }
+
+    @inline(never)
+    func breakAtLargeEvent() -> StreamBreak {
+        StreamBreak(
+            code: "upstream_event_too_large", message: "an event is larger than \(request.route.maxEventBytes) bytes",
+            site: site)
+    }
+}
+
+extension InferenceRequest {
+    /// Gives the client a server's final error: as its response or, if it has the head of a stream already, as the last event.
+    func respond(status: Int, body: [UInt8], site: String, fields: (any ResponseSink) -> Void) async -> Attempt {
+        if isAbandoned { return .clientGone }
+        guard sink.isHeadCommitted else {
+            await sink.respond(
+                status: status, contentType: "application/json", body: dialect.reshaped(body, status: status), fields: fields
+            )
+            return .answered
+        }
+        do throws(TransportError) {
+            try await sink.sendError(LateFailure(status: status, body: body, site: site), dialect)
+        } catch { return .clientGone }
+        return .answered
+    }
+}
+
+extension ResponseSink {
+    /// Ends a broken stream as the API contract specifies: a typed error event and no `[DONE]`.
+    ///
+    /// - Parameter tokens: the number of tokens that the client has received.
+    func writeInterruption(
+        _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
+    ) async throws(TransportError) {
+        let error =
+            #""message":"\#(jsonEscaped(broken.sentence))","type":"mesh_stream_interrupted","param":null,"#
+            + #""code":"\#(jsonEscaped(broken.code))","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
+        try await write(dialect.lastEvent(error, of: stream))
+        try await finishResponse()
+    }
+}

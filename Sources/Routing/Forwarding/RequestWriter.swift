@@ -1,0 +1,144 @@
+import Base
+import Gossip
+import Transport
+
+/// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.
+enum RequestWriter {
+    /// Larger bodies are sent to a peer only after its `100 Continue`.
+    static let expectAbove = 65_536
+
+    /// What is left to send after the output buffer.
+    enum Remainder {
+        case nothing, body
+        /// The body, once the peer has answered `100 Continue`.
+        case bodyAfterContinue
+    }
+
+    /// Begins the head of a request to an inference server.
+    static func start(
+        _ request: InferenceRequest, to server: InferenceServer, authorization: String?, _ connection: HTTPClientConnection
+    ) {
+        if server.basePath.isEmpty {
+            connection.startRequest("POST", request.attempt.form.route.path)
+        } else {
+            connection.startRequest("POST", server.basePath + request.attempt.form.route.path.description)
+        }
+        if let authorization { connection.field("Authorization", authorization) }
+        request.id.withBytes { connection.field("X-Request-Id", $0) }
+    }
+
+    /// Begins the head of a request to a node's mesh port.
+    ///
+    /// - Parameter identity: our signed assertion of the user's identity.
+    static func start(
+        _ request: InferenceRequest, to peer: Candidate, queues: Bool, identity: [UInt8]?, _ connection: HTTPClientConnection
+    ) {
+        connection.startRequest("POST", request.attempt.form.route.path)
+        request.id.withBytes { connection.field("Meshnode-Request-Id", $0) }
+        connection.field("Meshnode-Model", peer.variant.id)
+        connection.field("Meshnode-User", request.user)
+        PeerFields.write(request, queues: queues, to: connection)
+        identity?.withUnsafeBytes { connection.field("Meshnode-Identity", $0) }
+        let classes = request.needs.data.classes
+        if !classes.isEmpty { connection.field("Meshnode-Data-Class", classes.joined(separator: ", ")) }
+    }
+
+    /// Ends the head, and copies a small body behind it.
+    static func finish(
+        _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: UpstreamCall.Destination,
+        _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding
+    ) -> Remainder {
+        let (body, name, changes) = (request.bodyBytes, request.attempt.form.modelRange, request.attempt.form.changes)
+        let model = destination.model
+        let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
+        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
+        connection.field("Content-Length", length)
+        let expectsContinue = destination.server == nil && length > expectAbove
+        if expectsContinue { connection.field("Expect", "100-continue") }
+        connection.endFields()
+        guard !expectsContinue else { return .bodyAfterContinue }
+        guard body.count <= expectAbove else { return .body }
+        var at = 0
+        func copy(before range: Range<Int>) {
+            connection.stream.output.append(UnsafeRawBufferPointer(rebasing: body[at..<range.lowerBound]))
+            at = range.upperBound
+        }
+        if changes.isEmpty {
+            copy(before: name)
+            connection.stream.output.append(model)
+        } else {
+            for splice in changes.with(BodySplice(name, Array(model.utf8))) {
+                copy(before: splice.range)
+                connection.stream.output.append(splice.bytes)
+            }
+        }
+        copy(before: body.count..<body.count)
+        return .nothing
+    }
+
+    /// Sends the output buffer and, unless it must wait for `100 Continue`, a body that is not in it.
+    static func send(
+        _ remainder: Remainder, of request: InferenceRequest, to connection: HTTPClientConnection,
+        _ destination: UpstreamCall.Destination
+    ) async throws(TransportError) {
+        guard remainder == .body else { return try await connection.stream.flush() }
+        let splices = request.attempt.form.changes.with(
+            BodySplice(request.attempt.form.modelRange, Array(destination.model.utf8)))
+        try await send(request.bodyBytes, with: splices, to: connection)
+    }
+
+    private static func send(
+        _ body: UnsafeRawBufferPointer, with splices: [BodySplice], to connection: HTTPClientConnection
+    ) async throws(TransportError) {
+        var at = 0
+        for splice in splices {
+            try await put(UnsafeRawBufferPointer(rebasing: body[at..<splice.range.lowerBound]), connection)
+            connection.stream.output.append(splice.bytes)
+            at = splice.range.upperBound
+        }
+        try await put(UnsafeRawBufferPointer(rebasing: body[at...]), connection)
+        try await connection.stream.flush()
+    }
+
+    private static func put(_ slice: UnsafeRawBufferPointer, _ connection: HTTPClientConnection) async throws(TransportError)
+    {
+        if slice.count <= expectAbove {
+            connection.stream.output.append(slice)
+        } else {
+            try await connection.stream.flush(then: slice)
+        }
+    }
+
+    /// Copies the client headers that concern the receiver. Never copies the token, cookies or node-to-node headers.
+    @inline(never)
+    private static func copyFields(
+        of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
+        _ receiver: HeaderForwarding.Party
+    ) {
+        let bytes = client.bytes
+        for field in client.head.fields {
+            switch field.name {
+            case .traceparent where trace != nil: continue
+            case .contentType, .accept, .userAgent, .traceparent, .other:
+                let name = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
+                if field.name == .other,
+                    !headers.passes(name, to: receiver) || client.head.isHopByHop(field, in: bytes)
+                {
+                    continue
+                }
+                if trace?.isNew == true, equalsFolded(name, "tracestate") { continue }
+                connection.field(name: name, value: UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
+            default: continue
+            }
+        }
+        trace?.context.withValue { connection.field("traceparent", $0) }
+    }
+}
+
+extension HTTPClientConnection {
+    fileprivate func startRequest(_ method: StaticString, _ path: StaticString) {
+        startRequest(method, UnsafeRawBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
+    }
+
+    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
+}

@@ -1,0 +1,165 @@
+import Base
+import CLinux
+import Glibc
+import Transport
+
+/// Why a stream broke after it started.
+struct StreamBreak: Sendable, Equatable {
+    /// The code of a request that the server rejected.
+    static let refusedCode = "upstream_refused"
+    private static let opening = "The response was interrupted at site "
+
+    var code: String
+    var message: String
+    var site: String
+
+    /// Whether the request itself has caused the break, so that it would break at any site.
+    var isCausedByRequest: Bool { code == Self.refusedCode || code == RoutingFailure.Kind.deadline.rawValue }
+
+    /// The reason for operators. A server's rejection could quote the prompt.
+    var summary: String { code == Self.refusedCode ? "the server rejected the request" : message }
+
+    /// The message for the client.
+    var sentence: String { "\(Self.opening)\(site): \(message)." }
+}
+
+extension StreamBreak {
+    /// The break that a stream reported. A node's report is a whole `sentence` already.
+    init(_ fault: StreamFault, site: String) {
+        self.init(code: fault.code, message: fault.message, site: site)
+        if message.hasPrefix(Self.opening), let colon = message.firstRange(of: ": ") {
+            message = String(message[colon.upperBound...])
+        }
+        if message.hasSuffix(".") { message.removeLast() }
+    }
+}
+
+/// Why a stream is invalid from some event on.
+struct StreamFault: Equatable {
+    /// The error code and message for the final event.
+    var code: String
+    var message: String
+    /// The status and body with which the server would have reported it before the stream. Nil if there was no error event.
+    var status: Int?
+    var body: [UInt8] = []
+    /// The dialect whose clients take the event as it is for the end of a broken stream.
+    var endsStreamIn: [Dialect] = []
+
+    static let aborted = StreamFault(code: "upstream_error", message: "the server aborted its response")
+
+    /// The code for an error that a server reports with this status.
+    static func code(status: Int) -> String {
+        (400..<500).contains(status) && status != 429 ? StreamBreak.refusedCode : "upstream_error"
+    }
+}
+
+extension StreamFault {
+    /// Parses an error event of any dialect, from a server or a node. Nil for any other event.
+    init?(_ event: EventData.Event) {
+        guard event.data != nil, event.bytes.contains(text: "\"error\""), let root = try? WireJSON.parse(event.text) else {
+            return nil
+        }
+        let type = root["type"]?.text
+        let found = type == "response.failed" ? root["response"]?["error"] : root["error"]
+        let isError = type == "error" || type == "response.failed" || root["object"]?.text == "error"
+        guard let error = found?.isNull == false ? found : isError ? root : nil else { return nil }
+        let status = Self.status(of: error)
+        let isFromNode = error["type"]?.text == "mesh_stream_interrupted"
+        let ownCode = error["reason"]?.text ?? (isFromNode ? error["code"]?.text ?? "upstream_lost" : nil)
+        self.init(
+            code: ownCode.map { String($0.prefix(100)) } ?? Self.code(status: status),
+            message: String((error.text ?? error["message"]?.scalarText ?? "the server reported an error").prefix(2000)),
+            status: status, body: WireValue.members(["error": error]).json)
+        if type == "response.failed" {
+            endsStreamIn = [.responses]
+        } else if isFromNode {
+            endsStreamIn = type == "error" ? [.anthropic] : [.openAI, .first]
+        }
+    }
+
+    /// The first error event among complete events, and its range.
+    static func first(in events: UnsafeRawBufferPointer) -> (fault: StreamFault, range: Range<Int>)? {
+        guard events.contains(text: "\"error\"") else { return nil }
+        var rest = EventData(events)
+        var start = 0
+        while let event = rest.next() {
+            if let fault = StreamFault(event) { return (fault, start..<start + event.bytes.count) }
+            start += event.bytes.count
+        }
+        return nil
+    }
+
+    /// vLLM and SGLang put the status into `code`. The Messages and Responses APIs have only words for it.
+    private static func status(of error: WireValue) -> Int {
+        let code = error["code"]?.scalarText
+        if let status = code.flatMap({ Int($0) }) ?? error["status"]?.integer, (400..<600).contains(status) { return status }
+        return statuses[code ?? ""] ?? statuses[error["type"]?.text ?? ""] ?? 500
+    }
+
+    private static let statuses = [
+        "invalid_request_error": 400, "BadRequestError": 400, "invalid_prompt": 400, "context_length_exceeded": 400,
+        StreamBreak.refusedCode: 400, "not_found_error": 404, "NotFoundError": 404, "request_too_large": 413,
+        "rate_limit_error": 429, "rate_limit_exceeded": 429, "overloaded_error": 503, "mesh_stream_interrupted": 502,
+    ]
+}
+
+/// Checks a stream for the faults that its kind of server can produce.
+final class StreamValidator {
+    let rules: ResponseRules
+    private var sawFinishReason = false
+    private(set) var fault: StreamFault?
+
+    /// Returns nil if there is nothing to check.
+    init?(_ rules: ResponseRules) {
+        if rules == .openAI { return nil }
+        self.rules = rules
+    }
+
+    /// Checks complete events.
+    ///
+    /// - Returns: the number of valid bytes. If that is less than all, `fault` has the reason.
+    func validate(_ events: UnsafeRawBufferPointer) -> Int {
+        var rest = EventData(events)
+        var validBytes = 0
+        while let event = rest.next() {
+            fault = find(in: event)
+            if fault != nil { break }
+            validBytes += event.bytes.count
+        }
+        return validBytes
+    }
+
+    private func find(in event: EventData.Event) -> StreamFault? {
+        guard let data = event.data else { return nil }
+        if data.elementsEqual("[DONE]".utf8) {
+            guard rules.needsFinishReason, !sawFinishReason else { return nil }
+            return StreamFault(
+                code: "upstream_truncated", message: "the server ended the stream before the answer was finished")
+        }
+        if rules.hasErrorEvents, let fault = StreamFault(event) { return fault }
+        if !sawFinishReason { sawFinishReason = data.hasFinishReason }
+        return nil
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    func contains(text: StaticString) -> Bool { offset(of: text) != nil }
+
+    func offset(of text: StaticString) -> Int? {
+        guard let base = baseAddress, let found = memmem(base, count, text.utf8Start, text.utf8CodeUnitCount) else {
+            return nil
+        }
+        return UnsafeRawPointer(found) - base
+    }
+
+    /// Whether any choice of a chunk has a string `finish_reason`. Quotes inside strings are escaped, so a match can only be a member.
+    var hasFinishReason: Bool {
+        let name: StaticString = "\"finish_reason\":"
+        var rest = self
+        while let found = rest.offset(of: name) {
+            rest = UnsafeRawBufferPointer(rebasing: rest[(found + name.utf8CodeUnitCount)...])
+            if rest.first(where: { $0 != 32 }) == UInt8(ascii: "\"") { return true }
+        }
+        return false
+    }
+}
