@@ -79,6 +79,27 @@ struct CompletionTests {
         await harness.stop()
     }
 
+    @Test("each event has the usage so far, if the request asks for it")
+    func runningUsage() async throws {
+        let harness = try Harness(Harness.settings())
+        let options = #","max_tokens":3,"stream":true,"stream_options":{"include_usage":true,"continuous_usage_stats":true}"#
+        let events = try Completion.events(try await harness.post("/v1/completions", Self.prompt(bytes: 40, options)).body)
+        #expect(events.map { $0.usage?.completion_tokens } == [1, 2, 3, 3, 3])
+        await harness.stop()
+    }
+
+    @Test("a token outside the vocabulary is refused with 400, or inside a stream with 200", arguments: [false, true])
+    func lateRefusal(streams: Bool) async throws {
+        let harness = try Harness(Harness.settings())
+        let options = #","logit_bias":{"7":1,"99999999":1},"stream":\#(streams)"#
+        let response = try await harness.post("/v1/completions", Self.prompt(bytes: 40, options))
+        #expect(response.status == (streams ? 200 : 400))
+        let text = String(decoding: response.body, as: UTF8.self)
+        #expect(text.hasPrefix((streams ? "data: " : "") + #"{"error":{"message":"token_id(s) [99999999] in logit_bias"#))
+        #expect(text.hasSuffix(streams ? "data: [DONE]\n\n" : #""code":400}}"#))
+        await harness.stop()
+    }
+
     @Test("without a token limit the text ends by itself, sooner if the context is nearly full")
     func defaultLength() async throws {
         let harness = try Harness(Harness.settings { $0.contextTokens = 20 })

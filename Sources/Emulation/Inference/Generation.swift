@@ -67,9 +67,10 @@ final class Generation {
 
     var finishReason: String { request.stops ? "stop" : "length" }
 
-    var usage: String {
-        let completion = request.kind == .embedding ? 0 : request.tokens * request.choices
-        return "{\"prompt_tokens\":\(request.promptTokens),\"total_tokens\":\(request.promptTokens + completion),"
+    var usage: String { usage(completion: request.kind == .embedding ? 0 : request.tokens * request.choices) }
+
+    func usage(completion: Int) -> String {
+        "{\"prompt_tokens\":\(request.promptTokens),\"total_tokens\":\(request.promptTokens + completion),"
             + "\"completion_tokens\":\(completion)}"
     }
 
@@ -81,6 +82,15 @@ final class Generation {
 }
 
 extension Generation {
+    /// Refuses the request inside a stream with status 200.
+    func stream(_ refusal: Refusal) async throws(TransportError) {
+        exchange.startResponse(200)
+        exchange.field("Content-Type", "text/event-stream; charset=utf-8")
+        exchange.endFields(.streamed)
+        try await exchange.write("data: \(refusal.json)\n\ndata: [DONE]\n\n")
+        try await exchange.finishResponse()
+    }
+
     /// Streams the response as OpenAI-style server-sent events, one token per event.
     ///
     /// Nothing is sent before the first token, so the time to first byte equals the time to first token.
@@ -91,11 +101,12 @@ extension Generation {
         let id = server.nextIdentifier(isChat ? "chatcmpl" : "cmpl")
         let opening =
             "data: " + opening(id: id, object: isChat ? "chat.completion.chunk" : "text_completion") + "\"choices\":["
-        let closing = request.includesUsage ? "],\"usage\":null}\n\n" : "]}\n\n"
         let abortAt = abortsMidStream ? request.tokens / 2 : Int.max
 
-        func event(_ choice: Int, _ content: String, _ finish: String = "null") -> String {
-            opening + "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\(finish)}" + closing
+        func event(_ choice: Int, _ content: String, tokens: Int, _ finish: String = "null") -> String {
+            let count = request.includesRunningUsage ? usage(completion: tokens) : "null"
+            return opening + "{\"index\":\(choice),\(content),\"logprobs\":null,\"finish_reason\":\(finish)}"
+                + (request.includesUsage ? "],\"usage\":\(count)}\n\n" : "]}\n\n")
         }
 
         try await waitForToken(0)
@@ -107,7 +118,7 @@ extension Generation {
         var chunk = ""
         if isChat {
             for choice in 0..<request.choices {
-                chunk += event(choice, "\"delta\":{\"role\":\"assistant\",\"content\":\"\"}")
+                chunk += event(choice, "\"delta\":{\"role\":\"assistant\",\"content\":\"\"}", tokens: 0)
             }
         }
         var sent = 0
@@ -117,7 +128,8 @@ extension Generation {
             for index in sent..<due where index < abortAt {
                 for choice in 0..<request.choices {
                     let word = text.token(index, choice: choice, after: request.position)
-                    chunk += event(choice, isChat ? "\"delta\":{\"content\":\"\(word)\"}" : "\"text\":\"\(word)\"")
+                    chunk += event(
+                        choice, isChat ? "\"delta\":{\"content\":\"\(word)\"}" : "\"text\":\"\(word)\"", tokens: index + 1)
                 }
             }
             server.metrics.generationTokens += (min(due, abortAt) - sent) * request.choices
@@ -130,7 +142,7 @@ extension Generation {
             }
         }
         for choice in 0..<request.choices {
-            chunk += event(choice, isChat ? "\"delta\":{}" : "\"text\":\"\"", "\"\(finishReason)\"")
+            chunk += event(choice, isChat ? "\"delta\":{}" : "\"text\":\"\"", tokens: request.tokens, "\"\(finishReason)\"")
         }
         if request.includesUsage { chunk += opening + "],\"usage\":\(usage)}\n\n" }
         try await exchange.write(chunk + "data: [DONE]\n\n")

@@ -112,6 +112,11 @@ final class InferenceHandler: HTTPHandler {
             let type = error.status < 500 ? "BadRequestError" : "ServiceUnavailableError"
             return await refuse(exchange, Refusal(error.status, type, error.reason))
         }
+        if let refusal = request.lateRefusal {
+            guard request.streams else { return await refuse(exchange, refusal) }
+            do { try await Generation(request, exchange, server).stream(refusal) } catch { exchange.stream.close() }
+            return
+        }
         guard await server.slots.take(for: exchange.cancellation) else {
             server.metrics.end("abort")
             return exchange.stream.close()

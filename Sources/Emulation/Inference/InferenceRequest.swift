@@ -9,11 +9,16 @@ struct InferenceRequest {
     static let maxChoices = 128
     static let maxInputs = 2048
     static let defaultTokens = 32
+    static let vocabularySize = 200_000
 
     let kind: Kind
     var model = ""
     var streams = false
     var includesUsage = false
+    /// Whether each event of a stream has the usage so far.
+    var includesRunningUsage = false
+    /// A mistake that vLLM finds only in its engine, after a stream's status has been sent.
+    var lateRefusal: Refusal?
     /// Tokens in the prompt, or in all inputs together, estimated at about four bytes each.
     var promptTokens = 0
     var promptHash: UInt64 = 0
@@ -50,6 +55,12 @@ struct InferenceRequest {
         self.model = model
         streams = scan.stream && kind != .embedding
         includesUsage = scan.includeUsage
+        includesRunningUsage = includesUsage && fields.wantsRunningUsage
+        lateRefusal = fields.unknownToken.map { token in
+            .badRequest(
+                "token_id(s) [\(token)] in logit_bias contain out-of-vocab token ids. Vocabulary size: \(Self.vocabularySize)",
+                parameter: "logit_bias")
+        }
         let bytes = UnsafeRawBufferPointer(rebasing: body[prompt])
         promptTokens = scan.estimatedPromptTokens
         promptHash = Hash.of(bytes)
@@ -137,6 +148,9 @@ private struct PromptFields: JSONFieldVisitor {
     var promptIsArray = false
     var dimensions: Int?
     var wantsBase64 = false
+    var wantsRunningUsage = false
+    /// A token of `logit_bias` that is not in the vocabulary.
+    var unknownToken: Int?
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         let name = JSONText.withoutQuotes(UnsafeRawBufferPointer(rebasing: body[key]))
@@ -149,6 +163,28 @@ private struct PromptFields: JSONFieldVisitor {
             dimensions = Int(String(decoding: text, as: UTF8.self)) ?? -1
         } else if name.elementsEqual("encoding_format".utf8), kind == .string {
             wantsBase64 = text.elementsEqual("base64".utf8)
+        } else if name.elementsEqual("stream_options".utf8), kind == .object {
+            wantsRunningUsage = try Members.of(text)["continuous_usage_stats"] == "true"
+        } else if name.elementsEqual("logit_bias".utf8), kind == .object {
+            unknownToken = try Members.of(text).keys.compactMap { Int($0) }.filter { $0 >= InferenceRequest.vocabularySize }
+                .min()
         }
+    }
+}
+
+/// The members of a JSON object, each value as its JSON text.
+private struct Members: JSONFieldVisitor {
+    let object: UnsafeRawBufferPointer
+    var values: [String: String] = [:]
+
+    static func of(_ object: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> [String: String] {
+        var members = Members(object: object)
+        try JSONScanner.object(object, visitor: &members)
+        return members.values
+    }
+
+    mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) {
+        let name = JSONText.withoutQuotes(UnsafeRawBufferPointer(rebasing: object[key]))
+        values[String(decoding: name, as: UTF8.self)] = String(decoding: object[value], as: UTF8.self)
     }
 }
