@@ -1,0 +1,65 @@
+"""A node before real Ollama, which lists `smol` as `smol:latest` and cuts long prompts without saying so."""
+
+import hashlib
+from collections.abc import Callable, Iterator
+
+import httpx
+import pytest
+from federation import CHAT, MESSAGES, MODEL, NOTICE_SECONDS, RESPONSES, Federation, model, request
+from harness import ROOT
+from processes import free_port, wait_for
+from programs import INSTALLED, SECONDS, UPSTREAM_MODEL, running
+
+pytestmark = pytest.mark.further
+CONTEXT_TOKENS = 128
+# Few bytes for its tokens: an estimate from the size would let it pass.
+LONG_TEXT = "7" * (CONTEXT_TOKENS + 20)
+
+
+@pytest.fixture(scope="module")
+def ollama(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    folder, address = tmp_path_factory.mktemp("ollama"), f"127.0.0.1:{free_port()}"
+    url = f"http://{address}"
+    environment = {"HOME": str(folder), "OLLAMA_NO_CLOUD": "1", "OLLAMA_HOST": address,
+                   "OLLAMA_CONTEXT_LENGTH": str(CONTEXT_TOKENS)}
+    with running([INSTALLED / "ollama/bin/ollama", "serve"], url, folder, environment):
+        weights = next((ROOT / ".build-real-llm").rglob("*.gguf")).read_bytes()
+        digest = f"sha256:{hashlib.sha256(weights).hexdigest()}"
+        httpx.post(f"{url}/api/blobs/{digest}", content=weights, timeout=SECONDS).raise_for_status()
+        httpx.post(f"{url}/api/create", timeout=SECONDS, json={
+            "model": UPSTREAM_MODEL, "files": {"model.gguf": digest}, "parameters": {"num_thread": 1}, "stream": False,
+        }).raise_for_status()
+        yield url
+
+
+@pytest.fixture(scope="module")
+def mesh(ollama: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]:
+    with Federation(tmp_path_factory.mktemp("mesh"), b=model(ollama, f"{UPSTREAM_MODEL}:latest")) as federation:
+        yield federation
+
+
+def test_a_name_without_its_tag(start: Callable, ollama: str):
+    answer = start(b=model(ollama)).ask(CHAT, request(CHAT, 1))
+    assert (answer.status_code, answer.json()["model"]) == (200, MODEL)
+
+
+def test_engine_context_and_abilities_are_found(mesh: Federation):
+    answer = mesh.ask(CHAT, request(CHAT, 1))
+    assert mesh.record(answer)["variant"]["engine"]["value"] == "Ollama"
+    wait_for("the context that it runs with", lambda: mesh.card()["context_tokens"] == CONTEXT_TOKENS, NOTICE_SECONDS)
+    assert "chat" in mesh.card()["capabilities"] and "tools" not in mesh.card()["capabilities"]
+
+
+@pytest.mark.parametrize("path, stream", [(CHAT, False), (CHAT, True), (MESSAGES, False), (RESPONSES, False)])
+def test_a_prompt_that_would_be_cut_is_refused(mesh: Federation, path: str, stream: bool):
+    assert mesh.ask(path, request(path, 1, stream=stream)).status_code == 200
+    answer = mesh.ask(path, request(path, 1, LONG_TEXT, stream=stream))
+    assert answer.status_code == 400, answer.text
+
+
+def test_a_history_that_would_be_cut_is_refused(mesh: Federation):
+    """Ollama drops whole messages first, and its `usage` is then far below the context."""
+    history = [{"role": "user", "content": LONG_TEXT}, {"role": "assistant", "content": "Yes."},
+               {"role": "user", "content": "Hello."}]
+    answer = mesh.ask(CHAT, request(CHAT, 1, messages=history))
+    assert answer.status_code == 400, answer.text
