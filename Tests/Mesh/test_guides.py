@@ -56,6 +56,7 @@ USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "co
 NOT_RUN = {
     "meshnode login": "run before all others",
     "OPENAI_API_KEY=YOUR-TOKEN": "run before all others",
+    "127.0.0.1:PORT": "against the demo: test_demo.py",
     "/eagle/batches": "on a cluster's own file system: test_first_batches.py",
 }
 
