@@ -146,9 +146,10 @@ def test_what_a_server_lacks_is_served_elsewhere_and_learned(start: Callable[...
     first = sites.ask(at="b", tools=TOOLS).headers
     assert first["x-mesh-site"] == "c" and "tries=2" in first["x-mesh-route"]
     wait_for("it is learned", lambda: "tries=1" in sites.ask(at="b", tools=TOOLS).headers["x-mesh-route"], SECONDS)
-    assert sites.ask(at="b").headers["x-mesh-site"] == "b"
+    # New prompts, because a known one may follow its cache to site c.
+    assert sites.ask(at="b", text="No tools.").headers["x-mesh-site"] == "b"
     sites.b.cards[0]["id"] = "another"
-    assert sites.ask(at="b").headers["x-mesh-site"] == "c"
+    assert sites.ask(at="b", text="The model is gone.").headers["x-mesh-site"] == "c"
     sites.wait_for_state("b", "stopped")
 
 
