@@ -62,8 +62,8 @@ public final class InferenceServer: Sendable {
     /// How long a request may be silent at a server that no longer listens, in nanoseconds.
     private static let silencePatience: UInt64 = 2_500_000_000
 
-    /// Ends a worker's requests that have been silent since the server stopped listening, so that they go on elsewhere. A server that is told to
-    /// stop may leave them open for good. Call this repeatedly.
+    /// Ends a worker's requests that have been silent since the server stopped listening, so that they go on elsewhere. A server that is
+    /// shutting down may leave them open for good. Call this repeatedly.
     ///
     /// - Parameter stoppedAt: monotonic nanoseconds.
     package func endSilentRequests(on worker: WorkerContext, stoppedAt: UInt64) {
