@@ -71,7 +71,8 @@ let package = Package(
         module(
             "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
-        module("Routing", ["Base", "Gossip", "Transport", "Trust", "CLinux"], optimized + unchecked),
+        module("Dialects", ["Base", "Transport", "CLinux"]),
+        module("Routing", ["Base", "Dialects", "Gossip", "Transport", "Trust", "CLinux"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
@@ -114,7 +115,8 @@ let package = Package(
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
     ]
         + [
-            "Base", "Trust", "Gossip", "Storage", "Routing", "Emulation", "Simulation", "Host", "API", "Configuration",
+            "Base", "Trust", "Gossip", "Storage", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
+            "Configuration",
             "NodeCore",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",

@@ -1,4 +1,4 @@
-"""Counts what two nodes do under valgrind while their clock stands still. Used by budgets.py."""
+"""Counts what two nodes do under valgrind while their clock stands still. Used by budgets.py and growth.py."""
 
 import collections
 import contextlib
@@ -148,15 +148,19 @@ class InferenceServer:
                 head, body = message
                 if not head.startswith(b"POST"):
                     self.answer(connection, models if b"/v1/models " in head else {})
-                elif json.loads(body).get("stream"):
-                    self.stream(connection)
                 else:
-                    self.answer(connection, ANSWER)
+                    self.generate(connection, head.split()[1].decode(), json.loads(body))
 
-    def answer(self, connection: socket.socket, value: dict) -> None:
+    def generate(self, connection: socket.socket, _path: str, request: dict) -> None:
+        if request.get("stream"):
+            self.stream(connection)
+        else:
+            self.answer(connection, ANSWER)
+
+    def answer(self, connection: socket.socket, value: dict, status: bytes = b"200 OK") -> None:
         body = json.dumps(value).encode()
-        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
-                           b"Content-Length: %d\r\n\r\n%s" % (len(body), body))
+        connection.sendall(b"HTTP/1.1 %s\r\nContent-Type: application/json\r\n"
+                           b"Content-Length: %d\r\n\r\n%s" % (status, len(body), body))
 
     def stream(self, connection: socket.socket) -> None:
         connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n")
@@ -262,12 +266,13 @@ class Rounds:
 class Mesh:
     """Two sites with a node each: the one that clients ask serves NEAR, the other one serves FAR."""
 
-    def __init__(self, program: pathlib.Path, folder: pathlib.Path):
-        self.server = InferenceServer()
+    def __init__(self, program: pathlib.Path, folder: pathlib.Path, server: InferenceServer, **settings: object):
+        """:param settings: more fields of the topology"""
+        self.server = server
         self.log = folder / "log"
         ready, topology = folder / "ready.json", folder / "topology.json5"
         topology.write_text(json.dumps({
-            "federation": "bench",
+            "federation": "bench", **settings,
             # Which requests are sampled differs from run to run. The ring is small so that the warm-up fills it.
             "receipts": {"sampledShare": 0, "recentCount": 16},
             "tokens": {"user": TOKEN, "viewer": f"{TOKEN}-viewer", "operator": f"{TOKEN}-operator"},
@@ -430,7 +435,7 @@ def count_tokens(mesh: Mesh, rounds: Rounds) -> None:
 def count_all(program: pathlib.Path) -> dict[str, Result]:
     """Results by the names that budgets.json has."""
     with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as folder:
-        mesh = Mesh(program, pathlib.Path(folder))
+        mesh = Mesh(program, pathlib.Path(folder), InferenceServer())
         try:
             mesh.start()
             near, near_background = Rounds(), Rounds()

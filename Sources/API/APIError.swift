@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Routing
 import Storage
 import Transport
@@ -83,6 +84,20 @@ package struct APIError: Error, Sendable {
         }
     }
 
+    /// The answer to a request that offers a WebSocket; nil for any other. Codex falls back to HTTP at once only after this status.
+    package init?(webSocketOffer exchange: HTTPExchange) {
+        guard exchange.texts(named: "upgrade").contains(where: { $0.lowercased().contains("websocket") }) else { return nil }
+        self.init(426, code: "websocket_not_supported", "WebSockets are not supported: send the request with POST")
+    }
+
+    package init(_ shortage: MemoryShortage) {
+        self.init(HTTPSyntaxError(status: shortage.status, reason: shortage.message))
+    }
+
+    package static func ifShort<Value>(_ reserve: () throws(MemoryShortage) -> Value) throws(APIError) -> Value {
+        do { return try reserve() } catch { throw APIError(error) }
+    }
+
     /// The error for a body that is not a valid inference request.
     package init(_ error: JSONSyntaxError) {
         self.init(
@@ -125,6 +140,8 @@ package struct APIError: Error, Sendable {
             if let allow = details.allow { $0.field("Allow", allow) }
             // RFC 9110 §12.5.3.
             if details.status == 415 { $0.field("Accept-Encoding", "identity") }
+            // RFC 9110 §15.5.22.
+            if details.status == 426 { $0.field("Upgrade", "HTTP/1.1") }
             if let challenge = details.challenge {
                 $0.field("WWW-Authenticate", challenge)
             } else if details.status == 401 {

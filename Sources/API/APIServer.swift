@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Glibc
 import Host
 import Routing
@@ -114,6 +115,7 @@ package final class APIServer: HTTPHandler {
         }
         (call.route, call.kind) = (route, route.kind)
         guard let operation = route.operation(call.exchange.request.head.method) else {
+            if let refusal = APIError(webSocketOffer: call.exchange) { throw refusal }
             throw APIError(
                 405, code: "method_not_allowed", "\(route.template) takes \(route.allowedMethods) only",
                 allow: route.allowedMethods)

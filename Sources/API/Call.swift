@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dialects
 import Gossip
 import Routing
 import Transport
@@ -60,6 +61,11 @@ package class Call {
     }
 
     fileprivate func makeInFlight() -> InFlightRequest { InFlightRequest(client, to: sink, cancellation, on: worker) }
+
+    /// Some of the client's bytes, which stay in place once the body has been read.
+    package func bytes(_ range: Range<Int>) -> UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(rebasing: client.bytes[range])
+    }
 
     /// Reads the whole body and returns its range in the client's bytes.
     package func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> { try storedBody(limit: limit) }

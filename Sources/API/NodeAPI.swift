@@ -17,6 +17,8 @@ package final class NodeAPI: Sendable {
         package var apiURL: String
         /// Maximum size of an inference request's body, in bytes.
         package var bodyLimit: Int
+        /// Whether a response is stored unless its request says `store: false`.
+        package var storesResponsesByDefault = false
         /// The policy on where the data of this node's users may be sent.
         package var data: DataPolicy
         /// Seconds since 1970.
@@ -62,6 +64,7 @@ package final class NodeAPI: Sendable {
     package let issuers: [OfferedIssuer]
     let isProxy: @Sendable (SocketAddress) -> Bool
     package let readiness: Readiness
+    package let memory: MemoryBudget
     /// The store for responses; nil if storing them is disabled.
     package let responses: ResponseStore?
     /// The cache for retried requests; nil if `Idempotency-Key` is configured to be ignored.
@@ -82,7 +85,8 @@ package final class NodeAPI: Sendable {
 
     /// - Parameter onRefusal: called for each inference request that fails before it is routed, and so leaves no record.
     package init(
-        _ settings: Settings, _ identification: Identification, router: Router, expectsOthers: Bool = false,
+        _ settings: Settings, _ identification: Identification, router: Router, memory: MemoryBudget,
+        expectsOthers: Bool = false,
         responses: ResponseStore? = nil, idempotency: IdempotentRequests? = nil, audit: AuditLog? = nil, log: Logger,
         onRefusal: @escaping @Sendable (RefusedRequest) -> Void = { _ in }
     ) {
@@ -90,6 +94,7 @@ package final class NodeAPI: Sendable {
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, isProxy) = (identification.issuers, identification.isProxy)
+        self.memory = memory
         hasDataPolicy = settings.data != .none
         readiness = Readiness(router: router, expectsOthers: expectsOthers)
         entry = "\(router.me.site)/\(router.me.node)"

@@ -23,12 +23,25 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var isUnreachable: Bool?
     /// Nodes with excessive clock skew, and how many seconds each is ahead.
     package var wrongClocks: [String: Double]?
+    /// Connections that it has closed at `limits.connections` since it started, if it did so in the last 15 minutes.
+    package var refusedConnections: Int?
+    /// The number of its models that nodes of release 7408211 and earlier cannot see.
+    package var modelsBeyondRecord: Int?
+    /// The number of models that it has but cannot offer, and the first of them with the reason.
+    package var unofferedModels: Int?
+    package var firstUnofferedModel: String?
 
     package init(at: UInt64, stateFreeBytes: UInt64, heldEntries: Int, globusQueueSeconds: Double? = nil) {
         self.at = at
         self.stateFreeBytes = stateFreeBytes
         self.heldEntries = heldEntries
         self.globusQueueSeconds = globusQueueSeconds
+    }
+
+    package mutating func addUnofferedModels(_ ids: [String], because reason: String) {
+        guard let first = ids.first else { return }
+        unofferedModels = (unofferedModels ?? 0) + ids.count
+        firstUnofferedModel = firstUnofferedModel ?? "\(first.prefix(100)): \(reason)"
     }
 }
 

@@ -40,7 +40,9 @@ extension NodeAPI {
     @inline(never)
     func awaitCatalogs(_ call: Call, _ route: InferenceRoute, _ body: Range<Int>, sites: [String]?) async {
         let bytes = UnsafeRawBufferPointer(rebasing: call.client.bytes[body])
-        guard let range = (try? route.scan(bytes, contentTypes: call.client.texts(.contentType)))?.model else { return }
+        let types = call.client.texts(.contentType)
+        guard let range = await offLoop(.scanning(body.count), { (try? route.scan(bytes, contentTypes: types))?.model })
+        else { return }
         let name = JSONScanner.text(bytes, in: range)
         let ownSite = "@\(router.me.site)"
         let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name

@@ -1,3 +1,4 @@
+import Dialects
 import Routing
 import Storage
 import Transport

@@ -31,6 +31,7 @@ package final class BackendsCapability: Capability {
     package let node: NodeContext
     private let globus: GlobusSite?
     private let served: Snapshot<[String: LocalModel]>
+    private let offered: Locked<(configured: [LocalModel], leftOut: [String: [String]])>
     private let activeConfiguration: Locked<ActiveConfiguration>
     private let starts: ModelStartStore
     private let startsForOthers: RemoteStartLimiter
@@ -45,6 +46,7 @@ package final class BackendsCapability: Capability {
     {
         let configuration = node.environment.configuration
         (self.node, globus, served, self.onNodeTime) = (node, local.globus, local.served, onNodeTime)
+        offered = Locked((local.backends.models, [:]))
         activeConfiguration = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
         starts = ModelStartStore(directory: configuration.stateDirectory, log: node.environment.log)
         startsForOthers = RemoteStartLimiter(limit: configuration.limits.startsForOthers)
@@ -65,7 +67,12 @@ package final class BackendsCapability: Capability {
         callbacks.register(in: &registry)
         registerPin(in: &registry)
         registry.metrics.append(addMetrics)
-        registry.healthReports.append { $0.globusQueueSeconds = self.globus?.maxQueueSeconds }
+        registry.healthReports.append { health in
+            health.globusQueueSeconds = self.globus?.maxQueueSeconds
+            for (reason, ids) in self.offered.withLock({ $0.leftOut }).sorted(by: { $0.key < $1.key }) {
+                health.addUnofferedModels(ids, because: reason)
+            }
+        }
         registry.readinessChecks.append {
             let remaining = self.unprobed.withLock { $0.count }
             return remaining > 0 ? "\(remaining) inference servers have not been probed yet" : nil
@@ -73,7 +80,7 @@ package final class BackendsCapability: Capability {
     }
 
     private func addMetrics(to page: inout MetricsPage) {
-        addAdmissionMetrics(router.localModels, to: &page)
+        addAdmissionMetrics(router.localModels.filter { !$0.isAdapter }, to: &page)
         globus?.addMetrics(to: &page)
     }
 
@@ -109,7 +116,11 @@ package final class BackendsCapability: Capability {
         installHooks(in: added)
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
-        for model in next.models { backends.byID[model.id]?.declare(model.variant(of: next)) }
+        let byID = backends.byID
+        for model in next.models {
+            byID[model.id]?.offerAdapters(matching: model.adapters)
+            byID[model.id]?.declare(model.variant(of: next))
+        }
         var flags: [Flag] = []
         let pollers = backends.servers.enumerated().map { index, server in
             let models = backends.models.filter { $0.runs(on: server) }
@@ -122,12 +133,24 @@ package final class BackendsCapability: Capability {
         let deadline = mesh_monotonic_ns() + min(nanoseconds(next.health.timeoutSeconds), Readiness.settlingNanoseconds)
         while !flags.allSatisfy(\.isRaised), mesh_monotonic_ns() < deadline { usleep(5_000) }
 
-        served.replace(with: backends.byID)
-        let (mesh, models) = (mesh, backends.models)
-        Task { await mesh.serve(models) }
+        offered.withLock { $0.configured = backends.models }
+        _ = refreshServedModels()
+        Task { await publishModels() }
         for poller in old.pollers where !pollers.contains(where: { $0 === poller }) { poller.stop() }
         activeConfiguration.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
     }
+
+    /// Makes the mesh port serve the configured models and their current adapters.
+    private func refreshServedModels() -> [LocalModel] {
+        offered.withLock { offered in
+            let current = OfferedModels(configured: offered.configured)
+            offered.leftOut = current.leftOut
+            served.replace(with: Dictionary(current.models.map { ($0.id, $0) }) { first, _ in first })
+            return current.models
+        }
+    }
+
+    private func publishModels() async { await mesh.serve(refreshServedModels) }
 
     // MARK: Polling
 
@@ -164,11 +187,11 @@ package final class BackendsCapability: Capability {
 
     /// Connects the models to this node's catalog, log, workers and start records.
     private func installHooks(in models: [LocalModel]) {
-        let (mesh, worker, starts, startsForOthers) = (mesh, workers[0], starts, startsForOthers)
+        let (worker, starts, startsForOthers) = (workers[0], starts, startsForOthers)
         for model in models {
             let (id, router, log) = (model.id, router, log)
             model.installHooks(
-                changed: { Task { await mesh.publishCatalog() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
+                changed: { Task { await self.publishModels() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
                 mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.state(of: id),
                 saveStartState: { starts.save($0, of: id) })
         }
@@ -180,13 +203,12 @@ package final class BackendsCapability: Capability {
     private func poll(
         _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, onProbed: @escaping @Sendable () -> Void
     ) -> HealthPoller {
-        let mesh = mesh
         let poller = HealthPoller(
             server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
             timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers
         ) {
             Task {
-                await mesh.publishCatalog()
+                await self.publishModels()
                 // Only after publishing: clients send requests as soon as this node reports ready.
                 onProbed()
             }

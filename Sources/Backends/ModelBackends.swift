@@ -199,10 +199,12 @@ package struct ModelBackends: Sendable {
         }
         var variant = model.variant(of: configuration)
         variant.direct = direct
-        return LocalModel(
+        let created = LocalModel(
             declared: variant, upstreamModel: upstreamModel, backend: backend,
             gate: Gate(slots: slots, settings: Gate.Settings(model.admission, configuration.limits, measures: measures)),
             declaredSlots: slots,
             starter: model.starter)
+        created.offerAdapters(matching: model.adapters)
+        return created
     }
 }

@@ -48,3 +48,12 @@ public enum ProgramEnvironment {
 
     private static let secretWords = ["KEY", "TOKEN", "SECRET", "PASSWORD", "PASSWD", "PASSPHRASE", "CREDENTIAL"]
 }
+
+extension ProgramEnvironment {
+    /// The home directory of this process's user: `HOME`, or else the user's entry.
+    public static var homeDirectory: String? {
+        let found =
+            getenv("HOME").map { String(cString: $0) } ?? getpwuid(geteuid())?.pointee.pw_dir.map { String(cString: $0) }
+        return found?.hasPrefix("/") == true ? found : nil
+    }
+}

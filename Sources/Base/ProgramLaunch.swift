@@ -28,6 +28,22 @@ public struct ProgramLaunch: Sendable {
         self.descriptors = descriptors
     }
 
+    /// Why a program would not start, and what to do; nil if it would.
+    public static func problem(withProgram program: String) -> String? {
+        let folders = (getenv("PATH").map { String(cString: $0) } ?? "/bin:/usr/bin").split(separator: ":")
+        var status = stat()
+        let paths: [String] = program.contains("/") ? [program] : folders.map { "\($0)/\(program)" }
+        let files = paths.filter { stat($0, &status) == 0 && status.st_mode & S_IFMT == S_IFREG }
+        if files.contains(where: { access($0, X_OK) == 0 }) { return nil }
+        if let file = files.first { return "\(jsonQuoted(file)) is not executable: run chmod +x on it" }
+        let advice =
+            program.contains(" ")
+            ? "no shell reads the command, so write each argument as a string of its own"
+            : program.hasPrefix("~")
+                ? "no shell reads the command, so write the whole path" : "correct it, or write the whole path"
+        return "the program \(jsonQuoted(program)) \(program.contains("/") ? "does not exist" : "is not in PATH"): \(advice)"
+    }
+
     /// - Returns: 0 and the new process, or an `errno`.
     public func start() -> (error: Int32, pid: Int32) {
         var actions = posix_spawn_file_actions_t()

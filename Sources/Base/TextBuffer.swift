@@ -1,3 +1,5 @@
+import Glibc
+
 /// A reusable UTF-8 buffer for lines and records that are written thousands of times a second.
 ///
 /// It manages its own memory because appending a few bytes to an `Array` costs several times as much. The first `count` of `capacity` bytes are
@@ -9,11 +11,14 @@ public struct TextBuffer: ~Copyable {
 
     /// - Parameter capacity: the initial capacity, in bytes.
     public init(capacity: Int = 256) {
-        base = .allocate(capacity: capacity)
+        base = reallocate(nil, to: capacity).assumingMemoryBound(to: UInt8.self)
         self.capacity = capacity
     }
 
-    deinit { base.deallocate() }
+    deinit { free(base) }
+
+    /// The bytes in place; valid until the buffer is changed or destroyed.
+    public var unsafeBytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
     public var bytes: [UInt8] { withBytes { Array($0) } }
     public var text: String { withBytes { String(decoding: $0, as: UTF8.self) } }
@@ -29,13 +34,14 @@ public struct TextBuffer: ~Copyable {
         base.update(from: base + removed, count: count)
     }
 
+    public mutating func shrinkToFit() { resize(to: count) }
+
     @inline(never)
-    private mutating func grow(by added: Int) {
-        capacity = 2 * (count + added)
-        let larger = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
-        larger.initialize(from: base, count: count)
-        base.deallocate()
-        base = larger
+    private mutating func grow(by added: Int) { resize(to: grownCapacity(for: count + added)) }
+
+    private mutating func resize(to size: Int) {
+        base = reallocate(base, to: size).assumingMemoryBound(to: UInt8.self)
+        capacity = size
     }
 
     public mutating func append(byte: UInt8) {
@@ -50,6 +56,8 @@ public struct TextBuffer: ~Copyable {
         (base + count).initialize(from: source, count: bytes.count)
         count &+= bytes.count
     }
+
+    public mutating func append(bytes: UnsafeRawBufferPointer) { append(bytes.assumingMemoryBound(to: UInt8.self)) }
 
     public mutating func append(_ text: StaticString) {
         append(UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))

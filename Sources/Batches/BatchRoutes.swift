@@ -41,7 +41,7 @@ extension BatchesCapability {
             let page = try ListPage(call, defaultLimit: 20, maxLimit: 100)
             let jobs = manager.all.filter { requester.owns($0.manifest.owner) }
                 .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
-            return await call.json(try page.json(jobs, id: \.id) { $0.write(to: &$1) })
+            return await call.json(try page.json(jobs, id: \.id, createdAt: \.manifest.createdAt) { $0.write(to: &$1) })
         }
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)
@@ -205,13 +205,20 @@ extension BatchesCapability {
 
     /// Creates a batch from inline input.
     func storeBatch(
-        _ manifest: BatchManifest, ofLines lines: [UInt8], in id: StoredObjectID, _ call: HTTPCall, _ manager: BatchManager
+        _ manifest: BatchManifest, of lines: MessageBatch.Lines, in id: StoredObjectID, _ call: HTTPCall,
+        _ manager: BatchManager
     ) async throws(APIError) {
         try await storeTemporaryFile(id, for: manifest.owner, manager) { (file) throws(APIError) in
-            for start in stride(from: 0, to: lines.count, by: Self.chunkBytes) {
-                try await self.write(
-                    Array(lines[start..<min(start + Self.chunkBytes, lines.count)]), to: file, manager, call)
+            var chunk: [UInt8] = []
+            for index in 0..<lines.count {
+                for piece in lines.pieces(of: index, atMost: Self.chunkBytes) {
+                    piece.append(to: &chunk)
+                    guard chunk.count >= Self.chunkBytes else { continue }
+                    try await self.write(chunk, to: file, manager, call)
+                    chunk.removeAll(keepingCapacity: true)
+                }
             }
+            try await self.write(chunk, to: file, manager, call)
         }
         do throws(StorageError) { try await manager.store.create(manifest, of: "\(id)") } catch {
             await manager.files.delete("\(id)")

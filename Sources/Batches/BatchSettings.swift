@@ -27,7 +27,8 @@ package struct BatchConfiguration: Equatable, Sendable {
     package var bytesPerUser = 10_737_418_240
     /// Maximum number of lines per batch.
     package var lines = 50_000
-    package var lineBytes = 1_048_576
+    /// Maximum size of a line; nil for that of a request and what a line has around it.
+    package var lineBytes: Int?
     /// Maximum number of unfinished batches per user.
     package var batchesPerUser = 20
     package var keptDays = 30
@@ -45,7 +46,7 @@ extension BatchConfiguration: ConfigurationSection {
         table.integer("filesPerUser", &filesPerUser, in: 1...1_000_000)
         table.integer("bytesPerUser", &bytesPerUser, in: 1024...1000 * terabytes)
         table.integer("lines", &lines, in: 1...10_000_000)
-        table.integer("lineBytes", &lineBytes, in: 1024...16_777_216)
+        table.integer("lineBytes", &lineBytes, in: 1024...1_073_741_824)
         table.integer("batchesPerUser", &batchesPerUser, in: 1...10_000)
         table.integer("keptDays", &keptDays, in: 1...3650)
     }
@@ -56,7 +57,9 @@ extension BatchConfiguration {
         FileStore.Limits(fileBytes: fileBytes, bytesPerUser: bytesPerUser, countPerUser: filesPerUser)
     }
 
-    var settings: BatchManager.Settings {
-        BatchManager.Settings(lines: lines, lineBytes: lineBytes, perUser: batchesPerUser, keptDays: keptDays)
+    /// - Parameter bodyBytes: the maximum size of a request's body.
+    func settings(bodyBytes: Int) -> BatchManager.Settings {
+        BatchManager.Settings(
+            lines: lines, lineBytes: lineBytes ?? bodyBytes + 4096, perUser: batchesPerUser, keptDays: keptDays)
     }
 }

@@ -69,7 +69,8 @@ package struct BatchesCapability: Capability {
             try thread.start()
             let files = try FileStore(directory: "\(directory)/files", thread: thread, limits: settings.files)
             let batches = try BatchStore(directory: "\(directory)/batches", files: files)
-            return BatchManager(settings.settings, batches, files: files, workers: workers)
+            return BatchManager(
+                settings.settings(bodyBytes: configuration.limits.bodyBytes), batches, files: files, workers: workers)
         } catch {
             log.warning("files and batches are unavailable: \(error.message)")
             return nil

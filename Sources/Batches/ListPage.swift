@@ -29,15 +29,19 @@ struct ListPage {
     /// - Parameters:
     ///   - items: all items, oldest first.
     ///   - write: writes one item.
-    func json<Item>(_ items: [Item], id: (Item) -> String, _ write: (Item, inout JSONWriter) -> Void) throws(APIError)
+    func json<Item>(
+        _ items: [Item], id: (Item) -> String, createdAt: (Item) -> UInt64, _ write: (Item, inout JSONWriter) -> Void
+    ) throws(APIError)
         -> String
     {
         var rest = (isDescending ? items.reversed() : items)[...]
         if let after {
-            guard let index = rest.firstIndex(where: { id($0) == after }) else {
-                throw .invalidParameter("after", "`after` does not match any id in the list")
+            let cursor = try ListPosition(
+                after, parameter: "after", among: items.map { ListPosition(createdAt($0), id($0)) })
+            rest = rest.drop { item in
+                let position = ListPosition(createdAt(item), id(item))
+                return isDescending ? position >= cursor : position <= cursor
             }
-            rest = rest[(index + 1)...]
         }
         let page = rest.prefix(limit)
         return JSONWriter.object { root in
@@ -47,6 +51,29 @@ struct ListPage {
             root.field("last_id", page.last.map(id))
             root.field("has_more", rest.count > page.count)
         }
+    }
+}
+
+/// The place of an object in a list by creation time.
+struct ListPosition: Comparable {
+    /// Seconds since 1970.
+    private let createdAt: UInt64
+    private let id: String
+
+    init(_ createdAt: UInt64, _ id: String) { (self.createdAt, self.id) = (createdAt, id) }
+
+    /// The place of a client's cursor. Its object may have been deleted since the last page, and its ID then tells the time.
+    init(_ id: String, parameter: String, among all: [ListPosition]) throws(APIError) {
+        guard let found = all.first(where: { $0.id == id }) ?? StoredObjectID(id)?.createdAt.map({ ListPosition($0, id) })
+        else {
+            throw .invalidParameter(
+                parameter, "`\(parameter)` must be the id of an item of this list, not \(id.prefix(200))")
+        }
+        self = found
+    }
+
+    static func < (left: ListPosition, right: ListPosition) -> Bool {
+        (left.createdAt, left.id) < (right.createdAt, right.id)
     }
 }
 

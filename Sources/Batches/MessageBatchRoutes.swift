@@ -1,5 +1,6 @@
 import API
 import Base
+import Dialects
 import Host
 import NodeCore
 import Routing
@@ -63,11 +64,10 @@ extension BatchesCapability {
             return await call.json(try MessageBatchPage(call).json(jobs))
         }
         let body: Range<Int>
-        do throws(HTTPSyntaxError) { body = try await call.readBody(limit: api.settings.bodyLimit) } catch {
-            throw APIError(error)
-        }
-        let lines = try MessageBatch.Lines(
-            UnsafeRawBufferPointer(rebasing: call.exchange.headBytes[body]), manager.settings.input)
+        let limit = max(api.settings.bodyLimit, manager.files.limits.fileBytes)
+        do throws(HTTPSyntaxError) { body = try await call.readBody(limit: limit) } catch { throw APIError(error) }
+        let (bytes, limits) = (call.bytes(body), manager.settings.input)
+        let lines = try await offLoop(.parsing(body.count)) { () throws(APIError) in try MessageBatch.Lines(bytes, limits) }
         let file = StoredObjectID(.file, at: router.me)
         var manifest = try manifest(of: CreateBatchRequest(messagesIn: file), call)
         manifest.requests = lines.count
@@ -77,7 +77,7 @@ extension BatchesCapability {
             throw APIError(400, code: fault.code, parameter: "model", fault.message)
         }
         let job = try await createBatch(manifest, call, manager) { (manifest) throws(APIError) in
-            try await self.storeBatch(manifest, ofLines: lines.text, in: file, call, manager)
+            try await self.storeBatch(manifest, of: lines, in: file, call, manager)
         }
         await call.json(MessageBatch(job).json)
     }
@@ -130,10 +130,13 @@ extension BatchesCapability {
                 let chunk = try await content(of: id, start..<min(start + Self.chunkBytes, bytes), call)
                 var results: [UInt8] = []
                 var lineStart = 0
+                var scanned = rest.count
                 rest += chunk
-                while let end = rest[lineStart...].firstIndex(of: 10) {
-                    results += MessageBatch.result(Array(rest[lineStart..<end]))
-                    lineStart = end + 1
+                await offLoop(.parsing(rest.count)) {
+                    while let end = rest[scanned...].firstIndex(of: 10) {
+                        results += MessageBatch.result(Array(rest[lineStart..<end]))
+                        (lineStart, scanned) = (end + 1, end + 1)
+                    }
                 }
                 rest.removeFirst(lineStart)
                 // Send the head only after reading the first chunk, so that a read failure still gets an error status.
@@ -172,15 +175,16 @@ struct MessageBatchPage {
 
     /// - Parameter jobs: sorted newest first.
     func json(_ jobs: [BatchJob]) throws(APIError) -> String {
-        func position(_ name: String, _ id: String) throws(APIError) -> Int {
-            guard let index = jobs.firstIndex(where: { $0.id == id }) else {
-                throw .invalidParameter(name, "`\(name)`: no batch of yours has the id \(id.prefix(200))")
-            }
-            return index
-        }
+        func position(_ job: BatchJob) -> ListPosition { ListPosition(job.manifest.createdAt, job.id) }
         var rest = jobs[...]
-        if let after { rest = rest[(try position("after_id", after) + 1)...] }
-        if let before { rest = rest.prefix(upTo: max(rest.startIndex, try position("before_id", before))) }
+        if let after {
+            let cursor = try ListPosition(after, parameter: "after_id", among: jobs.map(position))
+            rest = rest.drop { position($0) >= cursor }
+        }
+        if let before {
+            let cursor = try ListPosition(before, parameter: "before_id", among: jobs.map(position))
+            rest = rest.prefix { position($0) > cursor }
+        }
         let page = before == nil ? rest.prefix(limit) : rest.suffix(limit)
         return JSONWriter.object { root in
             root.array("data") { list in for job in page { list.value(json: MessageBatch(job).json) } }

@@ -5,7 +5,7 @@ import Routing
 /// The configuration of one node of a site, for `meshnode serve --config node.json5`. See docs/reference/configuration.md.
 package struct NodeConfiguration: Equatable, Sendable {
     /// Maximum number of models and of event loops per node.
-    package static let maxModels = 256
+    package static let maxModels = 1024
     package static let maxLoops = 256
     /// The context lengths that a model may declare.
     package static let contextTokensRange = 1...100_000_000

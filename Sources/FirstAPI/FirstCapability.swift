@@ -1,5 +1,6 @@
 import API
 import Base
+import Dialects
 import Gossip
 import Host
 import NodeCore

@@ -1,4 +1,6 @@
 import API
+import CLinux
+import Dialects
 import Gossip
 import NodeCore
 import Routing
@@ -96,12 +98,14 @@ extension FirstCapability {
             try await api.inferModified(call, route) { (draft, body) throws(APIError) in
                 var model: String?
                 // Invalid JSON is rejected, with its offset, by the next parser.
-                if !route.isForm, let control = try? FirstControlFields(body, route) {
+                if !route.isForm,
+                    let control = await offLoop(.scanning(body.count), { try? FirstControlFields(body, route) })
+                {
                     if let refusal = control.refusal { throw refusal }
                     model = control.model
                     if !control.isStream {
-                        let (loop, startedAt) = (call.worker.loop, call.startedAt)
-                        draft.rewriters.append(FirstTimingRewriter { Double(loop.now &- startedAt) / 1e9 })
+                        let startedAt = call.startedAt
+                        draft.rewriters.append(FirstTimingRewriter { Double(mesh_monotonic_ns() &- startedAt) / 1e9 })
                     }
                 }
                 // Anthropic's clients only understand their own stream events.

@@ -1,5 +1,6 @@
 import API
 import Base
+import Dialects
 import Globus
 import Host
 import Routing
@@ -196,6 +197,8 @@ final class FirstTimingRewriter: ResponseRewriter {
 
     init(seconds: @escaping () -> Double) { self.seconds = seconds }
 
+    func workingMemory(for input: UnsafeRawBufferPointer) -> Int { input.count }
+
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
@@ -206,7 +209,7 @@ final class FirstTimingRewriter: ResponseRewriter {
         var times = JSONWriter()
         times.field("response_time", seconds)
         times.field("throughput_tokens_per_second", Double(tokens) / seconds)
-        return body[..<end] + Array(",\(times.text)".utf8) + body[end...]
+        return body.withUnsafeBytes { [BodySplice(at: end, ",\(times.text)")].applied(in: $0) }
     }
 
     private struct BodyVisitor: JSONFieldVisitor {

@@ -4,6 +4,7 @@ import Glibc
 import Gossip
 import Host
 import Lab
+import Transport
 
 @main
 struct Program {
@@ -13,6 +14,7 @@ struct Program {
     }
 
     private static func run() {
+        configureAllocator()
         ChildProcess.dieWithParent()
         Signals.block()
         do throws(UsageError) {

@@ -199,6 +199,13 @@ public struct Statement: ~Copyable {
         try check(result)
     }
 
+    /// Binds UTF-8 text without copying it. The bytes must stay valid until the statement has run.
+    mutating func bind(_ index: Int, borrowing text: UnsafeRawBufferPointer) throws(StorageError) {
+        try check(
+            sqlite3_bind_text(
+                handle, Int32(index), text.baseAddress?.assumingMemoryBound(to: CChar.self), Int32(text.count), nil))
+    }
+
     // MARK: Execution
 
     /// Advances to the next row; returns false if there is none.
@@ -234,9 +241,13 @@ public struct Statement: ~Copyable {
         return String(decoding: UnsafeBufferPointer(start: bytes, count: count), as: UTF8.self)
     }
 
-    public func bytes(_ column: Int) -> [UInt8] {
-        guard let bytes = sqlite3_column_blob(handle, Int32(column)) else { return [] }
-        return Array(UnsafeRawBufferPointer(start: bytes, count: Int(sqlite3_column_bytes(handle, Int32(column)))))
+    public func bytes(_ column: Int) -> [UInt8] { Array(borrowedBytes(column)) }
+
+    /// Valid until the next step.
+    func borrowedBytes(_ column: Int) -> UnsafeRawBufferPointer {
+        let bytes = sqlite3_column_blob(handle, Int32(column))
+        return UnsafeRawBufferPointer(
+            start: bytes, count: bytes == nil ? 0 : Int(sqlite3_column_bytes(handle, Int32(column))))
     }
 
     private func check(_ result: Int32) throws(StorageError) {

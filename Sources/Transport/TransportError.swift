@@ -24,6 +24,8 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
         case protocolViolation
         /// A local limit was exceeded.
         case limitExceeded
+        /// The memory for requests and responses is used up for now.
+        case memoryShortage
         /// A host name has no address.
         case unknownHost
         /// The operating system refused: a port in use, no descriptor left.

@@ -8,7 +8,7 @@ private let head = SharedResponse.Head(status: 200, fields: [], length: nil, isE
 private let second: UInt64 = 1_000_000_000
 
 private func response() -> SharedResponse {
-    SharedResponse(callerBudget: BodyBudget(bytes: 1 << 20), totalBudget: BodyBudget(bytes: 1 << 30))
+    SharedResponse(callerBudget: ByteBudget(bytes: 1 << 20), totalBudget: ByteBudget(bytes: 1 << 30))
 }
 
 private func offer(_ response: SharedResponse, _ count: Int, of byte: UInt8 = 7) -> Bool {
@@ -74,7 +74,7 @@ private func read(_ response: SharedResponse, _ reader: Int) -> ReadResult {
 /// The response exceeds the caller's budget, or the total one.
 @Test(arguments: [(1 << 20, 1 << 30), (1 << 30, 1 << 20)])
 func aResponseTooLongToCacheIsStreamed(_ callerBytes: Int, _ totalBytes: Int) throws {
-    let (callerBudget, totalBudget) = (BodyBudget(bytes: callerBytes), BodyBudget(bytes: totalBytes))
+    let (callerBudget, totalBudget) = (ByteBudget(bytes: callerBytes), ByteBudget(bytes: totalBytes))
     let response = SharedResponse(callerBudget: callerBudget, totalBudget: totalBudget)
     let reader = try #require(response.join())
     response.begin(head)
@@ -96,7 +96,7 @@ func aResponseTooLongToCacheIsStreamed(_ callerBytes: Int, _ totalBytes: Int) th
 }
 
 @Test func memoryIsChargedUntilTheResponseIsFreed() throws {
-    let (callerBudget, totalBudget) = (BodyBudget(bytes: 1 << 20), BodyBudget(bytes: 1 << 20))
+    let (callerBudget, totalBudget) = (ByteBudget(bytes: 1 << 20), ByteBudget(bytes: 1 << 20))
     do {
         let response = SharedResponse(callerBudget: callerBudget, totalBudget: totalBudget)
         response.begin(head)
@@ -134,7 +134,7 @@ func errorsAreNotCached(_ status: Int, _ body: String, _ isCacheable: Bool) {
 private func requests(_ edit: (inout IdempotencySettings) -> Void = { _ in }) -> IdempotentRequests {
     var settings = IdempotencySettings()
     edit(&settings)
-    return IdempotentRequests(settings, workers: [], bodies: BodyBudget(bytes: 0))
+    return IdempotentRequests(settings, workers: [])
 }
 
 private func name(_ key: String, of caller: String = "alice", apiKey: String? = nil) -> IdempotentRequests.Name {

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Storage
 import Testing
+import Transport
 import Trust
 
 @testable import API
@@ -36,7 +37,10 @@ private let me = NodeID(site: "site-a", node: "n1")
         Array("the robot's token".utf8), for: StoredObjectID(.response, at: me), from: me)
 
     private func isOwner(_ user: UserIdentity, here: Bool, proof: [UInt8]? = nil, for owner: ResourceOwner) -> Bool {
-        StoredObjectRequester(user: user, entry: NodeID(site: "alpha", node: "a1"), isOurs: here, proof: proof).owns(owner)
+        StoredObjectRequester(
+            user: user, entry: NodeID(site: "alpha", node: "a1"), isOurs: here, proof: proof,
+            memory: MemoryBudget(bytes: 0).account(of: "u")
+        ).owns(owner)
     }
 
     @Test func aUserIsKnownByTheSubject() {
@@ -134,7 +138,7 @@ private let me = NodeID(site: "site-a", node: "n1")
             #"["#
                 + #"{"role":"user","content":"A"},{"type":"message","id":"msg_1","role":"assistant","content":"B"},"#
                 + #"{"type":"function_call","call_id":"c","name":"f","arguments":"{}"}]"#)
-        #expect(found.map { $0["id"]?.text } == ["msg_x0", "msg_1", "fc_x2"])
+        #expect(found.map { $0["id"]?.text } == ["msg_x0", "msg_1", "item_x2"])
         #expect(found[0]["content"]?.items?.first?["type"]?.text == "input_text")
         #expect(found[1]["content"]?.items?.first?["type"]?.text == "output_text")
         #expect(found[2]["call_id"]?.text == "c")

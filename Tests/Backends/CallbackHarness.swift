@@ -29,7 +29,7 @@ struct CallbackNode {
         edit(&identification)
         let api = NodeAPI(
             NodeAPI.Settings(federation: "test", software: "0", apiURL: "", bodyLimit: 1 << 20, data: .none), identification,
-            router: router, log: Logger(level: .error, json: false, source: "test"))
+            router: router, memory: MemoryBudget(bytes: 1 << 20), log: Logger(level: .error, json: false, source: "test"))
         var registry = Registry()
         api.register(in: &registry)
         CallbackRoutes(

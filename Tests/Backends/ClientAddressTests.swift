@@ -48,6 +48,8 @@ import Trust
         arguments: [
             ([], "127.0.0.1"), (["192.0.2.7"], "192.0.2.7"), (["192.0.2.7", "198.51.100.1"], "198.51.100.1"),
             (["::ffff:192.0.2.7"], "192.0.2.7"), (["2001:db8:1:2:3:4:5:6"], "2001:db8:1:2::"), (["x"], "nobody"),
+            (["192.0.2.7:50312"], "192.0.2.7"), (["[2001:db8:1:2::6]:443"], "2001:db8:1:2::"),
+            (["[2001:db8::6]"], "2001:db8::"),
         ] as [([String], String)])
     func identifiesClientsByAddress(_ forwarded: [String], _ name: String) async throws {
         let clients = Locked<[String]>([])

@@ -15,6 +15,7 @@ import releases
 from federations import Member, federation, know_each_other
 from harness import PROGRAM
 from processes import wait_for
+from server_stand_in import NAME, StandIn
 from stub import CHAT_MODEL, USAGE, Stub
 
 SECONDS = 60
@@ -113,6 +114,20 @@ def test_new_routes_reach_the_release_by_routes_that_it_knows(mixed: dict[str, M
 def test_a_route_that_the_release_lacks(mixed: dict[str, Member]):
     answer = mixed["beta"].post("/classify", json={"model": "at-alpha", "input": "Hello."})
     assert answer.json()["error"]["code"] == "unsupported_by_model"
+
+
+def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(StandIn()) as server:
+        server.cards += [{"id": f"lora-{number:04}", "parent": NAME} for number in range(1000)]
+        model = {"id": "m", "adapters": "*", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
+        with federation(tmp_path, {"old": {}, "new": {"models": [model]}}) as (old, new):
+            old.start(released)
+            new.start(PROGRAM)
+            wait_for("the release sees adapters", lambda: old.knows("new", "lora-0040"), 60)
+            assert old.chat("lora-0040").is_success and old.chat("m").is_success
+            del server.cards[1:501]
+            wait_for("the release sees the change", lambda: old.knows("new", "lora-0540"), 60)
+            assert not old.knows("new", "lora-0040")
 
 
 def test_all_programs_in_one_mesh(stub: Stub, tmp_path: pathlib.Path):

@@ -1,11 +1,11 @@
 import Glibc
-import Gossip
 import Testing
 import Transport
 import Trust
 
 @testable import Configuration
 @testable import Federation
+@testable import Gossip
 @testable import Host
 @testable import NodeCore
 
@@ -48,6 +48,35 @@ import Trust
             site: "alpha", revokedAt: UInt64(now), expires: UInt64(now + 1000), reason: "lost")
         _ = try gate.ledger.take(authority.issuer.sign(.revocation(revocation)), now: now)
         gate.refresh()
+    }
+
+    @Test func anAuthorityThatJoinedAgainStaysKnownWhileItIsDown() throws {
+        let me = NodeID(site: "beta", node: "b1")
+        let certificate = try leaf()
+        // Of two statements with one serial, either may win.
+        func revoke(at time: Int64, after serial: UInt64) throws {
+            let revocation = Revocation(
+                site: "alpha", node: "a1", revokedAt: UInt64(time), expires: UInt64(now + 1000), reason: "lost")
+            _ = try gate.ledger.take(authority.issuer.sign(.revocation(revocation), now: now, previous: serial), now: now)
+        }
+        try revoke(at: certificate.notBefore - 10, after: 0)
+        var issuing = identity(certificate)
+        (issuing.issues, issuing.mesh) = (true, "https://alpha:8201")
+        let instant = Instant(nanoseconds: 0)
+        var alive = NodeView(id: node, state: .alive, generation: 1, lastContactAt: instant, stateSince: instant)
+        alive.identityRecord = SignedRecord(
+            record: Record(
+                federation: "demo", origin: node, version: Version(generation: 1, sequence: 1), issuedAt: 0,
+                body: .identity(issuing)), token: [])
+        try KnownAuthorities(directory: folder).update(
+            from: MeshView(at: instant, nodes: [alive]), me: me, ledger: gate.ledger)
+
+        let restarted = KnownAuthorities(directory: folder)
+        try restarted.update(from: MeshView(at: instant, nodes: []), me: me, ledger: gate.ledger)
+        #expect(restarted.names == ["alpha/a1"] && restarted.addresses == ["https://alpha:8201"])
+        try revoke(at: certificate.notBefore + 10, after: Statement.serial(now: now, previous: 0))
+        try restarted.update(from: MeshView(at: instant, nodes: []), me: me, ledger: gate.ledger)
+        #expect(restarted.names.isEmpty)
     }
 
     /// While a node renews, signatures by either key are accepted.

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Globus
 import Routing
 import Testing

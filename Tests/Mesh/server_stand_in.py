@@ -4,7 +4,7 @@ import contextlib
 import json
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable
 from http.server import ThreadingHTTPServer
 
 from processes import free_port
@@ -37,7 +37,7 @@ class StandIn:
             self.cards[0]["max_model_len"] = CONTEXT_TOKENS
         self.has_parser = self.is_ready = self.is_awake = True
         self.running = self.waiting = 0
-        #: Answers a chat completion instead of the defaults.
+        #: Answers a request instead of the defaults.
         self.script: Callable[[Handler, dict], None] | None = None
         #: The bodies of the requests for which it would have generated.
         self.generated: list[dict] = []
@@ -77,15 +77,18 @@ class Handler(JSONHandler):
         self.owner.idle.add(self.connection)
         super().handle_one_request()
 
-    def events(self, events: Iterator[dict | str] | list[dict | str]) -> None:
+    def chunks(self, media_type: str, pieces: Iterable[bytes]) -> None:
         self.send_response(200)
-        self.send_header("Content-Type", "text/event-stream")
+        self.send_header("Content-Type", media_type)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
-        for event in events:
-            data = f"data: {event if isinstance(event, str) else json.dumps(event)}\n\n".encode()
+        for data in pieces:
             self.wfile.write(b"%x\r\n%s\r\n" % (len(data), data))
         self.wfile.write(b"0\r\n\r\n")
+
+    def events(self, events: Iterable[dict | str]) -> None:
+        self.chunks("text/event-stream", (
+            f"data: {event if isinstance(event, str) else json.dumps(event)}\n\n".encode() for event in events))
 
     def refuse(self, status: int, message: str) -> None:
         self.answer(status, {"error": {"message": message, "type": "BadRequestError", "code": status}})
@@ -128,7 +131,7 @@ class Handler(JSONHandler):
         if owner.make == "ollama" and self.path == "/api/chat":
             is_too_long = len(raw.split()) > CONTEXT_TOKENS
             return self.answer(400 if is_too_long else 200, {"error": "the input length exceeds the context length"})
-        if self.path != "/v1/chat/completions":
+        if self.path not in ("/v1/chat/completions", "/v1/audio/speech"):
             return self.answer(404, {"detail": "Not Found"})
         body = json.loads(raw)
         if not any(card["id"].removesuffix(":latest") == body["model"] for card in owner.cards):

@@ -326,6 +326,9 @@ def test_a_large_body_goes_elsewhere_unsent_where_the_gate_refuses(line: Line):
         return next(candidate for candidate in seen if candidate["site"] == "delta")["free"] > 0
 
     # It was full in the test before: where all are thought full, the request would stand in line at one.
+    # Gossip says nothing of a load that was brief, so it need not correct what a response has reported.
+    assert line.ask("fresh", entry="alpha", model=f"{EVERYWHERE}@delta").status_code == 200
+    line.delta.requests.clear()
     wait_for("alpha knows that delta is free", is_free, SEEN_SECONDS)
     for number in range(3):
         answer = line.ask(f"big-{number}", entry="alpha", model=EVERYWHERE, stub_filler="x" * 200_000)

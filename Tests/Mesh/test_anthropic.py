@@ -61,6 +61,7 @@ def test_events_in_their_order(claude: anthropic.Anthropic):
         extra_body={"stub_deltas": [{"reasoning_content": "Hm."}, {"content": "So."}, {"tool_calls": [call(0, "Bonn")]},
                                     {"tool_calls": [call(1, "Rom")]}]}))
     blocks = ["content_block_start", "content_block_delta", "content_block_stop"]
+    assert events.pop(3).delta.type == "signature_delta"
     assert [event.type for event in events] == ["message_start", *blocks * 4, "message_delta", "message_stop"]
     assert [event.index for event in events if event.type == "content_block_start"] == [0, 1, 2, 3]
     assert events[-2].delta.stop_reason == "tool_use"

@@ -184,7 +184,7 @@ def test_the_inference_server_own_400_arrives_whole(site: Pair, fault: str, stat
     assert answer.status_code == status, answer.text
     error = answer.json()["error"]
     assert error["message"].startswith("This model's maximum context length is 8192 tokens {not 9000}.")
-    assert error["code"] == 400 and error["param"] == "messages"
+    assert error["code"] == "context_length_exceeded" and error["param"] == "messages"
 
 
 @pytest.mark.parametrize("fault, status, message", [

@@ -124,7 +124,6 @@ def test_a_stream_that_is_cut_does_not_look_whole(client: openai.OpenAI):
     ({"background": True}, "background"),
     ({"conversation": "conv_1"}, "conversation"),
     ({"tools": [{"type": "web_search"}]}, "tools[0]"),
-    ({"input": [{"type": "item_reference", "id": "msg_1"}]}, "input[0]"),
 ])
 def test_what_cannot_be_done_is_refused_by_name(client: openai.OpenAI, fields: dict, parameter: str):
     with pytest.raises(openai.BadRequestError) as refused:
@@ -174,10 +173,11 @@ def test_a_kept_response_is_there_at_every_node(keeping: Mesh, stream: bool):
 def test_what_is_kept_is_its_users_alone(keeping: Mesh, site: str):
     kept = keeping.client(keeping.node("alpha")).responses.create(model=MODEL, input="A secret.", store=True)
     other = keeping.client(keeping.node(site), keeping.tokens["operator"])
-    for ask in (other.responses.retrieve, other.responses.delete, other.responses.input_items.list,
-                lambda name: other.responses.create(model=MODEL, input="Tell.", previous_response_id=name)):
+    for ask in (other.responses.retrieve, other.responses.delete, other.responses.input_items.list):
         with pytest.raises(openai.NotFoundError):
             ask(kept.id)
+    with pytest.raises(openai.BadRequestError, match="not found"):
+        other.responses.create(model=MODEL, input="Tell.", previous_response_id=kept.id)
     assert keeping.client(keeping.node(site)).responses.retrieve(kept.id).id == kept.id
 
 
@@ -209,7 +209,7 @@ def test_what_was_never_kept_is_not_found(keeping: Mesh, name: str):
     client = keeping.client(keeping.node("beta"))
     with pytest.raises(openai.NotFoundError):
         client.responses.retrieve(name)
-    with pytest.raises(openai.NotFoundError):
+    with pytest.raises(openai.BadRequestError, match="not found"):
         client.responses.create(model=MODEL, input="Hello.", previous_response_id=name)
 
 

@@ -53,7 +53,7 @@ def test_a_prompt_that_a_server_refuses_goes_once_to_a_longer_variant(variants: 
 def test_what_fits_nowhere_is_told_by_the_server(variants: Variants):
     for number in range(6):
         answer = variants.ask(f"huge {number}", stub_prompt_tokens=100_000)
-        assert answer.status_code == 400 and answer.json()["error"]["type"] == "BadRequestError"
+        assert answer.status_code == 400 and answer.json()["error"]["code"] == "context_length_exceeded"
         assert "maximum context length is" in answer.json()["error"]["message"]
         assert f"is {variants.long.context} tokens" in answer.json()["error"]["message"]
     # Once at each.

@@ -248,15 +248,15 @@ extension AccountStore {
         #expect(try await pair.b.disputes(limit: 9).count == 1)
     }
 
-    /// A peer that keeps replying "later", or claims to have forgotten a recent request, is treated as denying it.
+    /// A peer that keeps replying "later" is treated as denying the request. One that keeps only totals denies nothing.
     @Test(arguments: [ReconciliationReply.Verdict.later, .forgotten], [true, false])
-    func anImplausibleLaterOrForgottenReplyIsDisputed(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
+    func onlyAnImplausibleLaterIsDisputed(verdict: ReconciliationReply.Verdict, isOld: Bool) async throws {
         let pair = try Pair()
         try await pair.b.save([row("x")], now: noon + 2000)
-        let age = verdict == .later ? (isOld ? 3 * minute : minute) : isOld ? 2 * 1440 * minute : minute
+        let age = isOld ? 3 * minute : minute
         let result = try await pair.b.applyReplies(
             [row("x")], by: [ReconciliationReply(verdict)], now: noon + 1100 + age, disputeMilliseconds: minute)
-        #expect(result == tally(disputed: (verdict == .later) == isOld ? 1 : 0))
+        #expect(result == tally(disputed: verdict == .later && isOld ? 1 : 0))
     }
 
     @Test(arguments: [true, false]) func aCleanShutdownLeavesNoGap(isEnded: Bool) async throws {

@@ -133,10 +133,16 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
         #expect(try await accounts.sums(.site).first == sum("c", requests: 2))
     }
 
+    @Test func rowsStayUntilTheyAreReconciled() async throws {
+        let accounts = try Accounts(nil, AccountStore.Limits(rows: 0))
+        try await accounts.store.save([row(1), row(2, server: "a/a1")].map(single), now: noon)
+        #expect(try await accounts.store.count("accounts") == 1)
+    }
+
     /// Expired rows are rolled up into totals, and nothing is counted twice.
     @Test func sumsOutliveRows() async throws {
         let accounts = try Accounts(nil, AccountStore.Limits(rows: 10, rowDays: 30))
-        try await accounts.store.save((1...25).map { single(row($0)) }, now: noon)
+        try await accounts.store.save((1...25).map { single(row($0, server: "a/a1")) }, now: noon)
         #expect(try await accounts.sums(.user) == [sum("alice@anl.gov", requests: 25)])
         #expect(try await accounts.store.count("accounts") == 10)
         let later = noon + 31 * day
@@ -179,7 +185,8 @@ private func sum(_ names: String?..., requests: Int, failures: Int = 0) -> Usage
     @Test func purgeAnonymizesAUser() async throws {
         let accounts = try Accounts(nil, AccountStore.Limits(rows: 100))
         try await accounts.store.save(
-            (1...200).map { single(row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov")) }, now: noon)
+            (1...200).map { single(row($0, user: $0 % 2 == 0 ? "alice@anl.gov" : "bob-7291@anl.gov", server: "a/a1")) },
+            now: noon)
         #expect(try await accounts.store.purge(user: "bob-7291@anl.gov") == 51, "50 rows and the sum of 50")
         #expect(try await accounts.store.purge(user: "bob-7291@anl.gov") == 0)
         #expect(try await accounts.sums(.user) == [sum(nil, requests: 100), sum("alice@anl.gov", requests: 100)])

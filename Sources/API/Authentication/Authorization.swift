@@ -45,6 +45,7 @@ extension NodeAPI {
         }
         guard caller.role >= role else { throw refuse(caller, lacking: role, at: path()) }
         call.caller = caller
+        call.client.user = caller.name
         try checkBlocks(caller)
     }
 
@@ -169,7 +170,7 @@ extension NodeAPI {
         // A proxy may extend the client's header or append its own. Either way the last entry is the nearest hop.
         let hops = exchange.texts(.xForwardedFor).flatMap { $0.split(separator: ",") }
         for hop in hops.reversed().prefix(16) {
-            guard let address = SocketAddress(literal: String(hop.trimmed), port: 0) else { return nil }
+            guard let address = SocketAddress(forwarded: hop.trimmed) else { return nil }
             if !isProxy(address) { return address }
         }
         return peer
@@ -329,5 +330,15 @@ package struct StaticTokens: Authenticator {
 
     package func identify(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
         caller(digest: digest).map { .caller($0) } ?? .unknown
+    }
+}
+
+extension SocketAddress {
+    /// An entry of `X-Forwarded-For`. Azure's gateways, IIS and others add the client's port: `192.0.2.7:50312`, `[2001:db8::7]:50312`.
+    init?(forwarded entry: Substring) {
+        let host =
+            entry.hasPrefix("[")
+            ? entry.dropFirst().prefix { $0 != "]" } : entry.count { $0 == ":" } == 1 ? entry.prefix { $0 != ":" } : entry
+        self.init(literal: String(host), port: 0)
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import FoundationEssentials
 import Host
 import Routing
@@ -8,25 +9,30 @@ extension NodeAPI {
     @inline(never)
     func compact(_ call: Call) async throws(APIError) {
         try await inferModified(call, .responses) { (draft, body) throws(APIError) in
-            let request = try await self.expandedRequest(call, &draft, body)
-            let items = InputItems.of(request["input"], name: "\(call.requestID.suffix(32))_")
-            guard !items.isEmpty else { throw .missingInput }
-            draft.body = Compaction.summaryRequest(request, items).json
-            draft.rewriters.append(Compaction(of: items, at: wallSeconds()))
+            let name = "\(call.requestID.suffix(32))_"
+            let compaction = try await self.replaceConversation(call, &draft, body) { (request) throws(APIError) in
+                let items = InputItems.of(request["input"], name: name)
+                guard !items.isEmpty else { throw .missingInput }
+                return (Compaction.summaryRequest(request, items), Compaction(of: items, at: wallSeconds()))
+            }
+            draft.rewriters.append(compaction)
         }
     }
 }
 
 /// Converts a response that holds a summary into a compaction (platform.openai.com/docs/api-reference/responses/compact).
 final class Compaction: ResponseRewriter {
-    private let items: [WireValue]
+    /// The conversation's items as JSON.
+    private let items: [(json: String, isUsers: Bool)]
+    let heldBytes: Int
     private let createdAt: UInt64
 
     /// - Parameters:
     ///   - items: the conversation.
     ///   - createdAt: seconds since 1970.
     init(of items: [WireValue], at createdAt: UInt64) {
-        self.items = items
+        self.items = items.map { (WireJSON.buffer(of: $0).text, $0["role"]?.text == "user") }
+        heldBytes = self.items.reduce(0) { $0 + $1.json.utf8.count }
         self.createdAt = createdAt
     }
 
@@ -40,12 +46,15 @@ final class Compaction: ResponseRewriter {
         var pairs = [
             WirePair("model", request["model"] ?? .null),
             WirePair("input", .list(items + InputItems.of(.string(summaryPrompt), name: "question"))),
+            WirePair("store", .bool(false)),
         ]
         if let instructions = request["instructions"], !instructions.isNull {
             pairs.append(WirePair("instructions", instructions))
         }
         return .dictionary(pairs)
     }
+
+    func workingMemory(for input: UnsafeRawBufferPointer) -> Int { WireJSON.workingMemory(for: input) + 2 * heldBytes }
 
     func rewrite(events: UnsafeRawBufferPointer, into output: inout [UInt8]) { output.append(contentsOf: events) }
 
@@ -61,8 +70,8 @@ final class Compaction: ResponseRewriter {
         // Without a summary, return the conversation unchanged.
         let output =
             summary.isEmpty
-            ? items
-            : items.filter { $0["role"]?.text == "user" } + [
+            ? items.map { WireValue.literal($0.json) }
+            : items.filter(\.isUsers).map { WireValue.literal($0.json) } + [
                 .members([
                     "id": .string("cmp_\(id)"), "type": .string("compaction"),
                     "encrypted_content": .string(Self.pack(summary)),
@@ -81,29 +90,14 @@ final class Compaction: ResponseRewriter {
 
     private static func pack(_ summary: String) -> String { summaryPrefix + Data(summary.utf8).base64EncodedString() }
 
-    /// The summary in a compaction item; nil if no node created it.
-    private static func unpack(_ item: WireValue) -> String? {
-        guard item["type"]?.text == "compaction", let content = item["encrypted_content"]?.text,
-            content.hasPrefix(summaryPrefix),
-            let data = Data(base64Encoded: String(content.dropFirst(summaryPrefix.count)))
+    /// A plain message, which every server understands, in place of a compaction item's `encrypted_content`; nil if no node created that.
+    static func message(for content: String) -> [UInt8]? {
+        guard content.hasPrefix(summaryPrefix),
+            let data = Data(base64Encoded: Data(content.utf8.dropFirst(summaryPrefix.count)))
         else { return nil }
-        return String(decoding: data, as: UTF8.self)
-    }
-
-    /// Replaces the summaries in a Responses API request with plain messages, which every server understands.
-    static func unpacked(_ request: WireValue) -> WireValue {
-        guard let items = request["input"]?.items, items.contains(where: { $0["type"]?.text == "compaction" }) else {
-            return request
-        }
-        return request.with(
-            "input",
-            .list(
-                items.map { item in
-                    guard let summary = unpack(item) else { return item }
-                    return .members([
-                        "type": .string("message"), "role": .string("user"),
-                        "content": .string("Summary of the conversation so far:\n\n\(summary)"),
-                    ])
-                }))
+        return WireValue.members([
+            "type": .string("message"), "role": .string("user"),
+            "content": .string("Summary of the conversation so far:\n\n\(String(decoding: data, as: UTF8.self))"),
+        ]).json
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Routing
 
 extension NodeAPI {
@@ -6,21 +7,11 @@ extension NodeAPI {
     @inline(never)
     func countInputTokens(_ call: Call) async throws(APIError) {
         try await inferModified(call, .countTokens) { (draft, body) throws(APIError) in
-            let request = try await self.expandedRequest(call, &draft, body)
-            draft.body = try InputTokens.messagesRequest(request).json
-            draft.rewriters.append(InputTokens())
+            let counter = try await self.replaceConversation(call, &draft, body) { (request) throws(APIError) in
+                (try InputTokens.messagesRequest(request), InputTokens())
+            }
+            draft.rewriters.append(counter)
         }
-    }
-
-    /// Parses a Responses API request and inlines the conversation that it continues.
-    func expandedRequest(
-        _ call: Call, _ draft: inout InferenceDraft, _ body: UnsafeRawBufferPointer
-    ) async throws(APIError) -> WireValue {
-        let request = Compaction.unpacked(try parse(body))
-        guard let previous = request["previous_response_id"], !previous.isNull else { return request }
-        let items = try await context(of: previous.text ?? "", for: &draft, call)
-        return request.without(["previous_response_id"])
-            .with("input", .list(items + InputItems.of(request["input"], name: "new_")))
     }
 }
 

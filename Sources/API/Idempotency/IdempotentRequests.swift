@@ -29,7 +29,7 @@ package final class IdempotentRequests: Sendable {
 
     private struct Caller {
         /// The memory budget for the caller's responses, including those in flight.
-        let budget: BodyBudget
+        let budget: ByteBudget
         /// The oldest first.
         var entries: [Entry] = []
     }
@@ -54,18 +54,15 @@ package final class IdempotentRequests: Sendable {
     package let settings: IdempotencySettings
     /// One per event loop, in index order.
     package let workers: [Worker]
-    let bodies: BodyBudget
-    private let responses: BodyBudget
+    private let responses: ByteBudget
     private let state = Locked(State())
     /// The number of requests served with a replayed response.
     package let replayed = Atomic<Int>(0)
 
-    /// - Parameter bodies: the memory that all held request bodies share.
-    package init(_ settings: IdempotencySettings, workers: [Worker], bodies: BodyBudget) {
+    package init(_ settings: IdempotencySettings, workers: [Worker]) {
         self.settings = settings
         self.workers = workers
-        self.bodies = bodies
-        responses = BodyBudget(bytes: settings.keptBytes)
+        responses = ByteBudget(bytes: settings.keptBytes)
     }
 
     /// The memory currently used by all responses.
@@ -84,7 +81,7 @@ package final class IdempotentRequests: Sendable {
     package func claim(_ name: Name, username: String, body: SHA256Digest, now: UInt64) -> Claim {
         state.withLock { state in
             var caller =
-                state.callers.removeValue(forKey: name.caller) ?? Caller(budget: BodyBudget(bytes: settings.bytesPerUser))
+                state.callers.removeValue(forKey: name.caller) ?? Caller(budget: ByteBudget(bytes: settings.bytesPerUser))
             defer { if !caller.entries.isEmpty { state.callers[name.caller] = caller } }
             caller.entries.removeAll { isExpired($0, now) }
             if let known = caller.entries.first(where: { $0.name == name }) {
@@ -180,23 +177,15 @@ extension IdempotentRequests {
     /// Runs a request on the worker of its first client. It is cancelled when no client waits for the response any more.
     ///
     /// - Parameter respond: runs the request and writes the response to the sink.
-    /// - Returns: false if the request does not fit into the memory for held requests.
     package func start(
-        _ run: Run, _ text: consuming RequestText, on worker: Int,
+        _ run: Run, _ text: RequestBox, on worker: Int,
         _ respond: @escaping @Sendable (RequestBytes, SharedSink, RequestCancellation, WorkerContext) async -> Void
-    ) -> Bool {
-        let size = text.count
-        guard bodies.take(size) else { return false }
-        let text = RequestBox(text)
-        workers[worker].spawn { context in
-            await self.execute(run, text, context, respond)
-            self.bodies.release(size)
-        }
-        return true
+    ) {
+        workers[worker].spawn { await self.execute(run, text, $0, respond) }
     }
 
     /// Moves a request into the task that runs it.
-    private final class RequestBox: Sendable {
+    package final class RequestBox: Sendable {
         private let text: Locked<RequestText?>
         init(_ text: consuming RequestText) { self.text = Locked(text) }
         func take() -> RequestText? { text.withLock { $0.take() } }

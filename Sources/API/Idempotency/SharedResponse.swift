@@ -73,13 +73,13 @@ package final class SharedResponse: Sendable {
     static let windowBytes = 1 << 20
 
     private let state = Locked(State())
-    private let callerBudget: BodyBudget
-    private let totalBudget: BodyBudget
+    private let callerBudget: ByteBudget
+    private let totalBudget: ByteBudget
 
     /// - Parameters:
     ///   - callerBudget: the budget for this caller's responses.
     ///   - totalBudget: the budget for all callers' responses.
-    init(callerBudget: BodyBudget, totalBudget: BodyBudget) {
+    init(callerBudget: ByteBudget, totalBudget: ByteBudget) {
         self.callerBudget = callerBudget
         self.totalBudget = totalBudget
     }
@@ -288,6 +288,7 @@ package final class SharedSink: ResponseSink {
         status = 0
         fields = []
         isEventStream = false
+        respondsWithEvents = false
     }
 
     package func endFields(_ framing: ResponseFraming) {

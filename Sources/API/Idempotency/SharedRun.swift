@@ -30,7 +30,8 @@ extension NodeAPI {
         let identity = caller.user.identity
         let name = IdempotentRequests.Name(
             caller: identity.subject, apiKey: caller.key?.id, path: exchange.path, key: key)
-        let digest = Digest.sha256(UnsafeRawBufferPointer(rebasing: exchange.headBytes[body]))
+        let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
+        let digest = await offLoop(.scanning(body.count)) { Digest.sha256(bytes) }
         switch requests.claim(name, username: identity.username, body: digest, now: exchange.worker.loop.now) {
         case .full: return false
         case .bodyMismatch:
@@ -41,14 +42,15 @@ extension NodeAPI {
             let run = IdempotentRequests.Run(name: name, response: response)
             let shared = SharedRun(
                 caller: caller, requestID: call.id, kind: call.kind, canonicalRoute: call.canonicalRoute, work: work)
-            let isStarted = requests.start(run, exchange.request.copy(body: body), on: exchange.worker.index) {
-                await self.execute(shared, $0, to: $1, $2, on: $3)
+            let copy = try? await offLoop(.scanning(body.count)) { () throws(MemoryShortage) in
+                IdempotentRequests.RequestBox(try exchange.request.copy(body: body))
             }
-            guard isStarted else {
+            guard let copy else {
                 requests.forget(name, response)
                 response.end(isComplete: false)
                 return false
             }
+            requests.start(run, copy, on: exchange.worker.index) { await self.execute(shared, $0, to: $1, $2, on: $3) }
             try await relay(response, reader, call, isReplayed: false)
         case .replay(let response, let reader):
             requests.replayed.add(1, ordering: .relaxed)
@@ -68,7 +70,11 @@ extension NodeAPI {
                 switch response.next(reader, wantsHead: !exchange.isHeadCommitted) {
                 case .head(let head):
                     call.begin(head, isReplayed: isReplayed)
-                    if head.isEventStream { try await exchange.flush() }
+                    guard head.isEventStream else { continue }
+                    // A reader waits only between whole events.
+                    exchange.respondsWithEvents = true
+                    exchange.startKeepAlives(every: router.timeouts.streamKeepAlive)
+                    try await exchange.flush()
                 case .bytes(let chunk): try await exchange.write(array: chunk)
                 case .end: return try await exchange.finishResponse()
                 case .wait(let waiter):

@@ -1,3 +1,4 @@
+import Dialects
 import Gossip
 import Host
 import Routing
@@ -41,7 +42,7 @@ extension NodeAPI {
 
     /// Handles one inference request that may have to be modified, or wait, before it is routed.
     ///
-    /// - Parameter prepare: modifies the request before it is parsed. Receives the client's body, which is valid until it first suspends.
+    /// - Parameter prepare: modifies the request before it is parsed. Receives the client's body.
     @inline(never)
     package func inferModified(
         _ call: Call, _ route: InferenceRoute,
@@ -62,10 +63,13 @@ extension NodeAPI {
     @inline(never)
     private func prepareNow(_ call: Call, _ route: InferenceRoute) throws(APIError) -> Prepared? {
         guard route != .responses, !readiness.awaitsCatalogs,
-            let body = try? call.bufferedBody(limit: settings.bodyLimit), !body.isEmpty
+            let body = try? call.bufferedBody(limit: settings.bodyLimit), !body.isEmpty,
+            WorkSize.parsing(body.count).fitsLoop
         else { return nil }
         beginTrace(call)
-        return try request(call, route, body, try draft(of: call))
+        let draft = try draft(of: call)
+        let facts = try BodyFacts(call.bytes(body), route, contentTypes: call.client.texts(.contentType))
+        return try request(call, route, body, facts, draft)
     }
 
     @inline(never)
@@ -83,10 +87,16 @@ extension NodeAPI {
             throw APIError(400, code: "empty_body", "the request has no body; expected a JSON object with a \"model\"")
         }
         if readiness.awaitsCatalogs { await awaitCatalogs(call, route, body, sites: draft.needs.sites) }
-        try await modify(&draft, UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
+        try await modify(&draft, call.bytes(body))
         // Applies whichever path the request came in on.
-        if route == .responses { try await prepareResponseDraft(call, &draft, body) }
-        return try request(call, route, body, draft)
+        if route == .responses { try await prepareResponse(call, &draft, call.bytes(body)) }
+        let bytes = draft.body?.bytes ?? call.bytes(body)
+        let contentTypes = route.isForm ? call.client.texts(.contentType) : []
+        let facts = try await offLoop(route.isTranslated ? .parsing(bytes.count) : .scanning(bytes.count)) {
+            () throws(APIError) in
+            try BodyFacts(bytes, route, contentTypes: contentTypes)
+        }
+        return try request(call, route, body, facts, draft)
     }
 
     @inline(never)
@@ -96,14 +106,19 @@ extension NodeAPI {
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
         let quotas =
             hasQuotas(call)
-            ? try await takeQuotas(call, model: prepared.routes.id, project: request.project, prepared.tokens) : nil
+            ? try await takeQuotas(
+                call, model: prepared.routes.id, parent: prepared.routes.parent, project: request.project, prepared.tokens)
+            : nil
         call.isRouted = true
-        let failure = await router.run(request, at: prepared.routes) { sink, origin in
-            call.fields(sink)
-            origin?.write(to: sink)
-        }
+        if request.isStream { keepAlive(request, call) }
+        let failure = await router.run(request, at: prepared.routes) { call.fields($0, origin: $1) }
         if let quotas { settle(quotas, call, promptTokens: prompt) }
         if let failure { try await report(failure, call) }
+    }
+
+    @inline(never)
+    private func keepAlive(_ request: InferenceRequest, _ call: Call) {
+        router.keepAlive(request) { call.fields($0, origin: $1) }
     }
 
     @inline(never)
@@ -148,41 +163,21 @@ extension NodeAPI {
             needs: needs, deadline: deadline, startDeadline: startDeadline, resumes: resumes, project: try project(of: call))
     }
 
-    @inline(never)
-    private func prepareResponseDraft(_ call: Call, _ draft: inout InferenceDraft, _ body: Range<Int>) async throws(APIError)
-    {
-        let generated = draft.body.map { GeneratedBody($0) }
-        defer { withExtendedLifetime(generated) {} }
-        try await prepareResponse(
-            call, &draft, generated?.bytes ?? UnsafeRawBufferPointer(rebasing: call.client.bytes[body]))
-    }
-
-    /// Scans the body to determine the request's needs and the candidates for its model.
+    /// Determines the request's needs and the candidates for its model.
     @inline(never)
     private func request(
-        _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ draft: InferenceDraft
+        _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ facts: BodyFacts, _ draft: InferenceDraft
     ) throws(APIError) -> Prepared {
-        let client = call.client
         var needs = draft.needs
-        let generated = draft.body.map { GeneratedBody($0) }
-        defer { withExtendedLifetime(generated) {} }
-        let bytes = generated?.bytes ?? UnsafeRawBufferPointer(rebasing: client.bytes[body])
-        if route == .messages || route == .countTokens { try check(messages: bytes, route) }
-        let scan: InferenceBody
-        do throws(JSONSyntaxError) {
-            scan = try route.scan(bytes, contentTypes: client.texts(.contentType))
-        } catch { throw APIError(error) }
-        guard let modelRange = scan.model, !modelRange.isEmpty else {
-            throw APIError(400, code: "missing_model", parameter: "model", "the request does not specify a \"model\"")
-        }
-        do throws(UnmetRequirement) { try route.check(scan) } catch { throw APIError(error) }
+        let (scan, modelRange) = (facts.scan, facts.model)
+        let bytes = draft.body?.bytes ?? call.bytes(body)
         let name = JSONScanner.text(bytes, in: modelRange)
         let routes = try resolve(name, &needs, for: call)
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
         if scan.hasImages, !routes.offers(.images) {
-            guard route.hasToolImagesOnly(bytes) else {
+            guard facts.hasToolImagesOnly else {
                 throw APIError(
                     400, code: "unsupported_by_model", parameter: route == .responses ? "input" : "messages",
                     "\(routes.id) does not accept images at any site: send text, or choose a model that has the capability images"
@@ -197,7 +192,7 @@ extension NodeAPI {
         // Texts are counted in order to split those that are too long.
         if !route.countsOnly {
             needs.contextTokens = routes.contextNeeded(
-                prompt: promptTokens(scan, bytes, route), output: scan.maxTokens ?? 0, for: needs, router.choice)
+                prompt: facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, router.choice)
         }
         needs.promptTokens = scan.estimatedPromptTokens
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
@@ -218,7 +213,7 @@ extension NodeAPI {
         request.startDeadline = draft.startDeadline
         request.outputLimit = scan.outputLimit
         if router.isTracing { request.trace = call.trace }
-        if generated != nil || !draft.rewriters.isEmpty { request.replace(body: generated, rewriters: draft.rewriters) }
+        if draft.body != nil || !draft.rewriters.isEmpty { request.replace(body: draft.body, rewriters: draft.rewriters) }
         request.promptRange = scan.prompt
         request.parameterRanges = scan.parameters
         request.dialect = call.dialect
@@ -236,14 +231,6 @@ extension NodeAPI {
         if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
             request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))
-    }
-
-    /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
-    private func promptTokens(_ scan: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) -> Int {
-        var prompt = route.acceptsLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
-        // Only the server knows how much of the tool schemas its chat template includes.
-        if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
-        return min(prompt, scan.truncatedPromptTokens ?? .max)
     }
 
     /// Expected output tokens for a request without a limit. `maxEstimatedOutputTokens` caps limits too high to be meaningful.
@@ -359,42 +346,21 @@ package struct InferenceDraft {
     fileprivate(set) var resumes: Bool
     fileprivate(set) var project: String?
     /// A replacement for the client's body; nil forwards the original.
-    var body: [UInt8]?
+    var body: GeneratedBody?
     /// Transformations applied to the response.
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.
     package var dialect: Dialect?
 }
 
-extension ResponseOrigin {
-    /// Writes the headers that identify where a response came from.
-    func write(to sink: any ResponseSink) {
-        sink.field("X-Mesh-Site", site)
-        sink.field("X-Mesh-Variant", variant)
-        sink.field("X-Mesh-Route", route)
-    }
-}
-
-extension InferenceRoute {
-    /// Whether the input may be a list in which each text is a separate prompt.
-    fileprivate var acceptsLists: Bool {
-        switch self {
-        case .embeddings, .completions, .rerank, .score, .classify, .pooling: true
-        default: false
-        }
-    }
-}
-
-extension InferenceBody {
-    /// Estimated tokens of the longest prompt in a list of texts or of token lists.
-    fileprivate func longestPromptTokens(_ bytes: UnsafeRawBufferPointer) -> Int {
-        guard let prompt, bytes[prompt.lowerBound] == UInt8(ascii: "[") else { return estimatedPromptTokens }
-        var numbers = 0
-        var longest = 0
-        try? JSONScanner.array(bytes, in: prompt) { (range, kind) throws(JSONSyntaxError) in
-            if kind == .number { numbers += 1 } else { longest = max(longest, JSONScanner.decodedCount(bytes, in: range)) }
-        }
-        return max(numbers, longest / 4, 1)
+extension Call {
+    /// Writes this node's headers, and those that identify where the response came from.
+    fileprivate func fields(_ sink: any ResponseSink, origin: ResponseOrigin?) {
+        fields(sink)
+        guard let origin else { return }
+        sink.field("X-Mesh-Site", origin.site)
+        sink.field("X-Mesh-Variant", origin.variant)
+        sink.field("X-Mesh-Route", origin.route)
     }
 }
 

@@ -100,13 +100,18 @@ extension NodeAPI {
     @inline(never)
     func infer(_ call: Call, _ route: InferenceRoute, by model: String) async throws(APIError) {
         try await inferModified(call, route) { (draft, body) throws(APIError) in
-            do throws(JSONSyntaxError) {
-                if route.isForm {
-                    draft.body = try ModelOverride.inForm(body, model, contentTypes: call.client.texts(.contentType))
-                } else {
-                    draft.body = try ModelOverride.inObject(body, model)
+            let (types, memory) = (call.client.texts(.contentType), call.client.memory)
+            draft.body = try await offLoop(.scanning(body.count)) { () throws(APIError) in
+                let splice: BodySplice
+                do throws(JSONSyntaxError) {
+                    splice =
+                        try route.isForm
+                        ? ModelOverride.inForm(body, model, contentTypes: types) : ModelOverride.inObject(body, model)
+                } catch { throw APIError(error) }
+                return try APIError.ifShort { () throws(MemoryShortage) in
+                    try GeneratedBody(body, with: [splice], charging: memory)
                 }
-            } catch { throw APIError(error) }
+            }
         }
     }
 }
@@ -114,13 +119,12 @@ extension NodeAPI {
 /// Puts the name of a model into the body of a request.
 enum ModelOverride {
     /// - Throws: if the body is not a JSON object.
-    static func inObject(_ body: UnsafeRawBufferPointer, _ model: String) throws(JSONSyntaxError) -> [UInt8] {
+    static func inObject(_ body: UnsafeRawBufferPointer, _ model: String) throws(JSONSyntaxError) -> BodySplice {
         var found = ModelField(bytes: body)
         try JSONScanner.object(body, visitor: &found)
-        let name = "\"\(jsonEscaped(model))\"".utf8
-        if let value = found.value { return body[..<value.lowerBound] + Array(name) + body[value.upperBound...] }
+        if let value = found.value { return BodySplice(value, Array(jsonQuoted(model).utf8)) }
         let start = (body.firstIndex(of: UInt8(ascii: "{")) ?? 0) + 1
-        return body[..<start] + Array("\"model\":".utf8) + name + Array((found.isEmpty ? "" : ",").utf8) + body[start...]
+        return BodySplice(at: start, "\"model\":\(jsonQuoted(model))\(found.isEmpty ? "" : ",")")
     }
 
     private struct ModelField: JSONFieldVisitor {
@@ -138,13 +142,13 @@ enum ModelOverride {
     /// - Throws: if the body is not a multipart form.
     static func inForm(
         _ body: UnsafeRawBufferPointer, _ model: String, contentTypes: [String]
-    ) throws(JSONSyntaxError) -> [UInt8] {
+    ) throws(JSONSyntaxError) -> BodySplice {
         let scan = try InferenceRoute.transcriptions.scan(body, contentTypes: contentTypes)
-        if let value = scan.model { return body[..<value.lowerBound] + Array(model.utf8) + body[value.upperBound...] }
+        if let value = scan.model { return BodySplice(value, Array(model.utf8)) }
         let boundary = Array("--\(InferenceBody.boundary(of: contentTypes[0]) ?? "")".utf8)
         let part = Array("\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n\(model)\r\n".utf8)
         // Insert before the first part, after any preamble.
         let start = body.firstRange(of: boundary)?.lowerBound ?? 0
-        return body[..<start] + boundary + part + body[start...]
+        return BodySplice(start..<start, boundary + part)
     }
 }

@@ -1,3 +1,4 @@
+import Base
 import Routing
 import Transport
 
@@ -17,12 +18,10 @@ package struct MessagesValidationError: Error {
         guard let members = Members(body, 0..<body.count) else { return }
         let messages = try members.required(.messages, "")
         guard messages.kind == .array else { throw MessagesValidationError(place: "messages", reason: "it must be a list") }
-        let list = elements(body, messages.value)
-        guard !list.isEmpty else {
-            throw MessagesValidationError(place: "messages", reason: "at least one message is required")
-        }
+        let isEmpty = body[messages.value].dropFirst().first { !WireJSON.isSpace($0) } == UInt8(ascii: "]")
+        guard !isEmpty else { throw MessagesValidationError(place: "messages", reason: "at least one message is required") }
         if requiresMaxTokens { _ = try members.required(.maxTokens, "") }
-        for (index, message) in list.enumerated() {
+        try forEach(in: messages.value, of: body) { (index, message) throws(MessagesValidationError) in
             let members = try object(body, message, "messages.\(index)")
             guard try members.required(.role, "messages.\(index).").kind == .string else {
                 throw MessagesValidationError(place: "messages.\(index).role", reason: "it must be a string")
@@ -39,7 +38,7 @@ package struct MessagesValidationError: Error {
         guard content.kind == .array else {
             throw MessagesValidationError(place: place, reason: "it must be a string or a list of blocks")
         }
-        for (index, element) in elements(body, content.value).enumerated() {
+        try forEach(in: content.value, of: body) { (index, element) throws(MessagesValidationError) in
             let block = try object(body, element, "\(place).\(index)")
             let type = body[try block.required(.type, "\(place).\(index).").value]
             if type.elementsEqual("\"text\"".utf8) {
@@ -61,11 +60,17 @@ package struct MessagesValidationError: Error {
         return members
     }
 
-    private static func elements(_ body: UnsafeRawBufferPointer, _ array: Range<Int>) -> [Member] {
-        var found: [Member] = []
-        // Cannot fail: the enclosing JSON has been validated.
-        try? JSONScanner.array(body, in: array) { (value, kind) throws(JSONSyntaxError) in found.append((kind, value)) }
-        return found
+    private static func forEach(
+        in array: Range<Int>, of body: UnsafeRawBufferPointer, _ check: (Int, Member) throws(MessagesValidationError) -> Void
+    ) throws(MessagesValidationError) {
+        var (index, fault): (Int, MessagesValidationError?) = (0, nil)
+        // The enclosing JSON has been validated.
+        try? JSONScanner.array(body, in: array) { (value, kind) throws(JSONSyntaxError) in
+            guard fault == nil else { return }
+            do throws(MessagesValidationError) { try check(index, (kind, value)) } catch { fault = error }
+            index += 1
+        }
+        if let fault { throw fault }
     }
 }
 
@@ -100,16 +105,5 @@ private struct Members: JSONFieldVisitor {
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
         guard kind != .null, key.count <= 10, let name = Name(rawValue: JSONScanner.text(bytes, in: key)) else { return }
         found[name] = (kind, value)
-    }
-}
-
-extension NodeAPI {
-    /// Rejects a body that is not a valid Anthropic Messages request.
-    package func check(messages body: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(APIError) {
-        do throws(MessagesValidationError) {
-            try MessagesValidationError.check(body, requiresMaxTokens: route == .messages)
-        } catch {
-            throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
-        }
     }
 }

@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dialects
 import Gossip
 import Routing
 import Transport
@@ -18,12 +19,12 @@ extension NodeAPI {
     /// - Throws: 429, in the form that OpenAI's and Anthropic's clients expect.
     @inline(never)
     package func takeQuotas(
-        _ call: Call, model: String, project: String?, _ tokens: TokenEstimate
+        _ call: Call, model: String, parent: String? = nil, project: String?, _ tokens: TokenEstimate
     ) async throws(APIError) -> QuotaReservation? {
         guard let quotas = router.quotas, hasQuotas(call) else { return nil }
         let request = QuotaRequest(
             user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
-            project: project, model: model)
+            project: project, model: model, parent: parent)
         do throws(QuotaRefusal) {
             let reservation = try await quotas.take(
                 request, tokens, leavesHeadroom: call.batch != nil, now: mesh_realtime_ns() / 1_000_000,

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Host
 import Routing
 import Transport

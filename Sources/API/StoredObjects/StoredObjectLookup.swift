@@ -20,22 +20,24 @@ extension NodeAPI {
         -> MeshResponse
     {
         guard let caller = call.caller else { throw APIError(401, code: "missing_token", "this route needs a token") }
-        let proof = proof(call, id)
+        let (proof, memory) = (proof(call, id), call.client.memory)
         let query = StoredObjectQuery(
             verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })
         if id.storingNode == router.me {
             let localResponse = await handle(
                 query, id,
                 StoredObjectRequester(
-                    user: caller.user.identity, entry: router.me, isOurs: true, proof: proof,
+                    user: caller.user.identity, entry: router.me, isOurs: true, proof: proof, memory: memory,
                     token: caller.token ?? caller.key?.token))
             guard localResponse.status == 404 else { return localResponse }
             return await querySiblings(of: id, query, caller.user, call.worker) ?? localResponse
         }
         let response: BufferedHTTPResponse
+        let reservation = Reservation(memory)
         do throws(TransportError) {
-            response = try await ask(id.storingNode, query, caller.user, call.worker)
+            response = try await ask(id.storingNode, query, caller.user, call.worker, reservation)
         } catch {
+            if error.code == .memoryShortage { throw APIError(HTTPSyntaxError(status: 503, reason: error.message)) }
             log.info("cannot query the node that stores \(id): \(error.message)")
             if let response = await querySiblings(of: id, query, caller.user, call.worker) { return response }
             throw APIError(
@@ -52,14 +54,15 @@ extension NodeAPI {
         if response.status == 404, let siblingResponse = await querySiblings(of: id, query, caller.user, call.worker) {
             return siblingResponse
         }
-        return MeshResponse(response.status, "application/json", response.body)
+        return MeshResponse(response.status, "application/json", response.body, reservation: reservation)
     }
 
     private func ask(
-        _ node: NodeID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
+        _ node: NodeID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext,
+        _ reservation: Reservation? = nil
     ) async throws(TransportError) -> BufferedHTTPResponse {
         try await router.ask(
-            node, StoredObjectQuery.path, query.encode(), for: user, limit: 2 * settings.bodyLimit,
+            node, StoredObjectQuery.path, query.encode(), for: user, limit: 2 * settings.bodyLimit, reservation: reservation,
             deadline: worker.loop.now &+ Self.queryTimeoutNanoseconds, worker)
     }
 
@@ -79,7 +82,8 @@ extension NodeAPI {
                 response = await self.handle(
                     query, id,
                     StoredObjectRequester(
-                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(query.proof)))
+                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(query.proof),
+                        memory: memory.account(of: user.identity.username)))
             } else if let reply = try? await ask(other.id, query, user, worker) {
                 response = MeshResponse(reply.status, "application/json", reply.body)
             }
@@ -103,7 +107,7 @@ extension NodeAPI {
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
             let requester = StoredObjectRequester(
                 user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
-                proof: OwnershipProof.decode(query.proof))
+                proof: OwnershipProof.decode(query.proof), memory: self.memory.account(of: user.identity.username))
             return await self.handle(query, id, requester)
         }
     }
@@ -121,12 +125,14 @@ extension NodeAPI {
             $0.field("Cache-Control", "no-store")
             call.fields($0)
         }
+        withExtendedLifetime(response) {}
     }
 
     /// The caller, as a requester of objects stored on this node.
     package func requester(_ call: HTTPCall) -> StoredObjectRequester {
         StoredObjectRequester(
-            user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: router.me, isOurs: true, proof: nil)
+            user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: router.me, isOurs: true, proof: nil,
+            memory: call.client.memory)
     }
 }
 
@@ -137,7 +143,9 @@ package struct StoredObjectRequester: Sendable {
     package let entry: NodeID
     /// Whether the entry node belongs to this site.
     package let isOurs: Bool
-    package let proof: [UInt8]?
+    package var proof: [UInt8]?
+    /// The account for a large response.
+    package let memory: MemoryAccount
     /// SHA-256 of the static token that the user presented to this node, or that created their API key. Nil for other kinds of token or another
     /// entry node.
     package var token: SHA256Digest?

@@ -12,6 +12,8 @@ package struct StoredObjectQuery: Codable, Sendable {
         case inputItems
         /// Fetches the conversation that a follow-up to the response starts from.
         case context
+        /// Fetches items of responses. The arguments are their IDs, each with the proof for its response.
+        case items
         /// Bytes of a file, from `from` up to `to`.
         case content
         /// Cancels a batch.
@@ -72,6 +74,9 @@ package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
     package var description: String { "\(kind.rawValue)\(storingNode.site)_\(storingNode.node)_\(digits)" }
 
     private static let timeDigits = 11
+
+    /// When the ID was made, in seconds since 1970.
+    package var createdAt: UInt64? { UInt64(digits.prefix(Self.timeDigits), radix: 16).map { $0 / 1000 } }
 
     /// Generates a new ID.
     package init(_ kind: StoredObjectKind, at storingNode: NodeID) {

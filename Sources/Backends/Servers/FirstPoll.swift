@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dialects
 import Gossip
 import Routing
 import Transport

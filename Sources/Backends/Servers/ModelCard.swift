@@ -215,8 +215,8 @@ struct ServerLoad: Equatable {
         let gauges = PrometheusGauges(metrics, names: Set(Self.running + Self.waiting + [Self.awake, Self.toolCalls]))
         isAsleep = gauges[Self.awake] == 0
         hasToolParser = gauges[Self.toolCalls] != nil
-        running = Self.running.lazy.compactMap { gauges[$0] }.first
-        waiting = Self.waiting.lazy.compactMap { gauges[$0] }.first
+        running = Self.running.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
+        waiting = Self.waiting.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
     }
 
     private static let awake = "vllm:engine_sleep_state"

@@ -46,7 +46,8 @@ struct ServerPoll {
         do throws(TransportError) {
             let list = try await get("/v1/models")
             if list.status == 401 { server.report("the server refuses this site's key") }
-            guard let cards = list.status == 503 ? [] : list.status == 200 ? ModelCard.list(list.body) : nil else {
+            let listed = list.status == 200 ? await offLoop(.parsing(list.body.count)) { ModelCard.list(list.body) } : nil
+            guard let cards = list.status == 503 ? [] : listed else {
                 return Report(unlistedState: .failed)
             }
             guard let first = cards.first else { return try await reportWithoutModels(isStarting: list.status == 503) }
@@ -79,12 +80,18 @@ struct ServerPoll {
 
     private func report(on cards: [ModelCard]) async throws(TransportError) -> Report {
         var report = Report(unlistedState: .stopped, reason: reportMissing(among: cards))
-        let contexts = Dictionary(cards.map { ($0.id, $0.contextTokens) }) { first, _ in first }
+        let byID = Dictionary(cards.map { ($0.id, $0) }) { first, _ in first }
+        // vLLM lists a model under each of its names, and gives only the first as an adapter's parent.
+        func weights(of name: String) -> String { byID[name].flatMap { $0.parent == nil ? $0.root : nil } ?? name }
+        let adapters = Dictionary(grouping: cards.filter { $0.parent != nil }) { weights(of: $0.parent ?? "") }
         for card in cards {
             var observation = card.observation
             observation.engine = profile.engine?.name
             // A LoRA adapter has the context of its base model.
-            if let parent = card.parent, card.contextTokens == nil { observation.contextTokens = contexts[parent] ?? nil }
+            if let parent = card.parent, card.contextTokens == nil {
+                observation.contextTokens = byID[parent]?.contextTokens
+            }
+            if wanted.contains(card.id) { observation.adapters = adapters[weights(of: card.id)]?.map(\.id) ?? [] }
             for name in card.names(at: profile.engine) where report.models[name] == nil { report.models[name] = observation }
         }
         if try await addDetails(cards, &report), let metrics = try await getUnlessTimedOut(profile.metricsPath) {
@@ -101,7 +108,7 @@ struct ServerPoll {
         try await detectRoutes()
         guard let engine = profile.engine else { return report }
         for name in wanted where report.models[name]?.state == .running {
-            let abilities = try await detectAbilities(of: name, engine, base: cards.first { $0.id == name }?.parent)
+            let abilities = try await detectAbilities(of: name, engine, base: byID[name]?.parent)
             report.models[name]?.abilities.add(abilities)
         }
         if engine == .ollama { try await addOllamaContexts(&report) }

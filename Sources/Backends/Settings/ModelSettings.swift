@@ -22,6 +22,8 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// How and for whom it is started on demand.
     package var start: Starter.Settings?
     package var retirement: Retirement?
+    /// A shell pattern for the LoRA adapters of its server that are offered with it.
+    package var adapters: String?
 
     /// The data path to its backend.
     package var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }
@@ -29,6 +31,18 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// Whether other sites may submit to its endpoint while this site's nodes are offline.
     package var isOffered: Bool { if case .globusCompute(let globus) = backend { globus.direct != nil } else { false } }
     var isBehindGlobus: Bool { if case .globusCompute = backend { true } else { false } }
+
+    /// The commands that the node runs for it, by setting.
+    package var commands: [(setting: String, arguments: [String])] {
+        let token: TokenCommandConfiguration? =
+            switch backend {
+            case .openAI(let server): server.tokenCommand
+            case .first(let gateway): gateway.tokenCommand
+            case .simulated, .globusCompute: nil
+            }
+        return [("start.command", start?.command), ("start.stop", start?.stop), ("backend.tokenCommand", token?.arguments)]
+            .compactMap { setting, arguments in arguments.map { (setting, $0) } }
+    }
 
     /// Who may use the model.
     package enum Policy: String, CaseIterable, Sendable {
@@ -54,6 +68,10 @@ package struct ModelConfiguration: Equatable, Sendable {
         backend.visit(table, path: data.path)
         table.text("id", &id) { $0.modelName(among: names) }
         table.list("aliases", &aliases, atMost: Self.maxAliases) { $0.modelName(among: names) }
+        table.text("adapters", &adapters) { $0.adapterPattern() }
+        if adapters != nil, backend.kind != .openai {
+            table.reading?["adapters"].fail("is set, but only the backend openai lists adapters; allowed: an entry for each")
+        }
         description.visit(table)
         table.choice("policy", &policy)
         table.section("access", &access)
@@ -144,6 +162,10 @@ package struct ModelDataConfiguration: ConfigurationSection, Sendable {
 }
 
 extension ConfigurationCursor {
+    package func adapterPattern() -> String {
+        string(length: 1...256, allowed: "a pattern for the names of adapters, such as \"llama-8b-*\"", where: Names.isModel)
+    }
+
     /// The `path` of the backend at this cursor, already validated for its kind.
     var declaredPath: DataPath? {
         guard case .object(let members) = value?.content,

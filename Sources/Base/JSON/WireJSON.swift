@@ -11,12 +11,18 @@ public enum WireJSON {
     /// Parses one JSON value (RFC 8259) plus Python's extensions: `NaN`, `Infinity` and `-Infinity` become null, lone surrogates become U+FFFD,
     /// and integers may have any size. For duplicate members the last one wins.
     /// - Throws: `.malformed` with the byte offset; `.limitExceeded`.
-    public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
+    public static func parse(_ bytes: UnsafeRawBufferPointer, limits: ParseLimits = .default) throws(WireError) -> WireValue
+    {
         guard bytes.count <= limits.bytes else {
             throw .limit("JSON of \(bytes.count) bytes; at most \(limits.bytes) are read")
         }
         var reader = WireJSONReader(bytes, limits: limits)
         return try reader.document()
+    }
+
+    /// Parses an array.
+    public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
+        try bytes.withUnsafeBytes { bytes in Result { () throws(WireError) in try parse(bytes, limits: limits) } }.get()
     }
 
     /// Parses a string.
@@ -29,9 +35,30 @@ public enum WireJSON {
     public static func parseStrictly(_ bytes: [UInt8], depthLimit: Int = 64) throws(JSONError) -> WireValue {
         var limits = ParseLimits()
         (limits.depth, limits.items) = (depthLimit, .max)
-        var reader = WireJSONReader(bytes, limits: limits)
-        reader.isStrict = true
-        do { return try reader.document() } catch { throw JSONError(line: reader.line, reason: error.message) }
+        return try bytes.withUnsafeBytes { bytes -> Result<WireValue, JSONError> in
+            var reader = WireJSONReader(bytes, limits: limits)
+            reader.isStrict = true
+            return Result { () throws(WireError) in try reader.document() }
+                .mapError { JSONError(line: reader.line, reason: $0.message) }
+        }.get()
+    }
+
+    /// An upper estimate of the memory that it takes to parse a text, derive another value from it and write that, in bytes.
+    public static func workingMemory(for bytes: UnsafeRawBufferPointer) -> Int {
+        var (overhead, isInString, at) = (0, false, 0)
+        while at < bytes.count {
+            switch bytes[at] {
+            case UInt8(ascii: "\""): isInString.toggle()
+            case UInt8(ascii: "\\"): at += 1
+            case UInt8(ascii: ",") where !isInString: overhead += 64
+            case UInt8(ascii: ":") where !isInString, UInt8(ascii: "{") where !isInString,
+                UInt8(ascii: "[") where !isInString:
+                overhead += 160
+            default: break
+            }
+            at += 1
+        }
+        return 3 * bytes.count + overhead
     }
 
     /// Writes strict JSON: non-finite floats become null, tuples become arrays, bytes become base64 strings, and keys become strings (numbers and
@@ -40,14 +67,23 @@ public enum WireJSON {
     public static func write(_ value: WireValue, style: Style, ascii: Bool = true) -> String {
         var writer = WireJSONWriter(style: style, ascii: ascii)
         writer.value(value)
-        return writer.text
+        return writer.buffer.text
+    }
+
+    /// Writes compact JSON, with non-ASCII as UTF-8.
+    public static func buffer(of value: WireValue) -> TextBuffer {
+        var writer = WireJSONWriter(style: .compact, ascii: false)
+        writer.value(value)
+        return writer.buffer
     }
 
     /// The end offset of the JSON value that begins at `start`; nil if there is none.
     public static func end(of bytes: [UInt8], from start: Int, limits: ParseLimits) -> Int? {
-        var reader = WireJSONReader(bytes, limits: limits)
-        reader.at = start
-        return (try? reader.value(depth: 1)) == nil ? nil : reader.at
+        bytes.withUnsafeBytes { bytes in
+            var reader = WireJSONReader(bytes, limits: limits)
+            reader.at = start
+            return (try? reader.value(depth: 1)) == nil ? nil : reader.at
+        }
     }
 
     /// Whether a byte is white space in JSON.
@@ -70,14 +106,12 @@ public struct JSONError: Error, Sendable, Equatable {
 struct WireJSONWriter: ~Copyable {
     let style: WireJSON.Style
     let ascii: Bool
-    private var buffer = TextBuffer()
+    var buffer = TextBuffer()
 
     init(style: WireJSON.Style, ascii: Bool) {
         self.style = style
         self.ascii = ascii
     }
-
-    var text: String { buffer.text }
 
     private mutating func raw(_ text: String) { buffer.append(text) }
 

@@ -1,6 +1,6 @@
 /// Parses one JSON value. It recurses once per level, so the depth limit bounds its stack.
 struct WireJSONReader {
-    let bytes: [UInt8]
+    let bytes: UnsafeBufferPointer<UInt8>
     let limits: ParseLimits
     var at = 0
     private var items = 0
@@ -9,8 +9,8 @@ struct WireJSONReader {
     /// The current line number, starting at 1. A line feed can only occur between values.
     private(set) var line = 1
 
-    init(_ bytes: [UInt8], limits: ParseLimits) {
-        self.bytes = bytes
+    init(_ bytes: UnsafeRawBufferPointer, limits: ParseLimits) {
+        self.bytes = bytes.assumingMemoryBound(to: UInt8.self)
         self.limits = limits
     }
 
@@ -162,27 +162,28 @@ extension WireJSONReader {
         at = end
         if bytes[end] == UInt8(ascii: "\"") {
             at += 1
-            return try text(bytes[start..<end])
+            return try text(UnsafeBufferPointer(rebasing: bytes[start..<end]))
         }
-        var decoded = Array(bytes[start..<end])
+        var decoded = TextBuffer()
+        decoded.append(UnsafeBufferPointer(rebasing: bytes[start..<end]))
         while let byte = next {
             switch byte {
             case UInt8(ascii: "\""):
                 at += 1
-                return try text(decoded[...])
+                return try text(decoded.unsafeBytes.assumingMemoryBound(to: UInt8.self))
             case UInt8(ascii: "\\"):
                 at += 1
-                decoded.append(contentsOf: try escape())
+                for unit in try escape() { decoded.append(byte: unit) }
             case 0..<0x20: throw malformed("a control character inside a string")
             default:
-                decoded.append(byte)
+                decoded.append(byte: byte)
                 at += 1
             }
         }
         throw malformed("it ends inside a string")
     }
 
-    private func text(_ bytes: ArraySlice<UInt8>) throws(WireError) -> String {
+    private func text(_ bytes: UnsafeBufferPointer<UInt8>) throws(WireError) -> String {
         guard let text = WireText.decode(bytes) else { throw malformed("the preceding string is not UTF-8") }
         return text
     }
@@ -240,7 +241,7 @@ extension WireJSONReader {
 public enum WireText {
     /// Decodes UTF-8. A surrogate (three bytes, `ED A0…BF xx`, as Python's `surrogatepass` writes it) becomes U+FFFD.
     /// - Returns: nil for any other invalid UTF-8.
-    public static func decode(_ bytes: ArraySlice<UInt8>) -> String? {
+    public static func decode(_ bytes: some Collection<UInt8>) -> String? {
         if let text = String(validating: bytes, as: UTF8.self) { return text }
         var repaired = Array(bytes)
         var at = 0
@@ -277,6 +278,9 @@ public struct ParseLimits: Sendable, Equatable {
     public var packings = 4
 
     public init() {}
+
+    /// The default limits, for a text whose size was already checked.
+    public init(bytes: Int) { self.bytes = bytes }
 
     public static let `default` = ParseLimits()
 }

@@ -151,7 +151,7 @@ extension WireValue {
     }
 
     /// The value as compact JSON, with non-ASCII as UTF-8.
-    public var json: [UInt8] { Array(WireJSON.write(self, style: .compact, ascii: false).utf8) }
+    public var json: [UInt8] { WireJSON.buffer(of: self).bytes }
 }
 
 /// Collects dictionary entries as Python does: for duplicate keys the last value wins, at the position of the first.
@@ -189,9 +189,21 @@ public struct WireDictionary {
     public private(set) var pairs: [WirePair] = []
     private var indexByKey: [Key: Int] = [:]
 
+    /// Up to this many string keys are compared one by one, which is faster than hashing them.
+    private static let maxUnindexedKeys = 16
+
     public init() {}
 
     public mutating func set(_ key: WireValue, _ value: WireValue, line: Int = 0) throws(WireError) {
+        if indexByKey.isEmpty {
+            if pairs.count < Self.maxUnindexedKeys, case .string = key {
+                guard let index = pairs.firstIndex(where: { $0.key == key }) else {
+                    return pairs.append(WirePair(key: key, value: value, line: line))
+                }
+                return pairs[index].value = value
+            }
+            for (index, pair) in pairs.enumerated() { indexByKey[try Key(pair.key)] = index }
+        }
         let hashed = try Key(key)
         if let index = indexByKey[hashed] {
             pairs[index].value = value

@@ -53,7 +53,7 @@ extension BatchesCapability {
         let ownedFiles = await manager.files.list(now: wallSeconds()) {
             requester.owns($0.owner) && (purpose == nil || purpose == $0.purpose)
         }
-        await call.json(try page.json(ownedFiles, id: \.id) { $0.write(to: &$1) })
+        await call.json(try page.json(ownedFiles, id: \.id, createdAt: \.createdAt) { $0.write(to: &$1) })
     }
 
     /// `/v1/files/{id}` and `/v1/files/{id}/content`.
@@ -227,12 +227,11 @@ extension BatchesCapability {
         // Read the token now: the body overwrites the head in the buffer.
         let id = StoredObjectID(.file, at: router.me)
         let owner = ResourceOwner(subject: identity.subject, username: identity.username, proof: api.proof(call, id))
-        var form = UploadForm(manager.settings.input)
-        var file = StoredFile(id: "\(id)", owner: owner, name: "", purpose: "", createdAt: wallSeconds(), bytes: 0)
+        var file = StoredFile(
+            id: "\(id)", owner: owner, name: "", purpose: "", createdAt: id.createdAt ?? wallSeconds(), bytes: 0)
         do throws(StorageError) { try await manager.files.begin(file.id, of: owner) } catch { throw APIError(error) }
         do throws(APIError) {
-            try await read(boundary, &form, file, limit: limit, manager, call)
-            try form.validate()
+            let form = try await read(boundary, file, limit: limit, manager, call)
             file.name = form.name
             file.purpose = form.purpose
             file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, manager.settings.keptSeconds)
@@ -248,18 +247,23 @@ extension BatchesCapability {
         APIError(413, code: "file_too_large", parameter: "file", "a file may have at most \(limit) bytes here")
     }
 
-    private func read(
-        _ boundary: String, _ form: inout UploadForm, _ file: StoredFile, limit: Int, _ manager: BatchManager,
-        _ call: HTTPCall
-    ) async throws(APIError) {
+    /// Writes the form's file, and returns the validated form.
+    private func read(_ boundary: String, _ file: StoredFile, limit: Int, _ manager: BatchManager, _ call: HTTPCall)
+        async throws(APIError) -> UploadForm
+    {
+        var form = UploadForm(manager.settings.input)
         var reader = FormReader(boundary: boundary)
         var buffer: [UInt8] = []
+        let line = Reservation(call.client.memory)
         while try await next(&reader, call, limit: limit) {
-            do throws(HTTPSyntaxError) {
-                while let event = try reader.next() {
-                    if let chunk = try form.consume(event) { buffer += chunk }
-                }
-            } catch { throw APIError(error) }
+            try await offLoop(.scanning(4 * form.heldBytes)) { () throws(APIError) in
+                do throws(HTTPSyntaxError) {
+                    while let event = try reader.next() {
+                        if let chunk = try form.consume(event) { buffer += chunk }
+                    }
+                } catch { throw APIError(error) }
+            }
+            try APIError.ifShort { () throws(MemoryShortage) in try line.resize(to: form.heldBytes) }
             guard form.fileBytes <= limit else { throw Self.tooLarge(limit) }
             if buffer.count >= Self.writeChunkBytes {
                 try await write(buffer, to: file, manager, call)
@@ -268,6 +272,8 @@ extension BatchesCapability {
         }
         guard form.isComplete else { throw APIError(400, code: "invalid_form", "the form is truncated") }
         try await write(buffer, to: file, manager, call)
+        try await offLoop(.scanning(4 * form.heldBytes)) { () throws(APIError) in try form.validate() }
+        return form
     }
 
     /// Feeds the next part of the body to the reader. Returns false at the end.

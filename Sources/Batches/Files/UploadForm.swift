@@ -20,6 +20,9 @@ struct UploadForm {
 
     init(_ limits: BatchInput.Limits) { input = BatchInput(limits) }
 
+    /// The size of the line that waits for its end.
+    var heldBytes: Int { input.heldBytes }
+
     private func text(_ name: String) -> String? { fields[name].map { String(decoding: $0, as: UTF8.self) } }
     var purpose: String { text("purpose") ?? "" }
     private var mayBeForBatches: Bool { fields["purpose"] == nil || purpose == "batch" }

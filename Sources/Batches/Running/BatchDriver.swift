@@ -104,10 +104,12 @@ struct BatchDriver: Sendable {
             let chunk = try await retrying(context) { () async throws(StorageError) in
                 try await manager.store.input(job.id, range)
             }
-            chunk.withUnsafeBytes { input.consume($0) { plan.add($0, $1, $2) } }
+            await offLoop(.parsing(chunk.count + input.heldBytes)) {
+                chunk.withUnsafeBytes { input.consume($0) { plan.add($0, $1, $2) } }
+            }
             offset = range.upperBound
         }
-        input.finish { plan.add($0, $1, $2) }
+        await offLoop(.parsing(input.heldBytes)) { input.finish { plan.add($0, $1, $2) } }
         if let expectedLines {
             guard input.count == expectedLines else {
                 throw StorageError(.damaged, "its input has \(input.count) requests, and had \(expectedLines)")

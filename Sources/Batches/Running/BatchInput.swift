@@ -73,6 +73,9 @@ struct BatchInput {
         isPrevalidated = true
     }
 
+    /// The size of the unterminated line that it holds.
+    var heldBytes: Int { rest.count }
+
     /// Whether validation has given up. Further input is ignored.
     private(set) var isAborted = false
 
@@ -82,7 +85,7 @@ struct BatchInput {
     ) {
         var offset = 0
         while offset < bytes.count, !isAborted {
-            let end = bytes[offset...].firstIndex(of: 10)
+            let end = bytes.offset(of: 10, in: offset..<bytes.count)
             let chunk = UnsafeRawBufferPointer(rebasing: bytes[offset..<(end ?? bytes.count)])
             if !isTooLong, rest.count + chunk.count > limits.lineBytes + 4 {
                 isTooLong = true
@@ -95,7 +98,7 @@ struct BatchInput {
                     if !isTooLong { rest.append(contentsOf: chunk) }
                     rest.withUnsafeBytes { validateLine($0, onLine) }
                 }
-                rest.removeAll(keepingCapacity: true)
+                rest.removeAll(keepingCapacity: rest.count <= MemoryAccount.freeBytes)
                 isTooLong = false
                 line += 1
                 start += end + 1 - offset + pending
@@ -218,16 +221,8 @@ struct BatchLine {
     init(_ line: UnsafeRawBufferPointer) throws(BatchFault) {
         var members = Members(line: line)
         do throws(JSONSyntaxError) { try JSONScanner.object(line, visitor: &members) } catch {
-            // A byte order mark, or the zero byte that ASCII has in UTF-16.
-            if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
-                throw BatchFault("invalid_json_line", parameter: nil, "this line seems to be UTF-16: save the file as UTF-8")
-            }
-            throw BatchFault(
-                error.field == nil ? "invalid_json_line" : "duplicate_field", parameter: error.field,
-                error.field == nil
-                    ? "this line is not a JSON object: \(error.reason) (at byte \(error.offset))"
-                        // Typical of pretty-printed JSON that spans several lines.
-                        + (error.offset == line.count ? "; each request must be on a single line" : "") : error.reason)
+            guard let field = error.field else { throw BatchFault("invalid_json_line", Self.cause(of: error, in: line)) }
+            throw BatchFault("duplicate_field", parameter: field, error.reason)
         }
         guard let customID = members.customID else {
             throw .missing("custom_id", "a string that identifies the request's result")
@@ -263,6 +258,49 @@ struct BatchLine {
         self.body = body
         self.route = route
         self.model = JSONScanner.text(bytes, in: model)
+    }
+
+    /// Why a line is not a JSON object, in terms of how such files come about.
+    private static func cause(of error: JSONSyntaxError, in line: UnsafeRawBufferPointer) -> String {
+        let text = line.drop { $0 == 32 || $0 == 9 }
+        // The offset may be that of the byte after the first of a word.
+        let rest = line[min(error.offset, line.count)...]
+        let around = line[max(min(error.offset, line.count) - 1, 0)...]
+        func begins(_ bytes: Slice<UnsafeRawBufferPointer>, _ words: String...) -> Bool {
+            words.contains { bytes.starts(with: $0.utf8) }
+        }
+        // A byte order mark, or the zero byte that ASCII has in UTF-16.
+        if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
+            return "this line seems to be UTF-16: save the file as UTF-8"
+        }
+        if line.starts(with: [0x1F, 0x8B]) || line.starts(with: [0x50, 0x4B, 3, 4]) {
+            return "the file is compressed: unpack it"
+        }
+        if begins(text, "```", "~~~") { return "this line is a Markdown fence: remove it" }
+        if begins(text, "#", "//", "/*") || begins(rest, "#", "//", "/*") {
+            return "this line has a comment, which JSON does not allow: remove it"
+        }
+        if line[..<rest.startIndex].last == 13 { return "the lines end with CR alone: save the file with LF or CRLF" }
+        let place = "(at byte \(error.offset))"
+        if begins(rest, "NaN", "Infinity", "-Infinity") || begins(around, "-Infinity") {
+            return "this line has NaN or Infinity, which JSON does not allow \(place): write null or a number"
+        }
+        if begins(rest, "'", "True", "False", "None") {
+            return "this line is Python, not JSON \(place): write it with json.dumps"
+        }
+        if begins(rest, "“", "”") { return "this line has curly quotes \(place): use straight ones" }
+        if text.first != UInt8(ascii: "{") {
+            return "this line does not begin with `{`: each line must be one request as a JSON object"
+        }
+        if rest.first == UInt8(ascii: ","), rest.allSatisfy({ $0 == UInt8(ascii: ",") || $0 == 32 }) {
+            return "this line ends with a comma: write one request per line, without commas between them"
+        }
+        if rest.first == UInt8(ascii: "{"), line[..<rest.startIndex].last(where: { $0 != 32 }) == UInt8(ascii: "}") {
+            return "a second object begins on this line \(place): write one request per line"
+        }
+        // Typical of pretty-printed JSON that spans several lines.
+        return "this line is not a JSON object: \(error.reason) \(place)"
+            + (rest.isEmpty ? "; each request must be on a single line" : "")
     }
 
     /// Parses a line held in an array.

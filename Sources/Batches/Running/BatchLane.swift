@@ -1,4 +1,5 @@
 import API
+import Dialects
 import Gossip
 import Host
 import Routing
@@ -33,9 +34,15 @@ struct BatchLane: Sendable {
     }
 
     private func read(_ positions: [BatchInput.Position], _ context: WorkerContext) async {
+        // Waiting lines have a share of their own, so that they leave room for sending them, and for their user's other requests.
+        let bytes = min(positions.reduce(0) { $0 + $1.bytes.count }, api.memory.limit.value)
+        guard let reservation = try? api.memory.account(of: "batches of \(job.manifest.owner.username)").reserve(bytes)
+        else {
+            return run.didRead(positions, nil, now: context.loop.now)
+        }
         do throws(StorageError) {
             let texts = try await manager.store.input(job.id, positions.map(\.bytes))
-            run.didRead(positions, texts, now: context.loop.now)
+            run.didRead(positions, texts, in: reservation, now: context.loop.now)
         } catch {
             api.log.warning("lines of \(job.id) cannot currently be read: \(error.message)")
             run.didRead(positions, nil, now: context.loop.now)
@@ -46,7 +53,7 @@ struct BatchLane: Sendable {
         var verdict = BatchLineOutcome.broken
         var result: (BatchRecord, [UInt8])?
         do throws(BatchFault) {
-            let line = try BatchLine(work.text)
+            let line = try await offLoop(.parsing(work.text.count)) { () throws(BatchFault) in try BatchLine(work.text) }
             let customID = work.text[line.customID]
             do throws(TransportError) {
                 let response = try await caller.send(
@@ -60,7 +67,9 @@ struct BatchLane: Sendable {
                     result = response.result(line: work.position.line, customID: customID, tag: job.tag)
                 }
             } catch {
-                if !run.isStopped, !run.canRetry(work) {
+                if error.code == .memoryShortage, 2 * work.text.count <= api.memory.limit.value {
+                    verdict = .noCapacity
+                } else if !run.isStopped, !run.canRetry(work) {
                     verdict = .failed
                     result = LineResponse.result(
                         line: work.position.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
@@ -128,8 +137,11 @@ final class BatchCaller: Sendable {
     ) async throws(TransportError) -> LineResponse {
         let cancellation = RequestCancellation(loop: worker.loop)
         let sink = LineSink(cancellation)
+        let client = try await offLoop(.scanning(text.count)) { () throws(TransportError) in
+            try self.requestBytes(line, text)
+        }
         let call = Call(
-            try requestBytes(line, text), to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
+            client, to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
             startedAt: worker.loop.now)
         call.kind = RouteKind(line.route)
         call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
@@ -157,10 +169,15 @@ final class BatchCaller: Sendable {
 
     private func requestBytes(_ line: BatchLine, _ text: [UInt8]) throws(TransportError) -> RequestBytes {
         let path = line.route.path
-        var request = RequestText(UnsafeBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
+        var request = RequestText(
+            UnsafeBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount),
+            charging: api.memory.account(of: job.manifest.owner.username))
         request.field("Content-Type".utf8, "application/json".utf8)
         for (name, value) in job.manifest.fields { request.field(name.utf8, value.utf8) }
-        text.withUnsafeBytes { request.end(body: UnsafeRawBufferPointer(rebasing: $0[line.body])) }
+        let copied = text.withUnsafeBytes { text in
+            Result { () throws(MemoryShortage) in try request.end(body: UnsafeRawBufferPointer(rebasing: text[line.body])) }
+        }
+        if case .failure(let shortage) = copied { throw TransportError(shortage) }
         do throws(HTTPSyntaxError) { return try RequestBytes(request) } catch {
             throw TransportError(.protocolViolation, error.reason)
         }
@@ -203,6 +220,7 @@ private final class LineSink: ResponseSink {
     func retractResponse() {
         status = 0
         fields = []
+        respondsWithEvents = false
     }
 
     func endFields(_ framing: ResponseFraming) { isHeadCommitted = true }

@@ -8,6 +8,8 @@ final class BatchRun: Sendable {
     struct Work: Sendable {
         let position: BatchInput.Position
         let text: [UInt8]
+        /// The memory of the lines that were read with it.
+        var reservation: Reservation?
     }
 
     enum Step {
@@ -166,13 +168,15 @@ final class BatchRun: Sendable {
     }
 
     /// Queues lines that have been read. If `texts` is nil, the read failed and is retried later.
-    func didRead(_ positions: [BatchInput.Position], _ texts: [[UInt8]]?, now: UInt64) {
+    func didRead(_ positions: [BatchInput.Position], _ texts: [[UInt8]]?, in reservation: Reservation? = nil, now: UInt64) {
         state.withLock { state in
             state.readers -= 1
             if let texts {
                 state.textBytes += texts.reduce(0) { $0 + $1.count }
                 // The last is sent first.
-                state.ready.insert(contentsOf: zip(positions, texts).map { Work(position: $0, text: $1) }.reversed(), at: 0)
+                state.ready.insert(
+                    contentsOf: zip(positions, texts).map { Work(position: $0, text: $1, reservation: reservation) }
+                        .reversed(), at: 0)
             } else {
                 state.retries += positions.map { Retry(position: $0, at: now &+ 1_000_000_000) }
             }

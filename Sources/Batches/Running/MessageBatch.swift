@@ -1,5 +1,6 @@
 import API
 import Base
+import Dialects
 import Host
 import Routing
 import Transport
@@ -86,29 +87,48 @@ struct MessageBatch {
 
     /// The requests of a new batch as lines of a batch's input.
     struct Lines {
-        private(set) var text: [UInt8] = []
-        private(set) var count = 0
+        /// A part of a line.
+        enum Piece {
+            case text(String)
+            /// A part of the request's body, in which line ends become spaces. In JSON they can only occur between tokens.
+            case json(UnsafeRawBufferPointer)
+
+            func append(to bytes: inout [UInt8]) {
+                switch self {
+                case .text(let text): bytes += text.utf8
+                case .json(let json): bytes += json.lazy.map { $0 == 10 || $0 == 13 ? 32 : $0 }
+                }
+            }
+        }
+
+        private let body: UnsafeRawBufferPointer
+        private var requests: [(customID: Range<Int>?, parameters: Range<Int>?)] = []
+        var count: Int { requests.count }
         private(set) var models: [String] = []
 
         /// - Parameter body: `{"requests":[{"custom_id":"…","params":{…}}]}`.
         /// - Throws: 400 naming the request.
         init(_ body: UnsafeRawBufferPointer, _ limits: BatchInput.Limits) throws(APIError) {
+            self.body = body
             var root = Members(bytes: body)
             var input = BatchInput(limits, route: .messages)
             do throws(JSONSyntaxError) {
                 try JSONScanner.object(body, visitor: &root)
-                guard let requests = root.found["requests"], requests.kind == .array else {
+                guard let requests = root.requests, requests.kind == .array else {
                     throw JSONSyntaxError(
                         offset: 0, reason: "`requests` must be a list of objects with `custom_id` and `params`",
                         field: "requests")
                 }
                 try JSONScanner.array(body, in: requests.value) { (value, kind) throws(JSONSyntaxError) in
-                    var request = Members(bytes: body)
-                    if kind == .object { try JSONScanner.object(body, in: value, visitor: &request) }
-                    let line = Self.line(request, body)
+                    guard !input.isAborted else { return }
+                    let request = JSONMembers(body, in: value, ["custom_id", "params"])
+                    self.requests.append((request?["custom_id"]?.value, request?["params"]?.value))
+                    var line: [UInt8] = []
+                    for piece in pieces(of: count - 1, atMost: limits.lineBytes) where line.count <= limits.lineBytes {
+                        piece.append(to: &line)
+                    }
+                    if line.last != 10 { line.append(10) }
                     line.withUnsafeBytes { input.consume($0) }
-                    text += line
-                    count += 1
                 }
             } catch { throw APIError(error) }
             input.finish()
@@ -118,24 +138,27 @@ struct MessageBatch {
             throw APIError(400, code: fault.code, parameter: place, "\(place): \(fault.message)")
         }
 
-        private static func line(_ request: Members, _ body: UnsafeRawBufferPointer) -> [UInt8] {
-            var line = Array(#"{"method":"POST","url":"\#(endpoint)""#.utf8)
-            for (name, lineKey) in [("custom_id", "custom_id"), ("params", "body")] {
-                guard let value = request.found[name]?.value else { continue }
-                line += ",\"\(lineKey)\":".utf8
-                // In JSON a raw newline can only occur between tokens, where a space is equivalent.
-                line += body[value].lazy.map { $0 == 10 || $0 == 13 ? 32 : $0 }
+        /// A request's line with its line feed.
+        func pieces(of index: Int, atMost bytes: Int) -> [Piece] {
+            var pieces = [Piece.text(#"{"method":"POST","url":"\#(endpoint)""#)]
+            for case (let name, let range?) in [
+                ("custom_id", requests[index].customID), ("body", requests[index].parameters),
+            ] {
+                pieces.append(.text(",\"\(name)\":"))
+                pieces += stride(from: range.lowerBound, to: range.upperBound, by: bytes).map {
+                    .json(UnsafeRawBufferPointer(rebasing: body[$0..<min($0 + bytes, range.upperBound)]))
+                }
             }
-            return line + Array("}\n".utf8)
+            return pieces + [.text("}\n")]
         }
     }
 
     private struct Members: JSONFieldVisitor {
         let bytes: UnsafeRawBufferPointer
-        var found: [String: (value: Range<Int>, kind: JSONKind)] = [:]
+        var requests: (value: Range<Int>, kind: JSONKind)?
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-            found[JSONScanner.text(bytes, in: key)] = (value, kind)
+            if JSONScanner.text(bytes, in: key) == "requests" { requests = (value, kind) }
         }
     }
 }

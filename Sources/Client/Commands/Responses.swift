@@ -82,6 +82,10 @@ package struct HealthResponse: Decodable {
         package var heldEntries: Int?
         package var globusQueueSeconds: Double?
         var isolated: Bool?
+        var refusedConnections: Int?
+        var modelsBeyondRecord: Int?
+        var unofferedModels: Int?
+        var firstUnofferedModel: String?
         package var requests: Int?
         var failures: Int?
         package var lastFailure: String?

@@ -37,7 +37,7 @@ package enum ConnectCommand {
             explicitToken: explicitToken, store: try TokenStore.forCurrentUser(), federation: federation.name)
         let connector = Connector(address, federation, tokens, files, on: worker)
         let status = Blocking.run {
-            await worker.serve(socket, HTTPService(handler: connector))
+            await worker.serve(socket, connector.service)
             return await worker.run { await connector.status(on: $0) }
         }
         try announce(address, status, invocation, files)
@@ -53,7 +53,7 @@ package enum ConnectCommand {
         while (Signals.wait(milliseconds: addressPollMilliseconds) ?? SIGCHLD) == SIGCHLD {
             guard let (address, socket) = files.follow(from: connector.address) else { continue }
             connector.address = address
-            Blocking.run { await connector.worker.serve(socket, HTTPService(handler: connector)) }
+            Blocking.run { await connector.worker.serve(socket, connector.service) }
             Output.note("another machine has changed the port and the key: now at \(address.url); restart your tools")
         }
     }

@@ -1,5 +1,6 @@
 import API
 import Base
+import Dialects
 import Glibc
 import Host
 import Routing
@@ -48,7 +49,7 @@ final class Connector: HTTPHandler {
     private let files: ConnectFiles
     private let recent = Locked<[ConnectStatus.Request]>([])
 
-    /// Maximum request body size. Bodies are buffered so that they can be resent to another node, and batch files can have 200 MB.
+    /// Maximum request body size. Bodies are buffered so that they can be resent to another node. A file is not resent, and so passes through.
     private static let maxBodyBytes = 256 << 20
     private static let maxRecentRequests = 10
 
@@ -62,6 +63,9 @@ final class Connector: HTTPHandler {
         self.files = files
         self.worker = worker
     }
+
+    /// Its clients all belong to one user, so nobody's memory needs protecting.
+    var service: HTTPService { HTTPService(handler: self, memory: MemoryBudget(bytes: 1 << 40)) }
 
     var address: LocalAddress {
         get { currentAddress.withLock { $0 } }
@@ -94,12 +98,17 @@ final class Connector: HTTPHandler {
                 return await exchange.respond(status: 200, contentType: "application/json", body: text ?? "{}")
             }
             // `/v1/keys` is not forwarded, because an API key would be valid beyond this machine.
-            guard path.hasPrefix("/v1/"), !path.split(separator: "/").contains("keys"), !path.contains("..") else {
+            let decoded = decodePercent(path.utf8) ?? ".."
+            let route = decoded.split(separator: "/").drop { $0 == "v1" }
+            guard path.hasPrefix("/v1/"), route.first != "keys", !route.contains("..") else {
                 throw APIError(404, code: "not_found", "meshnode connect serves \(address.url)/v1, except /v1/keys")
             }
-            let body: Range<Int>
-            do throws(HTTPSyntaxError) { body = try await exchange.readBody(limit: Self.maxBodyBytes) } catch {
-                throw APIError(error)
+            if exchange.request.head.method == .get, let refusal = APIError(webSocketOffer: exchange) { throw refusal }
+            var body: Range<Int>?
+            if route != ["files"] || exchange.request.head.method != .post {
+                do throws(HTTPSyntaxError) { body = try await exchange.readBody(limit: Self.maxBodyBytes) } catch {
+                    throw APIError(error)
+                }
             }
             let request = try ForwardedRequest(exchange, body: body, dialect, chooser(on: exchange.worker), tokens)
             await request.run()

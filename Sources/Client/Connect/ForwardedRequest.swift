@@ -1,6 +1,7 @@
 import API
 import Base
 import Configuration
+import Dialects
 import Host
 import Routing
 import Transport
@@ -32,7 +33,9 @@ final class ForwardedRequest {
     let model: String?
     private(set) var tried: [EntryNode] = []
     private let exchange: HTTPExchange
-    private let bodyRange: Range<Int>
+    /// Nil for an upload, which is passed on as it arrives.
+    private let bodyRange: Range<Int>?
+    private var hasBegunUpload = false
     private let method: StaticString
     private let dialect: Dialect
     private let chooser: NodeChooser
@@ -50,22 +53,28 @@ final class ForwardedRequest {
     private static let maximumAttempts = 8
     /// Responses up to this size are buffered until complete, so that failover is still possible.
     private static let bufferedResponseBytes = 1 << 20
+    private static let keepAliveNanoseconds: UInt64 = 15_000_000_000
+    /// How long an upload waits for a node to accept or refuse it, in nanoseconds. A proxy may say neither.
+    private static let continueNanoseconds: UInt64 = 3_000_000_000
     /// Error codes that concern this user at one node, so that another node may be tried. Data rules are never bypassed this way.
     private static let refusalCodes: Set<String> = [
         "access_denied", "role_too_low", "user_blocked", "key_blocked", "isolated", "authentication_unavailable",
         "identity_not_vouched", "identity_not_usable",
     ]
 
-    init(_ exchange: HTTPExchange, body: Range<Int>, _ dialect: Dialect, _ chooser: NodeChooser, _ tokens: ConnectTokens)
+    init(_ exchange: HTTPExchange, body: Range<Int>?, _ dialect: Dialect, _ chooser: NodeChooser, _ tokens: ConnectTokens)
         throws(APIError)
     {
         switch exchange.request.head.method {
         case .get: method = "GET"
+        case .head: method = "HEAD"
         case .post: method = "POST"
         case .delete: method = "DELETE"
-        default: throw APIError(405, code: "method_not_allowed", "use GET, POST or DELETE", allow: "GET, POST, DELETE")
+        default:
+            throw APIError(
+                405, code: "method_not_allowed", "use GET, HEAD, POST or DELETE", allow: "GET, HEAD, POST, DELETE")
         }
-        var fields = Fields(bytes: UnsafeRawBufferPointer(rebasing: exchange.headBytes[body]))
+        var fields = Fields(bytes: UnsafeRawBufferPointer(rebasing: exchange.headBytes[body ?? 0..<0]))
         // Validation of the body is left to the node.
         try? JSONScanner.object(fields.bytes, visitor: &fields)
         (self.exchange, bodyRange, self.dialect, self.chooser, self.tokens) = (exchange, body, dialect, chooser, tokens)
@@ -79,7 +88,7 @@ final class ForwardedRequest {
         relay = EventRelay(dialect, resumable: resumes ? fields.bytes : nil)
     }
 
-    private var body: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: exchange.headBytes[bodyRange]) }
+    private var body: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: exchange.headBytes[bodyRange ?? 0..<0]) }
     private var pool: ConnectionPool { exchange.worker.pool }
 
     func run() async {
@@ -118,6 +127,7 @@ final class ForwardedRequest {
                 case .done: return nil
                 case .cannotContinue: return connectionError
                 case .refused(var error):
+                    if hasBegunUpload { return error }
                     if error.status == 401, !isSecondTry, await tokens.replace(token, for: node.url) { continue }
                     if error.status == 401 {
                         error.message +=
@@ -131,6 +141,10 @@ final class ForwardedRequest {
                 }
             } catch {
                 if exchange.clientIsGone || !exchange.stream.isOpen { return nil }
+                // Every node would send the same, after running the request again.
+                if error.code == .limitExceeded, wasSent {
+                    return APIError(502, type: "server_error", code: "upstream_event_too_large", error.message)
+                }
                 // If only the connection broke, retry the same node: it knows the idempotency key.
                 if !wasSent || isSecondTry || error.code == .protocolViolation { chooser.recordFailure(node, error.message) }
                 connectionError = APIError(
@@ -165,21 +179,22 @@ final class ForwardedRequest {
         }
         wasSent = true
         writeHead(to: connection, node, token, resumption)
-        if let resumption {
-            connection.stream.output.append(resumption.body)
-        } else if body.count < 16_384 {
-            connection.stream.output.append(body)
+        let status: Int
+        if bodyRange == nil {
+            status = try await upload(over: connection) { node.inFlight[id]?.lastContactAt = pool.loop.now }
+        } else {
+            status = try await sendBody(resumption?.body, over: connection)
         }
-        // A node may reject the request and close before it has the whole body. Read its response anyway.
-        try? await connection.stream.flush(
-            then: resumption == nil && body.count >= 16_384 ? body : UnsafeRawBufferPointer(start: nil, count: 0))
-        // No deadline here: the node enforces the request's deadline, and the chooser monitors the node.
-        let status = try await connection.readHead(deadline: .max)
         guard connection.head.first(.xMeshEntry) != nil || [413, 431].contains(status) else {
             throw TransportError(.protocolViolation, "something else answers there, with status \(status)")
         }
         let fields = connection.endToEndFields
-        let (isStream, length) = (status == 200 && connection.isEventStream, connection.announcedLength)
+        let isHead = exchange.request.head.method == .head
+        let (isStream, length) = (
+            status == 200 && connection.isEventStream, isHead ? connection.head.contentLength : connection.announcedLength
+        )
+        let heldBytes =
+            isStream || status == 200 && exchange.path.hasSuffix("/audio/speech") ? 0 : Self.bufferedResponseBytes
         if resumption == nil {
             originSite = connection.head.first(.xMeshSite).map { String(decoding: connection.headBytes[$0], as: UTF8.self) }
         }
@@ -193,6 +208,7 @@ final class ForwardedRequest {
                 }
                 exchange.endFields(framing)
                 exchange.respondsWithEvents = isStream
+                if isStream { exchange.startKeepAlives(every: Self.keepAliveNanoseconds) }
             }
             if !bytes.isEmpty { try await exchange.write(array: bytes) }
         }
@@ -201,14 +217,62 @@ final class ForwardedRequest {
         while let part = try await connection.nextBodyPart(deadline: .max) {
             node.inFlight[id]?.lastContactAt = pool.loop.now
             if isStream { buffered = try relay.take(part) } else { buffered += part }
-            guard buffered.count > (isStream ? 0 : Self.bufferedResponseBytes) else { continue }
+            guard buffered.count > heldBytes else { continue }
             try await send(buffered, isStream ? .streamed : length.map { .length($0) } ?? .streamed)
             buffered = []
         }
         if !exchange.isHeadCommitted, let error = Self.refusal(status, buffered) { return .refused(error) }
-        try await send(buffered, .length(buffered.count))
+        try await send(buffered, .length(isHead ? length ?? 0 : buffered.count))
         try await exchange.finishResponse()
         return .done
+    }
+
+    /// - Parameter replacement: the body of a continuation.
+    /// - Returns: the status of the response.
+    private func sendBody(_ replacement: [UInt8]?, over connection: HTTPClientConnection) async throws(TransportError) -> Int
+    {
+        let isCopied = replacement != nil || body.count < 16_384
+        if let replacement {
+            connection.stream.output.append(replacement)
+        } else if isCopied {
+            connection.stream.output.append(body)
+        }
+        // A node may reject the request and close before it has the whole body. Read its response anyway.
+        try? await connection.stream.flush(then: isCopied ? UnsafeRawBufferPointer(start: nil, count: 0) : body)
+        // No deadline here: the node enforces the request's deadline, and the chooser monitors the node.
+        return try await connection.readHead(toHead: exchange.request.head.method == .head, deadline: .max)
+    }
+
+    /// Passes the client's body on as it arrives, once the node has accepted the head. Until then another node or token can be tried.
+    ///
+    /// - Returns: the status of the response.
+    private func upload(over connection: HTTPClientConnection, onProgress: () -> Void) async throws(TransportError) -> Int {
+        let (stream, isChunked) = (connection.stream, exchange.announcedLength == nil)
+        wasSent = false
+        try await stream.flush()
+        do throws(TransportError) {
+            let status = try await connection.readHead(
+                stopAtContinue: true, deadline: stream.now &+ Self.continueNanoseconds)
+            if status != 100 { return status }
+        } catch { if error.code != .timedOut || stream.hasFailed { throw error } }
+        (wasSent, hasBegunUpload) = (true, true)
+        var isTaken = true
+        while true {
+            let part: UnsafeRawBufferPointer?
+            do throws(HTTPSyntaxError) { part = try await exchange.nextBodyPart(limit: .max) } catch {
+                exchange.abort(TransportError(.connectionLost, error.reason))
+                throw TransportError(.connectionLost, error.reason)
+            }
+            // After the node has refused the rest, it is still read: many clients look at the response only then.
+            if isTaken {
+                if isChunked { stream.output.append("\(String(part?.count ?? 0, radix: 16))\r\n") }
+                if let part { stream.output.append(part) }
+                if isChunked { stream.output.append("\r\n") }
+                isTaken = (try? await stream.flush()) != nil
+                onProgress()
+            }
+            if part == nil { return try await connection.readHead(deadline: .max) }
+        }
     }
 
     private static func refusal(_ status: Int, _ body: [UInt8]) -> APIError? {
@@ -238,7 +302,12 @@ final class ForwardedRequest {
         connection.field("Authorization", "Bearer \(token)")
         if let idempotencyKey { connection.field("Idempotency-Key", idempotencyKey) }
         if let resumption { connection.field("Mesh-Site", resumption.site) }
-        connection.field("Content-Length", resumption?.body.count ?? body.count)
+        if bodyRange == nil { connection.field("Expect", "100-continue") }
+        if let length = bodyRange == nil ? exchange.announcedLength : resumption?.body.count ?? body.count {
+            connection.field("Content-Length", length)
+        } else {
+            connection.field("Transfer-Encoding", "chunked")
+        }
         connection.endFields()
     }
 

@@ -34,7 +34,8 @@ package struct MeshFindings {
 
     package var all: [Finding] {
         let findings =
-            nodes + forgottenNodes + links + certificates + models + successors + machines + extremeClockSkews + versions
+            nodes + forgottenNodes + links + certificates + models + successors + machines + limits + extremeClockSkews
+            + versions
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }
     }
@@ -185,6 +186,35 @@ package struct MeshFindings {
                         "globus",
                         "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
                         "see docs/globus.md on its rate limit"))
+            }
+            return findings.map { $0.about(site: node.site, node: node.node) }
+        }
+    }
+
+    /// Limits that a node has run into.
+    private var limits: [Finding] {
+        let older = members.filter { $0.isReachable && $0.node.version == "0.1.0" }.map(\.name)
+        return health.nodes.flatMap { node -> [Finding] in
+            var findings: [Finding] = []
+            if let count = node.refusedConnections {
+                findings.append(
+                    .warn(
+                        "connections",
+                        "\(node.name) has refused \(counted(count, "connection")), the last within 15 minutes",
+                        "raise limits.connections there; one address may use a quarter, unless it is in trustedProxies"))
+            }
+            if let count = node.unofferedModels {
+                findings.append(
+                    .warn(
+                        "catalog",
+                        "\(node.name) cannot offer \(counted(count, "model")), such as \(node.firstUnofferedModel ?? "")",
+                        "see docs/models.md on adapters and the size of a catalog"))
+            }
+            if let count = node.modelsBeyondRecord, !older.isEmpty {
+                findings.append(
+                    .warn(
+                        "catalog", "\(older.listed) cannot see \(counted(count, "model")) of \(node.name)",
+                        "upgrade the older nodes"))
             }
             return findings.map { $0.about(site: node.site, node: node.node) }
         }

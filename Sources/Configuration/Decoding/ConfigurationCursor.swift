@@ -1,3 +1,5 @@
+import Base
+import Glibc
 import Routing
 
 /// A position in a configuration file from which a typed value is read.
@@ -191,11 +193,31 @@ extension ConfigurationCursor {
         return name
     }
 
+    /// Makes a path absolute. As in a shell, `~` is the home directory of the user who runs the program.
+    func resolve(_ path: String) -> String {
+        let literal = ConfigurationFile.resolve(path, in: decoding.directory)
+        guard path.hasPrefix("~") else { return literal }
+        let rest = path.dropFirst()
+        if !rest.isEmpty, !rest.hasPrefix("/") {
+            fail("found \(Quoting.excerpt(path)); allowed: `~/` for the home directory, or the whole path")
+        } else if access(literal, F_OK) == 0 {
+            // Earlier releases took `~` for a name, and their state is there.
+            fail(
+                "\(Quoting.excerpt(literal)) exists in a folder named `~`; allowed: \(Quoting.excerpt("./" + path)) for that, or the whole path"
+            )
+        } else if let home = ProgramEnvironment.homeDirectory {
+            return home + rest
+        } else {
+            fail("found \(Quoting.excerpt(path)), but this user has no home directory; allowed: the whole path")
+        }
+        return literal
+    }
+
     /// The absolute path of a file. Where files are validated, it must be readable.
     package func file() -> String {
         let path = string(length: 1...4096, allowed: "the path of a file")
         guard !path.isEmpty else { return "" }
-        let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
+        let absolute = resolve(path)
         decoding.names(file: absolute)
         if decoding.validatesFiles, let problem = ConfigurationFile.problem(reading: absolute) {
             fail("\(Quoting.excerpt(absolute)) cannot be read: \(problem)")
@@ -207,7 +229,7 @@ extension ConfigurationCursor {
     package func directory() -> String {
         let path = string(length: 1...4096, allowed: "the path of a directory")
         guard !path.isEmpty else { return "" }
-        let absolute = ConfigurationFile.resolve(path, in: decoding.directory)
+        let absolute = resolve(path)
         if decoding.validatesFiles, let problem = ConfigurationFile.problem(withDirectory: absolute) {
             fail("\(Quoting.excerpt(absolute)) cannot be used: \(problem)")
         }

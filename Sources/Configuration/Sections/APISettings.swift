@@ -110,6 +110,8 @@ extension IdempotencySettings: ConfigurationSection {
 package struct ResponseConfiguration: Equatable, Sendable {
     /// If false, no conversation content is written to disk.
     package var store = false
+    /// Whether a response is stored unless its request says `store: false`, as at OpenAI.
+    package var storeByDefault = false
     package var keptDays = 30
     package var countPerUser = 1000
     package var bytesPerUser = 67_108_864
@@ -130,10 +132,12 @@ extension ResponseConfiguration: ConfigurationSection {
 
     package mutating func visit(_ table: SettingsTable) {
         table.boolean("store", &store)
+        table.written(if: storeByDefault).boolean("storeByDefault", &storeByDefault)
         table.integer("keptDays", &keptDays, in: 1...3650)
         table.integer("countPerUser", &countPerUser, in: 1...1_000_000)
         table.integer("bytesPerUser", &bytesPerUser, in: 65_536...1_099_511_627_776)
         table.integer("keptBytes", &keptBytes, in: 1_048_576...1_099_511_627_776)
+        if storeByDefault, !store { table.reading?["storeByDefault"].fail("it has no effect without `store: true`") }
     }
 }
 

@@ -2,7 +2,7 @@
 package struct LimitConfiguration: Equatable, Sendable {
     /// Maximum size of a request body.
     package var bodyBytes = 33_554_432
-    /// Maximum total size of the request bodies buffered for replay.
+    /// Maximum memory for large bodies, all that is made from them, and responses that are held.
     package var heldBodiesBytes = 536_870_912
     /// Maximum number of open client connections.
     package var connections = 10_000
@@ -35,7 +35,7 @@ package struct TimeoutConfiguration: Equatable, Sendable {
     package var stallSeconds = 600.0
     /// How long to wait for a starting model if the client sets no deadline.
     package var startSeconds = 60.0
-    /// Interval between keep-alive comments to a streaming client that waits for a starting model.
+    /// Interval between keep-alive comments to a streaming client.
     var streamKeepAliveSeconds = 15.0
     /// Interval between keep-alives on a link to another node. Should be less than half of any proxy's idle timeout.
     package var linkKeepAliveSeconds = 25.0

@@ -185,7 +185,7 @@ extension ConfigurationCursor {
     /// The absolute path of a file that need not exist yet.
     func uncheckedFile() -> String {
         let path = string(length: 1...4096, allowed: "the path of a file")
-        return path.isEmpty ? "" : ConfigurationFile.resolve(path, in: decoding.directory)
+        return path.isEmpty ? "" : resolve(path)
     }
 
     /// A site's name; one of a linked federation is `FEDERATION:SITE`.

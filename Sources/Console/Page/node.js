@@ -33,13 +33,13 @@ async function errorFrom(response) {
     return new ApiError(response.status, message);
 }
 
-/** Sends a request with the token. Throws unless the response is successful. */
+/** Sends a request with the token. Throws unless the response is successful. A proxy may serve the node below a path prefix. */
 export async function call(path, { method = "GET", body, headers, signal } = {}) {
     const fields = { Authorization: `Bearer ${sessionStorage.getItem(KEY)}`, ...headers };
     if (body !== undefined) fields["Content-Type"] = "application/json";
     let response;
     try {
-        response = await fetch(path, {
+        response = await fetch(new URL(`../..${path}`, import.meta.url), {
             method, headers: fields, body: body === undefined ? undefined : JSON.stringify(body), signal, cache: "no-store",
         });
     } catch (error) {

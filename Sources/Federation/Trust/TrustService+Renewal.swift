@@ -161,9 +161,10 @@ extension TrustService {
     private func obtainCertificateAfterExpiry(_ request: CertificateRequest, _ key: PrivateKey) async throws(RenewalFailure)
         -> String
     {
-        let authorities = router.view.mesh.nodes.compactMap { $0.identity?.issues == true ? $0.identity?.mesh : nil }
-        let addresses =
-            authorities.compactMap { HostAndPort(meshURL: $0).flatMap { HostPort($0.description) } } + recovery.addresses
+        let authorities = otherAuthorities.addresses.shuffled().compactMap {
+            HostAndPort(meshURL: $0).flatMap { HostPort($0.description) }
+        }
+        let addresses = authorities + recovery.addresses.filter { !authorities.contains($0) }
         var reasons: [String] = []
         for address in addresses.prefix(4) + addresses.dropFirst(4).shuffled().prefix(4) {
             do {

@@ -72,7 +72,7 @@ package actor TrustService {
             issuer?.reload(trust.gate)
             if ledger.expire(now: PeerGate.now) { await applyLedgerChange(bundleChanged: false) }
             pullFromDivergedPeers()
-            if issuer != nil { saveAuthorities() }
+            saveAuthorities()
             renewIfDue()
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             logOwnRevocation()

@@ -165,6 +165,10 @@ extension GossipMachine {
             guard token.count <= settings.maximumRecordBytes else {
                 let reason = "\(token.count) bytes; \(settings.maximumRecordBytes) allowed"
                 directives.append(.log(.notPublished(kind, reason: reason)))
+                // Otherwise peers would go on using the previous one.
+                if let catalog = record.catalog, catalog != Catalog(models: []) {
+                    sign(.catalog(Catalog(models: [])), authority)
+                }
                 return
             }
             own.sequences[kind] = sequence

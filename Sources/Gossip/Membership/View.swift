@@ -23,9 +23,9 @@ public struct NodeView: Sendable, Equatable {
     public var stateSince: Instant
 
     public var identity: Identity? { identityRecord?.record.identity }
-    /// This node's own models as it sees them, while it withholds them from others.
-    public var withheldCatalog: Catalog?
-    public var catalog: Catalog? { withheldCatalog ?? catalogRecord?.record.catalog }
+    /// The node's catalog where its record has only a part, or withholds the states of its models.
+    public var wholeCatalog: Catalog?
+    public var catalog: Catalog? { wholeCatalog ?? catalogRecord?.record.catalog }
     public var load: Load? { loadRecord?.record.load }
     public var identityVersion: Version? { identityRecord?.record.version }
     public var catalogVersion: Version? { catalogRecord?.record.version }

@@ -122,6 +122,8 @@ public struct Catalog: Codable, Sendable, Equatable {
     public var vouching: [String: [String]]?
     /// By linked federation, the ids of the models that this node offers to it; nil: none.
     public var linked: [String: [String]]?
+    /// Set if this is only the part of the node's catalog that fits into a record: the SHA-256 of the whole, which the node serves on request.
+    public var whole: String?
 
     public init(models: [Variant], vouching: [String: [String]]? = nil, linked: [String: [String]]? = nil) {
         self.models = models
@@ -192,6 +194,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var path: DataPath?
     /// When its site stops offering it; nil: no date is set.
     public var retirement: Retirement?
+    /// For a LoRA adapter, the model whose rules and slots it shares.
+    public var parent: String?
 
     public init(
         id: String, aliases: [String] = [], state: ModelState, backend: String, repository: Fact<String> = .unknown,
@@ -279,7 +283,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks, stateReason, retirement
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent
     }
 
     /// Decodes a peer's variant. `access` may be absent.
@@ -316,18 +320,21 @@ extension Variant {
             repository: try container.decode(Fact<String>.self, forKey: .repository),
             revision: try container.decode(Fact<String>.self, forKey: .revision),
             dtype: try container.decode(Fact<String>.self, forKey: .dtype),
-            contextTokens: contextTokens.value == 0 ? .unknown : contextTokens,
+            contextTokens: contextTokens.value ?? 0 > 0
+                ? Fact(contextTokens.value.map(Bounds.tokens), contextTokens.provenance) : .unknown,
             capabilities: try container.decode(Fact<[String]>.self, forKey: .capabilities),
             engine: try container.decode(Fact<String>.self, forKey: .engine),
             engineVersion: try container.decode(Fact<String>.self, forKey: .engineVersion),
-            etaSeconds: try container.decodeIfPresent(Double.self, forKey: .etaSeconds),
-            walltimeRemainingSeconds: try container.decodeIfPresent(Double.self, forKey: .walltimeRemainingSeconds),
+            etaSeconds: try container.decodeIfPresent(Double.self, forKey: .etaSeconds).map(Bounds.seconds),
+            walltimeRemainingSeconds: try container.decodeIfPresent(Double.self, forKey: .walltimeRemainingSeconds).map(
+                Bounds.seconds),
             policy: try container.decode(String.self, forKey: .policy), access: access,
             direct: try container.decodeIfPresent(DirectOffer.self, forKey: .direct),
             start: try container.decodeIfPresent(StartOffer.self, forKey: .start),
             highAssurance: try container.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
+        parent = try container.decodeIfPresent(String.self, forKey: .parent)
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
         guard retirement?.isValid ?? true else {
             throw DecodingError.dataCorruptedError(
@@ -373,6 +380,7 @@ extension Variant {
         if !dataClasses.isEmpty { try container.encode(dataClasses, forKey: .dataClasses) }
         try container.encodeIfPresent(path, forKey: .path)
         try container.encodeIfPresent(retirement, forKey: .retirement)
+        try container.encodeIfPresent(parent, forKey: .parent)
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
 }

@@ -79,7 +79,7 @@ enum CheckedFile: Equatable, Sendable {
     case study(RoutingStudy)
 
     /// Warnings about settings that are valid but should be changed.
-    var warnings: [String] { if case .node(let node) = self { node.warnings } else { [] } }
+    var warnings: [String] { if case .node(let node) = self { node.warnings + Preflight.warnings(of: node) } else { [] } }
 
     /// Loads a file and infers its kind from its keys: a scenario has `scenario`, a study `study`, a topology `sites`, and a node's configuration
     /// none of them. The files that it references must be readable.

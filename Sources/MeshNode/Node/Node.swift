@@ -67,7 +67,8 @@ final class Node {
 
         let list = try CapabilityList(parts)
         capabilities = list.all
-        let registry = list.registry
+        var registry = list.registry
+        ports.register(in: &registry)
         let server = APIServer(api, registry)
         let meshService = ports.openMesh(
             parts.meshPort(list.federation, routes: registry.peerRoutes), securedBy: node.trust.serverTLS)

@@ -99,15 +99,16 @@ struct NodeParts {
         expectsOthers: Bool
     ) -> NodeAPI {
         let (configuration, workers, log) = (environment.configuration, environment.workers, environment.log)
-        let settings = NodeAPI.Settings(
+        var settings = NodeAPI.Settings(
             federation: configuration.federation, software: Version.text, apiURL: ports.apiURL,
             bodyLimit: configuration.limits.bodyBytes, data: configuration.data)
+        settings.storesResponsesByDefault = configuration.responses.storeByDefault
         return NodeAPI(
-            settings, access.identification(configuration, apiURL: ports.apiURL), router: router,
+            settings, access.identification(configuration, apiURL: ports.apiURL), router: router, memory: ports.memory,
             expectsOthers: expectsOthers,
             responses: ResponseStore.open(configuration, on: environment.disk, loop: workers[0].loop, log: log),
             idempotency: configuration.idempotency.keptSeconds > 0
-                ? IdempotentRequests(configuration.idempotency, workers: workers, bodies: ports.bodyBudget) : nil,
+                ? IdempotentRequests(configuration.idempotency, workers: workers) : nil,
             audit: environment.audit, log: log, onRefusal: { recorder.requestLog.take($0) })
     }
 

@@ -1,4 +1,6 @@
 import API
+import Base
+import CLinux
 import Configuration
 import Host
 import NodeCore
@@ -16,7 +18,8 @@ struct Ports: Sendable {
     /// The advertised URLs of the ports.
     let apiURL: String
     let meshURL: String
-    let bodyBudget: BodyBudget
+    let memory: MemoryBudget
+    private let refusals = RefusedConnections()
     private let connectionLimit: Limit
     private let apiSecurity: TLSSource
     private let apiCertificate: APICertificate?
@@ -33,13 +36,26 @@ struct Ports: Sendable {
         sockets = try ListeningSockets(configuration, count: environment.workers.count)
         apiURL = configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(sockets.api[0].address)"
         meshURL = configuration.advertise.mesh ?? "https://\(sockets.mesh[0].address)"
-        bodyBudget = BodyBudget(bytes: configuration.limits.heldBodiesBytes)
+        memory = MemoryBudget(bytes: configuration.limits.heldBodiesBytes)
         connectionLimit = Limit(configuration.limits.connections)
     }
 
     static func apiTLS(_ configuration: NodeConfiguration) throws(CommandFailure) -> TLSContext? {
         guard let tls = configuration.tls else { return nil }
         return try orFail { try APICertificate.context(tls) }
+    }
+
+    func register(in registry: inout Registry) {
+        let (refusals, memory) = (refusals, memory)
+        registry.healthReports.append { $0.refusedConnections = refusals.recentCount }
+        registry.metrics.append { page in
+            page.counter(
+                "meshnode_connections_refused_total", "Connections closed at once because of `limits.connections`.",
+                refusals.count)
+            page.gauge("meshnode_held_bodies_bytes", "Memory that counts against `limits.heldBodiesBytes`.", memory.inUse)
+            page.counter(
+                "meshnode_held_bodies_refused_total", "Times that a request was refused such memory.", memory.refusals)
+        }
     }
 
     /// Starts accepting connections from other nodes.
@@ -63,7 +79,7 @@ struct Ports: Sendable {
         let context = try Self.apiTLS(next)
         return {
             connectionLimit.value = next.limits.connections
-            bodyBudget.limit.value = next.limits.heldBodiesBytes
+            memory.limit.value = next.limits.heldBodiesBytes
             if let files = next.tls, let context { apiCertificate?.use(files, context) }
         }
     }
@@ -81,11 +97,18 @@ struct Ports: Sendable {
         let proxies = configuration.trustedProxies
         return HTTPService(
             handler: handler, securedBy: secured, timeouts: timeouts, maximumConnections: connectionLimit,
-            bodyBudget: bodyBudget, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
+            memory: memory, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
             onShortage: { [log = environment.log] in
                 log.warnThrottled(
                     "descriptors",
                     "file descriptors are running low, so idle connections are closed: raise LimitNOFILE or ulimit -Hn; limit=\(Descriptors.limit)"
+                )
+            },
+            onRefusal: { [refusals, connectionLimit, log = environment.log] in
+                refusals.add()
+                log.warnThrottled(
+                    "connections",
+                    "connections are refused: raise limits.connections, of which one address may use a quarter; limit=\(connectionLimit.value)"
                 )
             })
     }
@@ -106,5 +129,20 @@ struct Ports: Sendable {
         guard configuration.tls == nil, !configuration.trustedProxies.isEmpty else { return nil }
         let proxies = configuration.trustedProxies
         return { address in address.isLoopback || proxies.contains { $0.contains(address.host) } }
+    }
+}
+
+/// Counts the connections that were closed because of a limit.
+private final class RefusedConnections: Sendable {
+    private static let recentNanoseconds: UInt64 = 15 * 60 * 1_000_000_000
+
+    private let state = Locked((count: 0, lastAt: UInt64(0)))
+
+    func add() { state.withLock { $0 = ($0.count + 1, mesh_monotonic_ns()) } }
+
+    var count: Int { state.withLock { $0.count } }
+    /// The count, if the last was recent.
+    var recentCount: Int? {
+        state.withLock { $0.count > 0 && mesh_monotonic_ns() - $0.lastAt < Self.recentNanoseconds ? $0.count : nil }
     }
 }

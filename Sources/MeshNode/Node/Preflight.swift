@@ -1,5 +1,6 @@
 import Access
 import Backends
+import Base
 import Configuration
 import Federation
 import Host
@@ -56,6 +57,22 @@ enum Preflight {
             if let key { open(field) { try TokenFile(path: key).readNow() } }
             if let rootsFile { open(field) { try TLSContext.client(caFile: rootsFile) } }
         }
-        return problems
+        return problems + commandProblems(of: configuration).filter { !$0.dependsOnPath }.map(\.text)
+    }
+
+    /// Programs that this shell's PATH lacks. The service may have another.
+    static func warnings(of configuration: NodeConfiguration) -> [String] {
+        commandProblems(of: configuration).filter(\.dependsOnPath).map(\.text)
+    }
+
+    private static func commandProblems(of configuration: NodeConfiguration) -> [(text: String, dependsOnPath: Bool)] {
+        configuration.models.flatMap { model in
+            model.commands.compactMap { name, command in
+                guard let program = command.first, let problem = ProgramLaunch.problem(withProgram: program) else {
+                    return nil
+                }
+                return ("model \(model.id): \(name): \(problem)", !program.contains { $0 == "/" || $0 == " " })
+            }
+        }
     }
 }

@@ -157,7 +157,7 @@ struct FederationFiles {
             var created = ModelConfiguration.model(model.id, on: backend)
             (created.aliases, created.description, created.retirement) = (model.aliases, model.description, model.retirement)
             (created.policy, created.access, created.data) = (model.policy, model.access, model.data)
-            (created.admission, created.start) = (model.admission, model.start)
+            (created.admission, created.start, created.adapters) = (model.admission, model.start, model.adapters)
             return created
         }
         var configuration = NodeConfiguration.initial

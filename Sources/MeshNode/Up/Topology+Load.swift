@@ -156,7 +156,8 @@ extension Topology.Model {
                         return start
                     }
                 },
-                retirement: SettingsTable.read(Retirement?.none, from: fields) { Retirement.visit(&$0, $1) })
+                retirement: SettingsTable.read(Retirement?.none, from: fields) { Retirement.visit(&$0, $1) },
+                adapters: fields["adapters"].optional { $0.adapterPattern() })
         }
     }
 }

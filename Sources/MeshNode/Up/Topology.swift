@@ -102,6 +102,7 @@ struct Topology: Equatable, Sendable {
         var data = ModelDataConfiguration.initial
         var start: Starter.Settings?
         var retirement: Retirement?
+        var adapters: String?
 
         /// The data path to its backend.
         var path: DataPath? {

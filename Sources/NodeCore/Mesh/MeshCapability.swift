@@ -1,4 +1,5 @@
 import API
+import Base
 import Configuration
 import Gossip
 import Host
@@ -15,7 +16,15 @@ package struct MeshCapability: Capability {
 
     private var links: MeshLinks { node.links }
 
-    package func register(in registry: inout Registry) { registry.metrics.append(addMetrics) }
+    package func register(in registry: inout Registry) {
+        registry.metrics.append(addMetrics)
+        registry.peerRoutes.append(mesh.catalogRoute)
+        registry.healthReports.append { health in
+            let gaps = mesh.catalogGaps.withLock { $0 }
+            if gaps.beyondRecord > 0 { health.modelsBeyondRecord = gaps.beyondRecord }
+            health.addUnofferedModels(gaps.omitted, because: "the catalog is larger than \(WholeCatalog.maxBytes >> 20) MiB")
+        }
+    }
 
     private func addMetrics(to page: inout MetricsPage) async {
         await mesh.metrics.add(to: &page)

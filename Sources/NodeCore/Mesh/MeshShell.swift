@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Gossip
 import Host
@@ -92,7 +93,13 @@ package actor MeshShell {
     /// The blocks that our published catalog reflects.
     var publishedBlocks: [String] = []
     var withholdsModels: Bool
-    var withheldCatalog: Catalog?
+    /// This node's catalog as it sees it itself, and as it was last published.
+    var ownCatalog: Catalog?
+    var publication: (catalog: Catalog, parts: CatalogPublication)?
+    /// The catalogs of the nodes whose records have only a part.
+    var fetchedCatalogs: [NodeID: FetchedCatalog] = [:]
+    /// What others cannot see of this node's catalog, for its health report.
+    package nonisolated let catalogGaps = Locked(CatalogGaps())
     var nextUsesReportAt = Instant(nanoseconds: 0)
 
     /// Maximum interval between samples of our own load. The state machine decides what is worth publishing.
@@ -140,6 +147,7 @@ package actor MeshShell {
             publishLoad()
             if activeBlocks != publishedBlocks { publishCatalog() }
             checkAdmission()
+            if fetchedCatalogs.values.contains(where: { $0.isDue(now: now.nanoseconds) }) { refreshSchedule.note(.now) }
             perform(machine.onTick(now: now, wallSeconds: wallSeconds, authority: authority))
             refreshView()
             memory?.save(router.view, me: machine.me, nowSeconds: wallSeconds)
@@ -196,7 +204,10 @@ extension MeshShell {
         guard local.allSatisfy({ $0.variant.state != .unknown }) else { return }
         let head = audit.head
         let auditHead = AuditHead(sequence: head.sequence, hash: head.hash.hex)
-        perform(publish(.load(Load(models: local.map(\.loadReport), audit: auditHead))))
+        // An adapter has the load of its parent.
+        let loads = local.filter { !$0.isAdapter }.map(\.loadReport)
+        let fitting = publication?.parts.loads(loads, recordBytes: machine.settings.maximumRecordBytes) ?? loads
+        perform(publish(.load(Load(models: fitting, audit: auditHead))))
     }
 
     /// The active blocks that our catalog depends on. They expire with time.
@@ -210,16 +221,18 @@ extension MeshShell {
         let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
         let offered = linkedFederations.offered(of: models)
         var catalog = Catalog(models: models, vouching: narrowing.isEmpty ? nil : narrowing, linked: offered)
-        withheldCatalog = withholdsModels ? catalog : nil
+        ownCatalog = catalog
         for index in models.indices where withholdsModels {
             catalog.models[index].state = .unknown
             catalog.models[index].stateReason = "no other node has reached its node yet"
         }
-        // Limit the number of state reasons, so that they cannot push a large catalog over its size limit.
-        for index in models.indices.filter({ catalog.models[$0].stateReason != nil }).dropFirst(16) {
-            catalog.models[index].stateReason = nil
-        }
-        perform(publish(.catalog(catalog)))
+        let parts =
+            publication.flatMap { $0.catalog == catalog ? $0.parts : nil }
+            ?? CatalogPublication(catalog, recordBytes: machine.settings.maximumRecordBytes)
+        publication = (catalog, parts)
+        let gaps = CatalogGaps(beyondRecord: models.count - parts.record.models.count, omitted: parts.omitted)
+        catalogGaps.withLock { $0 = gaps }
+        perform(publish(.catalog(parts.record)))
         publishLoad()
         applyLocalChange()
     }
@@ -232,9 +245,11 @@ extension MeshShell {
     }
 
     /// Replaces the offered models.
-    package func serve(_ models: [LocalModel]) {
-        local = models
-        builder.local = models
+    ///
+    /// - Parameter currentModels: called here, so that of several calls the last has the latest.
+    package func serve(_ currentModels: @Sendable () -> [LocalModel]) {
+        local = currentModels()
+        builder.local = local
         publishCatalog()
     }
 
@@ -261,7 +276,7 @@ extension MeshShell {
     }
 
     /// Applies a local change immediately, so that its author sees it in the next response.
-    private func applyLocalChange() {
+    func applyLocalChange() {
         refreshSchedule.note(.now)
         refreshView()
         wakeForWork()
@@ -275,9 +290,7 @@ extension MeshShell {
         guard refreshSchedule.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
         refreshSchedule.didRefresh(at: now)
         var view = machine.view
-        if let withheldCatalog, let index = view.nodes.firstIndex(where: { $0.id == machine.me }) {
-            view.nodes[index].withheldCatalog = withheldCatalog
-        }
+        completeCatalogs(in: &view)
         witness(view)
         router.setView(builder.build(view, linked: linked, now: now))
     }

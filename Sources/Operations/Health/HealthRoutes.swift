@@ -163,6 +163,10 @@ extension HealthResult {
         writer.field("failures", health?.failures)
         writer.field("lastFailure", health?.lastFailure.map { String($0.unicodeScalars.prefix(200)) })
         writer.field("unreachable", health?.isUnreachable)
+        writer.field("refusedConnections", health?.refusedConnections)
+        writer.field("modelsBeyondRecord", health?.modelsBeyondRecord)
+        writer.field("unofferedModels", health?.unofferedModels)
+        writer.field("firstUnofferedModel", health?.firstUnofferedModel.map { String($0.unicodeScalars.prefix(300)) })
         writer.field("inOutcomes", health?.outcomes != nil)
         writer.objects(
             "wrongClocks",
@@ -185,6 +189,8 @@ extension Schema {
                 "isolated": .maybe(.boolean), "requests": .maybe(.integer), "failures": .maybe(.integer),
                 "lastFailure": .maybe(.text), "problem": .maybe(.text), "unreachable": .maybe(.boolean),
                 "wrongClocks": [["node": .text, "aheadSeconds": .maybe(.number)]], "inOutcomes": .boolean,
+                "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
+                "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
             ]
         ],
         "outcomes": [

@@ -85,7 +85,7 @@ extension Router {
     @inline(never)
     func account(for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ slot: TrailSlot) {
         guard let journal else { return }
-        let status = failure?.status ?? request.sink.status
+        let status = failure?.status ?? request.lateStatus ?? request.sink.status
         let outcome: RequestRecord.Outcome =
             failure?.kind == .clientGone
             ? .clientGone : failure != nil || status >= 400 ? .failed : slot.trail.wasInterrupted ? .interrupted : .answered
@@ -208,13 +208,18 @@ extension InferenceRequest {
             }
         }
         var lists = Lists(bytes: receivedBytes)
+        guard WorkSize.scanning(lists.bytes.count).fitsLoop else { return Self.mostTexts(in: lists.bytes.count) }
         try? JSONScanner.object(lists.bytes, visitor: &lists)
         return lists.longest
     }
 
+    /// An upper bound for a list that takes too long to count.
+    private static func mostTexts(in bytes: Int) -> Int { bytes / 3 }
+
     /// The number of texts in a JSON value. A list of numbers is the tokens of one text.
     private static func textCount(_ bytes: UnsafeRawBufferPointer, in value: Range<Int>) -> Int {
         guard bytes[value.lowerBound] == UInt8(ascii: "[") else { return 1 }
+        guard WorkSize.scanning(value.count).fitsLoop else { return mostTexts(in: value.count) }
         var count = 0
         try? JSONScanner.array(bytes, in: value) { (_, kind) throws(JSONSyntaxError) in if kind != .number { count += 1 } }
         return max(count, 1)

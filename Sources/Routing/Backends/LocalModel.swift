@@ -26,6 +26,9 @@ public final class LocalModel: Sendable {
     public let upstreamModel: String
     /// The id, if responses have to be given it in place of the server's name.
     let publicName: String?
+    /// For an adapter that its parent's pattern has matched, the parent's ID.
+    let parent: String?
+    let adapterSet = Locked(AdapterSet())
     package let backend: Backend
     public let gate: Gate
     /// Declared in the configuration; observation fills the rest.
@@ -56,6 +59,7 @@ public final class LocalModel: Sendable {
     ) {
         configuredStarter = starter
         id = declared.id
+        parent = declared.parent
         self.upstreamModel = upstreamModel
         publicName = upstreamModel == declared.id ? nil : declared.id
         self.backend = backend
@@ -89,8 +93,14 @@ public final class LocalModel: Sendable {
 
     /// Applies an observation of the server; returns true if anything changed.
     package func observe(_ observation: Observation) -> Bool {
+        let observation = observation.bounded
         lastObservation.withLock { $0 = observation }
         let observed = starter?.adjust(observation, now: mesh_monotonic_ns()) ?? observation
+        let hasChanged = apply(observed)
+        return updateAdapters(declared: declaration.withLock { $0 }, observed) || hasChanged
+    }
+
+    private func apply(_ observed: Observation) -> Bool {
         if declaredSlots == nil, let slots = observed.slots, slots > 0, slots != gate.snapshot.configuredSlots {
             gate.resize(slots: slots)
         }
@@ -144,6 +154,7 @@ public final class LocalModel: Sendable {
 
     /// Applies a new configuration's declaration: who may use the model, and its properties. Observations of its server are kept.
     public func declare(_ variant: Variant) {
+        guard variant != declaration.withLock({ $0 }) || !isAdapter else { return }
         declaration.withLock {
             // The direct submission offer belongs to the backend, so keep it.
             let direct = $0.direct
@@ -183,6 +194,12 @@ public final class LocalModel: Sendable {
             starter?.restore(
                 remembered, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
         }
+        installedHooks.withLock { $0 = hooks }
+    }
+
+    /// Lets an adapter report its changes as its parent does.
+    func shareHooks(of parent: LocalModel) {
+        let hooks = parent.hooks
         installedHooks.withLock { $0 = hooks }
     }
 

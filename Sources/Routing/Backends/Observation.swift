@@ -24,9 +24,21 @@ package struct Observation: Equatable {
     package var walltimeRemainingSeconds: Double?
     /// The scheduler's explanation of the state.
     package var reason: String?
+    /// The names of the LoRA adapters that the server lists for the model.
+    package var adapters: [String] = []
 
     package init(state: ModelState, etaSeconds: Double? = nil, reason: String? = nil) {
         (self.state, self.etaSeconds, self.reason) = (state, etaSeconds, reason)
+    }
+
+    /// The same, with the server's numbers within their bounds.
+    var bounded: Observation {
+        var bounded = self
+        bounded.slots = slots.map(Bounds.count)
+        bounded.contextTokens = contextTokens.map(Bounds.tokens)
+        bounded.etaSeconds = etaSeconds.map(Bounds.seconds)
+        bounded.walltimeRemainingSeconds = walltimeRemainingSeconds.map(Bounds.seconds)
+        return bounded
     }
 }
 

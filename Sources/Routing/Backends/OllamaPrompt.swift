@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Transport
 
@@ -66,14 +67,21 @@ extension Router {
     ) async -> Attempt? {
         let context = model.variant.contextTokens.value
         // A token has at least one byte.
-        guard request.bodyBytes.count + OllamaPrompt.templateTokens > context ?? 0,
-            let root = try? InferenceRequest.parse(request.bodyBytes), root["truncate_prompt_tokens"]?.isNull != false,
-            let prompt = OllamaPrompt(root, request.attempt.form.route, model: model.upstreamModel)
-        else { return nil }
+        guard request.bodyBytes.count + OllamaPrompt.templateTokens > context ?? 0 else { return nil }
+        let route = request.attempt.form.route
+        let prompt: (path: String, body: [UInt8], memory: Reservation)?
+        do throws(RoutingFailure) {
+            prompt = try await request.withParsed(request.bodyBytes) { root, memory in
+                guard root["truncate_prompt_tokens"]?.isNull != false else { return nil }
+                return OllamaPrompt(root, route, model: model.upstreamModel).map { ($0.path, $0.body.json, memory) }
+            }
+        } catch { return .failed(error) }
+        guard let prompt else { return nil }
+        defer { withExtendedLifetime(prompt.memory) {} }
         var headers: [(StaticString, String)] = [("Content-Type", "application/json")]
         if let authorization = server.authorization { headers.append(("Authorization", authorization)) }
         let response = try? await request.worker.pool.request(
-            server.upstream, method: "POST", target: server.basePath + prompt.path, fields: headers, body: prompt.body.json,
+            server.upstream, method: "POST", target: server.basePath + prompt.path, fields: headers, body: prompt.body,
             limit: Self.maxErrorBytes, deadline: min(request.loop.now &+ timeouts.firstByte, request.deadline))
         guard let response, OllamaPrompt.isTooLong(status: response.status, response.body) else { return nil }
         let text = Dialect.openAI.error(

@@ -167,7 +167,7 @@ public final class BlockSet: Sendable {
 
     /// The variant as this node's catalog publishes it. A model that other nodes cannot use is shown as in maintenance.
     public func published(_ variant: Variant, nowSeconds: UInt64) -> Variant {
-        let isBlocked = model(variant.id, nowSeconds: nowSeconds) != nil
+        let isBlocked = [variant.id, variant.parent ?? variant.id].contains { model($0, nowSeconds: nowSeconds) != nil }
         guard isBlocked || isolation(nowSeconds: nowSeconds) != nil else { return variant }
         var published = variant
         published.state = .maintenance

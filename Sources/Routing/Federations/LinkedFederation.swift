@@ -117,9 +117,9 @@ extension LinkedFederation {
     public func list(of mesh: MeshView, as federation: String) -> LinkList {
         let nodes = mesh.nodes.compactMap { node -> LinkList.Node? in
             guard node.state == .alive, let identity = node.identity, !identity.draining, identity.via == nil,
-                let catalog = node.catalog, let offered = catalog.linked?[self.federation]
+                let catalog = node.catalog, let offered = catalog.linked?[self.federation].map(Set.init)
             else { return nil }
-            let models = catalog.models.filter { offered.contains($0.id) }.map { variant in
+            let models = catalog.models.filter { offered.contains($0.id) }.prefix(Self.maxModels).map { variant in
                 var exported = variant
                 // Our endpoints are for our own federation.
                 exported.direct = nil

@@ -1,3 +1,6 @@
+import Dialects
+import Transport
+
 /// A request as it is sent upstream. It differs from the client's if it is translated for a server, or continues a response.
 struct UpstreamForm {
     /// The upstream API route.
@@ -51,6 +54,12 @@ struct AttemptState {
 }
 
 extension InferenceRequest {
+    /// Notes where the attempt runs, for a stream whose head does not wait for the response.
+    func announce(_ origin: ResponseOrigin) {
+        earlyHead?.origin = origin
+        if sink.isHeadCommitted { attempt.originComment = origin.comment }
+    }
+
     /// Begins an attempt at a candidate.
     func beginAttempt(at candidate: Candidate) {
         attempt = AttemptState(form: form)

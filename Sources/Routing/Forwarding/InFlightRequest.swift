@@ -25,6 +25,8 @@ public final class InFlightRequest {
     private(set) var user: RequestUser?
     private(set) var key: String?
     private(set) var model = ""
+    /// The parent, if the model is an adapter.
+    private(set) var parentModel: String?
     /// The node that forwarded the request, or nil for a user of this node.
     private(set) var peer: NodeID?
     /// The node of the current attempt, or nil for this node.
@@ -50,6 +52,8 @@ public final class InFlightRequest {
     private(set) var parts: ContiguousArray<ResponsePart> = []
     /// A buffer for relaying the response.
     var scratch = ByteBuffer()
+    /// The memory of `scratch`, once it has been large.
+    private var scratchReservation: Reservation?
 
     /// The slot of the local model that runs the request.
     private var slot: Slot?
@@ -78,7 +82,11 @@ public final class InFlightRequest {
     public var isAbandoned: Bool { cancellation.receiverIsGone }
 
     /// - Parameter startedAt: the arrival time, in monotonic nanoseconds.
-    func begin(user: RequestUser?, key: String? = nil, model: String, from peer: NodeID? = nil, startedAt: UInt64) {
+    func begin(
+        user: RequestUser?, key: String? = nil, model: String, parent: String? = nil, from peer: NodeID? = nil,
+        startedAt: UInt64
+    ) {
+        parentModel = parent
         self.user = user
         self.key = key
         self.model = model
@@ -98,6 +106,18 @@ public final class InFlightRequest {
         target = nil
         endedBy = nil
         attemptEndedBy = nil
+        if scratchReservation != nil {
+            scratch.release()
+            scratchReservation = nil
+        }
+    }
+
+    /// Reserves the memory that `scratch` takes now.
+    func reserveScratch() throws(MemoryShortage) {
+        if scratchReservation == nil, scratch.capacity > MemoryAccount.freeBytes {
+            scratchReservation = Reservation(client.memory)
+        }
+        try scratchReservation?.resize(to: scratch.capacity)
     }
 
     /// Sets the user once it is known.
@@ -163,6 +183,7 @@ public final class InFlightRequest {
         if endedBy == nil,
             let block = blocks.matchingBlock(
                 user: user?.identity, key: key, model: model, from: peer, nowSeconds: nowSeconds)
+                ?? parentModel.flatMap({ blocks.model($0, nowSeconds: nowSeconds) })
         {
             endedBy = Interruption(block)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))

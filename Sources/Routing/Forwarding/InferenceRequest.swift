@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Transport
 
@@ -44,6 +45,10 @@ public final class InferenceRequest {
     public var lengths: UInt64 = 0
     /// The response that the client has received so far, if it can be continued elsewhere.
     var partialResponse: PartialResponse?
+    /// Nil unless this is the entry node of a stream of events.
+    var earlyHead: EarlyHead?
+    /// The status of an error that the client got as an event.
+    var lateStatus: Int?
     /// The request's trace context, or nil if tracing is off.
     public var trace: RequestTrace?
     /// How long the client waits for a starting model, as a deadline in monotonic nanoseconds.
@@ -102,7 +107,7 @@ public struct ForwardTimeouts: Sendable {
     public var queue: UInt64 = 30_000_000_000
     /// Waiting for a starting model, if the client sets no deadline.
     public var start: UInt64 = 60_000_000_000
-    /// Interval of keep-alive comments to a streaming client that waits for a starting model.
+    /// Interval of keep-alive comments to a streaming client.
     public var streamKeepAlive: UInt64 = 15_000_000_000
     public init() {}
 }

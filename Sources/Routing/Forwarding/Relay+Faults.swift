@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Transport
 
 /// What a relay does when a response fails: until the client has got something another site may be tried, afterwards it gets an error event.
@@ -8,9 +9,9 @@ extension Relay {
     func relayError(_ decorate: (any ResponseSink) -> Void) async -> Attempt {
         var error = source.error
         if !request.sink.isHeadCommitted { startResponse(isStream: false, decorate) }
-        // The user gets all of a rejection, which may quote the whole request. Of a server's failure, the start is enough.
+        // Of a server's failure, the start is enough.
         let isFailure = error.status >= 500 || error.status == 429
-        let limit = isFailure ? RelayLimits.maxBufferedBodyBytes : RelayLimits.maxRewrittenBytes
+        let limit = isFailure ? RelayLimits.maxBufferedBodyBytes : RelayLimits.maxRejectionBytes
         do throws(TransportError) {
             let failureDeadline = loop.now &+ 5_000_000_000
             while error.body.count < limit,
@@ -24,12 +25,14 @@ extension Relay {
                 return failed(cut)
             }
         }
-        if let failure = router.failure(after: error, request, site: site) {
+        if error.body.count >= limit { error.shorten() }
+        if let failure = await router.failure(after: error, request, site: site) {
             retract()
             return .failed(failure)
         }
         source.didReceiveLastChunk()
-        guard !request.sink.isHeadCommitted else {
+        guard !request.sink.isHeadCommitted, error.cause != .promptTooLong else {
+            retract()
             return await request.respond(status: error.status, body: error.body, site: site, fields: decorate)
         }
         let body = dialect.reshaped(error.body, status: error.status)
@@ -50,13 +53,13 @@ extension Relay {
         var observer = StreamObserver()
         var checkedBytes = 0
         request.inFlight.scratch.removeAll()
-        while request.inFlight.scratch.count <= RelayLimits.maxEventBytes {
+        while request.inFlight.scratch.count <= RelayLimits.maxHeldBeginningBytes {
             do throws(TransportError) {
                 guard let part = try await beginningPart() else {
                     throw TransportError(.endOfStream, "the stream ended before its first event")
                 }
                 request.inFlight.scratch.append(part)
-            } catch { return failedAtBeginning(error, hasOpened: checkedBytes > 0) }
+            } catch { return await failedAtBeginning(error, hasOpened: checkedBytes > 0) }
             let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
             guard completeBytes > checkedBytes else { continue }
             let events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[checkedBytes..<completeBytes])
@@ -104,7 +107,7 @@ extension Relay {
             return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
                 .perform(server, request, site: site, fields: decorate)
         }
-        if let failure = router.failure(after: ServerError(status: status, body: fault.body), request, site: site) {
+        if let failure = await router.failure(after: ServerError(status: status, body: fault.body), request, site: site) {
             return .failed(failure)
         }
         request.inFlight.tap.begin(isEventStream: false)
@@ -113,7 +116,7 @@ extension Relay {
 
     /// - Parameter hasOpened: whether the server has sent events that were held back.
     @inline(never)
-    private func failedAtBeginning(_ error: TransportError, hasOpened: Bool) -> Attempt {
+    private func failedAtBeginning(_ error: TransportError, hasOpened: Bool) async -> Attempt {
         request.inFlight.scratch.removeAll()
         retract()
         if request.isAbandoned { return .clientGone }
@@ -122,7 +125,7 @@ extension Relay {
         }
         // A server that has crashed refuses the next connection. One that has not says why it rejects the translated request.
         if hasOpened, error.code == .connectionLost || error.code == .endOfStream, let model = request.attempt.model,
-            request.translateInstead(for: model)
+            await request.translateInstead(for: model)
         {
             return .failed(.adapted)
         }
@@ -174,16 +177,22 @@ extension Relay {
             switch error.code {
             case .timedOut: loop.now >= deadline ? "deadline_exceeded" : "upstream_stalled"
             case .expired: "certificate_ended"
+            case .memoryShortage: RoutingFailure.Kind.overloaded.rawValue
             default: "upstream_lost"
             }
         return StreamBreak(code: code, message: error.message, site: site)
     }
 
+    /// Why the incomplete event in `scratch` cannot be held; nil if it can.
     @inline(never)
-    func breakAtLargeEvent() -> StreamBreak {
-        StreamBreak(
-            code: "upstream_event_too_large", message: "an event is larger than \(request.route.maxEventBytes) bytes",
-            site: site)
+    func breakAtHeldEvent() -> StreamBreak? {
+        guard request.inFlight.scratch.count <= RelayLimits.maxEventBytes else {
+            return StreamBreak(
+                code: "upstream_event_too_large", message: "an event is larger than \(RelayLimits.maxEventBytes) bytes",
+                site: site)
+        }
+        do { try request.inFlight.reserveScratch() } catch { return streamBreak(after: TransportError(error)) }
+        return nil
     }
 }
 
@@ -191,17 +200,24 @@ extension InferenceRequest {
     /// Gives the client a server's final error: as its response or, if it has the head of a stream already, as the last event.
     func respond(status: Int, body: [UInt8], site: String, fields: (any ResponseSink) -> Void) async -> Attempt {
         if isAbandoned { return .clientGone }
-        guard sink.isHeadCommitted else {
+        let isOverflow = ContextOverflow.isReported(status: status, body)
+        let status = isOverflow ? 400 : status
+        guard sink.isHeadCommitted || isOverflow && reportsOverflowInStream else {
             await sink.respond(
                 status: status, contentType: "application/json", body: dialect.reshaped(body, status: status), fields: fields
             )
             return .answered
         }
+        if !sink.isHeadCommitted { sink.beginStreamEarly(fields: fields) }
+        lateStatus = status
         do throws(TransportError) {
-            try await sink.sendError(LateFailure(status: status, body: body, site: site), dialect)
+            try await sink.sendError(LateFailure(status: status, body: body, site: site), to: self)
         } catch { return .clientGone }
         return .answered
     }
+
+    /// OpenAI reports a prompt that is too long for a streamed response as an event, and Codex compacts its history only after that.
+    var reportsOverflowInStream: Bool { isStream && dialect == .responses && inFlight.peer == nil }
 }
 
 extension ResponseSink {
@@ -212,7 +228,7 @@ extension ResponseSink {
         _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
     ) async throws(TransportError) {
         let error =
-            #""message":"\#(jsonEscaped(broken.sentence))","type":"mesh_stream_interrupted","param":null,"#
+            #""message":"\#(jsonEscaped(broken.sentence(in: dialect)))","type":"mesh_stream_interrupted","param":null,"#
             + #""code":"\#(jsonEscaped(broken.code))","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
         try await write(dialect.lastEvent(error, of: stream))
         try await finishResponse()

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Glibc
 import Gossip
 import Transport
@@ -51,7 +52,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Relays a response that the client gets in another dialect.
     @inline(never)
     func runRewritten(decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let rewritten = RewrittenResponse(source, request.attempt.form.rewriters)
+        let rewritten = RewrittenResponse(source, request.attempt.form.rewriters, charging: request.inFlight.client.memory)
         return await Relay<RewrittenResponse<Source>>(
             request: request, source: rewritten, site: site, router: router, server: server,
             wait: wait
@@ -67,18 +68,20 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         guard isStream else { return }
         sink.field("Cache-Control", "no-cache")
         sink.field("X-Accel-Buffering", "no")
+        sink.respondsWithEvents = true
     }
 
     // MARK: Non-streamed responses
 
-    /// Buffers a small response and sends it with its head in one write. A large one is forwarded as it arrives.
+    /// Buffers a small response and sends it with its head in one write. A large one, and audio, is forwarded as it arrives.
     @inline(never)
     private func relayBody() async -> Attempt {
         let announced = source.announcedLength
         request.inFlight.scratch.removeAll()
+        let limit = request.route == .speech ? 0 : RelayLimits.maxBufferedBodyBytes
         var isComplete = false
         do throws(TransportError) {
-            while request.inFlight.scratch.count <= RelayLimits.maxBufferedBodyBytes {
+            while request.inFlight.scratch.count <= limit {
                 guard let part = try await source.nextBodyPart(deadline: nextDeadline) else {
                     isComplete = true
                     break
@@ -176,6 +179,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     func failed(_ error: TransportError) -> Attempt {
         if request.isAbandoned { return .clientGone }
         if let failure = interruptionFailure(error) { return .failed(failure) }
+        if error.code == .memoryShortage {
+            return .failed(RoutingFailure(.overloaded, status: 503, error.message, retryAfterSeconds: 2))
+        }
         return .failed(RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(error.message)"))
     }
 
@@ -212,7 +218,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     @inline(never)
     private func relay(_ part: UnsafeRawBufferPointer?, of stream: EventCutter) async -> Attempt? {
         do throws(TransportError) {
-            if stream.cut(part) {
+            if request.inFlight.scratch.isEmpty ? stream.cut(part) : await cutHeldEvent(part, of: stream) {
                 if stream.observer.tokens > 0 { source.didReceiveText() }
                 if stream.observer.finished { source.didReceiveLastChunk() }
                 try await write(stream)
@@ -220,8 +226,13 @@ struct Relay<Source: ResponseSource>: ~Copyable {
                 stream.didSend()
             }
         } catch { return .clientGone }
-        guard request.inFlight.scratch.count > request.route.maxEventBytes else { return nil }
-        return await interrupt(stream, breakAtLargeEvent())
+        guard let broken = breakAtHeldEvent() else { return nil }
+        return await interrupt(stream, broken)
+    }
+
+    @inline(never)
+    private func cutHeldEvent(_ part: UnsafeRawBufferPointer?, of stream: EventCutter) async -> Bool {
+        await offLoop(.scanning(request.inFlight.scratch.count)) { stream.cut(part) }
     }
 
     /// Writes the events that were cut last.
@@ -246,13 +257,12 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         return await finish()
     }
 
-    /// Prepares to send events: ends the head or, if the client got one while a model was starting, sends the routing headers as a comment.
+    /// Prepares to send events: ends the head or, if the client has got one before this attempt, sends the routing headers as a comment.
     func beginEvents() async throws(TransportError) {
-        guard request.sink.isHeadCommitted else {
-            request.sink.endFields(.streamed)
-            request.sink.respondsWithEvents = true
-            return
-        }
+        request.earlyHead = nil
+        if !request.sink.isHeadCommitted { request.sink.endFields(.streamed) }
+        // Another node has its link's keep-alives.
+        if request.inFlight.peer == nil { request.sink.startKeepAlives(every: router.timeouts.streamKeepAlive) }
         if let originComment = request.attempt.originComment { try await request.sink.write(originComment) }
     }
 
@@ -272,12 +282,12 @@ struct Relay<Source: ResponseSource>: ~Copyable {
 }
 
 enum RelayLimits {
-    /// Maximum size of a buffered incomplete event.
-    static let maxEventBytes = 1 << 20
-    /// The same limit for image events, which contain whole images.
-    static let maxImageEventBytes = 64 << 20
+    /// Maximum size of one event, and of a non-streamed response that is converted to another dialect.
+    static let maxEventBytes = 64 << 20
+    /// How much of a stream's beginning is held back while another site may still be tried.
+    static let maxHeldBeginningBytes = 1 << 20
     /// Responses up to this size are buffered, so that a truncated one can be retried elsewhere.
     static let maxBufferedBodyBytes = 65_536
-    /// Maximum size of a non-streamed response, or of one event, that is converted to another dialect.
-    static let maxRewrittenBytes = 64 << 20
+    /// Maximum size of a rejection that is passed on whole. It may quote the request.
+    static let maxRejectionBytes = 1 << 20
 }

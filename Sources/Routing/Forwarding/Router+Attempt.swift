@@ -61,7 +61,8 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let attempt: Attempt
-        if let failure = beginRun(of: request, by: model, queues: queues) {
+        beginRun(of: request, by: model, queues: queues)
+        if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
             attempt = .failed(failure)
         } else if request.needsSlot || request.attempt.adaptation == nil {
             attempt = await callBackend(model, slot, request, fields: fields)
@@ -72,13 +73,19 @@ extension Router {
         return attempt
     }
 
-    /// Prepares a request for a local server. Returns the failure if it cannot be adapted to that server.
     @inline(never)
-    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) -> RoutingFailure? {
+    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
+        request.attempt.model = model
         request.attempt.parameters = parameters(of: request)
         request.attempt.isPreemptible = request.priority == .batch && !queues
+        request.earlyHead?.didGetSlot()
         if isTracing { request.trace?.beginServerCall(now: request.loop.now) }
-        do throws(RoutingFailure) { try request.adapt(to: model) } catch { return error }
+    }
+
+    /// Returns the failure if the request cannot be adapted to the server.
+    @inline(never)
+    private func adapt(_ request: InferenceRequest, to model: LocalModel) async -> RoutingFailure? {
+        do throws(RoutingFailure) { try await request.adapt(to: model) } catch { return error }
         return nil
     }
 
@@ -123,6 +130,8 @@ extension Router {
     ) async -> Attempt {
         request.inFlight.setTarget(to: candidate.node)
         candidate.load.recordStart(now: request.loop.now)
+        // The node gives it a slot or refuses it at once.
+        if !queues { request.earlyHead?.didGetSlot() }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         defer { candidate.load.ended(reported: call.isLoadReported) }
         return await attempt(request, &call, fields: fields)
@@ -171,7 +180,9 @@ extension Router {
                 switch await handleAccessError(status, connection, server, request, &call, fields: fields) {
                 case .relay: break
                 case .retry: continue
-                case .ended(let attempt): return attempt
+                case .ended(let attempt):
+                    if attempt.isAdapted { continue }
+                    return attempt
                 }
             }
             let attempt = await handleResponse(status, connection, request, &call, wait, fields: fields)
@@ -264,6 +275,7 @@ extension Router {
             request.worker.pool.release(connection, for: request.cancellation)
             return refusal
         }
+        request.earlyHead?.didGetSlot()
         request.inFlight.tap.begin(isEventStream: connection.isEventStream, publicName: call.destination.publicName)
         if request.route.mayRespondWithBytes { observeDescription(of: connection, request) }
         let attempt = await relay(
@@ -338,7 +350,11 @@ extension Router {
         var deadline = wait.deadline
         while true {
             do throws(TransportError) {
-                return try await connection.readHead(stopAtContinue: stopAtContinue, deadline: deadline)
+                let status = try await connection.readHead(stopAtContinue: true, deadline: deadline)
+                guard status == 100 else { return status }
+                // A node says so once a request has its slot.
+                request.earlyHead?.didGetSlot()
+                if stopAtContinue { return status }
             } catch { deadline = try extend(wait, of: request, after: error) }
         }
     }

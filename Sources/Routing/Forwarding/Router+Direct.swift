@@ -34,7 +34,7 @@ extension Router {
             ageSeconds: now > direct.lastContactAt ? Double(now - direct.lastContactAt) / 1e9 : 0)
         request.beginAttempt(at: direct.candidate)
         request.attempt.endpointSite = direct.node.site
-        if request.sink.isHeadCommitted { request.attempt.originComment = origin.comment }
+        request.announce(origin)
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
         let placement = Placement(candidate: direct.candidate, index: nil, wasLastChoice: true, startedAt: now)
         switch conclude(attempt, at: placement, request, &progress) {

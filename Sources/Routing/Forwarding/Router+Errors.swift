@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Transport
 
@@ -155,6 +156,11 @@ extension GatewayErrorAction {
             if let operatorMessage { server.report(operatorMessage) }
             return .failed(failure)
         case .respond(let status, let body):
+            if request.attempt.adaptation != nil, let model = request.attempt.model,
+                (try? await request.applyFallback(after: Array(body.utf8), by: model)) == true
+            {
+                return .failed(.adapted)
+            }
             return await request.respond(status: status, body: Array(body.utf8), site: site, fields: fields)
         }
     }

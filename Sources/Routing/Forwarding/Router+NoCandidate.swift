@@ -61,11 +61,11 @@ extension Router {
         for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
         let mismatches = excluded.map { $1.isTransient ? choice.mismatch(of: $0, with: needs) ?? $1 : $1 }
         let reasons = zip(routes.candidates, mismatches).map(Self.explanation).joined(separator: "; ")
-        for case .contextTooShort in mismatches {
-            // Clients recognize the error by the words "maximum context length".
+        if let longest = mismatches.compactMap({ if case .contextTooShort(let has, _) = $0 { has } else { nil } }).max() {
             return RoutingFailure(
                 .contextTooShort, status: 400,
-                "the request is too long for \(routes.id), as it exceeds the maximum context length: \(reasons)")
+                "This model's maximum context length is \(longest) tokens, and the request has about \(needs.promptTokens) input tokens. "
+                    + "It is too long for \(routes.id): \(reasons)")
         }
         return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(reasons)")
     }

@@ -27,18 +27,36 @@ extension Router {
             let left =
                 request.deadline == .max ? .infinity : Double(request.deadline &- min(loop.now, request.deadline)) / 1e9
             let task: any SubmittedTask
+            let payload: Reservation
             do throws(RoutingFailure) {
-                let order = TaskOrder(
-                    path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
-                    isStream: request.isStream, requestID: request.requestID,
-                    trace: request.trace?.context ?? TraceContext(of: request.inFlight.client), deadlineSeconds: left)
-                task = try backend.submit(order, holding: backend.outlivesClients ? held : nil)
+                (task, payload) = try await submit(request, model, to: backend, holding: held, deadlineSeconds: left)
             } catch {
                 return .failed(error)
             }
             let attempt = await relay(task, request, model, fields: fields)
+            withExtendedLifetime(payload) {}
             if case .answered = attempt { task.didComplete() } else { task.abandon() }
             guard attempt.isAdapted else { return attempt }
+        }
+    }
+
+    /// - Returns: the task, and the memory of the arguments that it keeps.
+    private func submit(
+        _ request: InferenceRequest, _ model: LocalModel, to backend: any TaskBackend, holding slot: HeldSlot,
+        deadlineSeconds: Double
+    ) async throws(RoutingFailure) -> (any SubmittedTask, Reservation) {
+        let trace = request.trace?.context ?? TraceContext(of: request.inFlight.client)
+        let (body, memory) = (request.bodyBytes, request.inFlight.client.memory)
+        return try await offLoop(.parsing(body.count)) { () throws(RoutingFailure) in
+            // The body is nested in JSON twice.
+            let (payload, work) = try RoutingFailure.ifShort { () throws(MemoryShortage) in
+                (try memory.reserve(2 * body.count), try memory.reserve(forParsing: body))
+            }
+            defer { withExtendedLifetime(work) {} }
+            let order = TaskOrder(
+                path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
+                isStream: request.isStream, requestID: request.requestID, trace: trace, deadlineSeconds: deadlineSeconds)
+            return (try backend.submit(order, holding: backend.outlivesClients ? slot : nil), payload)
         }
     }
 

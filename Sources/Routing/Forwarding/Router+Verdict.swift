@@ -137,7 +137,7 @@ extension Router {
     /// Records that the client got only part of its response.
     func recordInterruption(_ broken: StreamBreak, _ progress: inout Progress) {
         progress.receipt.outcome = "interrupted: \(broken.summary)"
-        progress.isInterruptedByRequest = broken.code == StreamBreak.refusedCode
+        progress.isInterruptedByRequest = broken.isRefusal
         counters.interrupted.increment()
     }
 }

@@ -96,8 +96,12 @@ extension Router {
         _ request: InferenceRequest, at routes: ModelRoutes,
         fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
+        if request.resumes, request.isStream { request.partialResponse = await partialResponse(of: request) }
         var progress = begin(request, at: routes)
-        defer { request.inFlight.end() }
+        defer {
+            request.earlyHead = nil
+            request.inFlight.end()
+        }
         var failure = await tryCandidates(request, routes, &progress, fields)
         if let firstFailure = failure, firstFailure.kind == .noneRunning {
             failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
@@ -105,7 +109,10 @@ extension Router {
         let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
         record(request, routes, failure, &progress)
         guard let failure, failure.kind != .clientGone else { return nil }
-        guard request.sink.isHeadCommitted else { return failure }
+        if !request.sink.isHeadCommitted {
+            guard failure.kind == .contextTooShort, request.reportsOverflowInStream else { return failure }
+            request.sink.beginStreamEarly { fields($0, nil) }
+        }
         await sendAsEvent(failure, at: site, request)
         return nil
     }
@@ -113,7 +120,7 @@ extension Router {
     @inline(never)
     private func sendAsEvent(_ failure: RoutingFailure, at site: String?, _ request: InferenceRequest) async {
         do throws(TransportError) {
-            try await request.sink.sendError(LateFailure(failure, site: site), request.dialect)
+            try await request.sink.sendError(LateFailure(failure, site: site), to: request)
         } catch {}
     }
 
@@ -126,8 +133,9 @@ extension Router {
             requestID: request.id, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
             at: mesh_realtime_ns(), now: request.loop.now)
         progress.receipt.isShared = request.isShared
-        request.inFlight.begin(user: request.needs.user, key: request.key, model: routes.id, startedAt: request.startedAt)
-        request.partialResponse = partialResponse(of: request)
+        request.inFlight.begin(
+            user: request.needs.user, key: request.key, model: routes.id, parent: routes.parent, startedAt: request.startedAt
+        )
         retries.recordStart()
         return progress
     }
@@ -244,7 +252,7 @@ extension Router {
             request, than: step.index, candidates, progress.attemptPlan, now: now)
         request.attempt.canRetryWithLongerContext =
             !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
-        if request.sink.isHeadCommitted { request.attempt.originComment = origin.comment }
+        request.announce(origin)
         let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
         request.attempt.hedge = hedge
@@ -261,6 +269,7 @@ extension Router {
         _ progress: inout Progress
     ) -> Next {
         var attempt = attempt
+        request.earlyHead?.attemptEnded()
         let index = plan.hedge?.finish(&progress, &attempt, now: request.loop.now) ?? plan.index
         if case .clientGone = attempt, case .local(let model) = routes.targets[index] {
             progress.taskKeepsRunning = model.outlivesClients

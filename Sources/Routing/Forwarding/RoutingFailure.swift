@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dialects
 import Gossip
 import Transport
 
@@ -191,7 +192,9 @@ struct LateFailure: Equatable {
             status: status, body: body, otherwise: "the server at site \(site) answered \(status)")
         self.status = status
         self.site = site
-        code = String((upstreamError.code ?? "upstream_refused").prefix(100))
+        code =
+            ContextOverflow.isReported(status: status, body)
+            ? ContextOverflow.code : String((upstreamError.code ?? StreamErrorCode.refused).prefix(100))
         message = Self.message(upstreamError)
     }
 
@@ -212,13 +215,14 @@ struct LateFailure: Equatable {
     }
 
     /// The standard error event of a broken stream, extended with what the response head and body would have carried.
-    func event(_ dialect: Dialect) -> String {
+    func event(_ dialect: Dialect, of stream: BrokenStream = BrokenStream()) -> String {
+        let message = dialect.worded(message, code: code)
         func number(_ value: Double?) -> String { value.map { "\($0)" } ?? "null" }
         return dialect.lastEvent(
             #""message":"\#(jsonEscaped(message))","type":"mesh_stream_interrupted","param":null,"#
                 + #""code":"\#(jsonEscaped(code))","site":\#(jsonQuoted(site)),"tokensDelivered":0,"#
                 + #""status":\#(status),"retryAfterSeconds":\#(retryAfterSeconds.map { "\($0)" } ?? "null"),"#
-                + #""eta_seconds":\#(number(etaSeconds))"#)
+                + #""eta_seconds":\#(number(etaSeconds))"#, of: stream)
     }
 }
 
@@ -237,8 +241,9 @@ extension ResponseSink {
     }
 
     /// Ends a stream that has no data with an error event and no `[DONE]`.
-    func sendError(_ failure: LateFailure, _ dialect: Dialect) async throws(TransportError) {
-        try await write(failure.event(dialect))
+    func sendError(_ failure: LateFailure, to request: InferenceRequest) async throws(TransportError) {
+        try await write(
+            failure.event(request.dialect, of: BrokenStream(requestID: request.requestID, model: request.needs.model)))
         try await finishResponse()
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Transport
 
 /// An error that an inference server returned instead of a response, directly or through another node.
@@ -44,12 +45,20 @@ package struct ServerError {
         case 429, 503: return .busy
         case 400 where Self.isAboutToolParser(message): return .lacksTools
         case 400 where Self.isAboutModel(message), 404 where Self.isAboutModel(message): return .lacksModel
-        case 400, 413, 422: return contains(anyOf: Self.contextPhrases) ? .promptTooLong : .badRequest
+        case _ where ContextOverflow.isReported(status: status, body): return .promptTooLong
         case ..<500, 501: return .badRequest
-        case 500 where contains(anyOf: Self.contextPhrases): return .promptTooLong
         case 500 where contains(anyOf: Self.requestPhrases): return .badRequest
         default: return .broken
         }
+    }
+
+    /// Makes an error of the beginning of a body that was too long to read.
+    mutating func shorten() {
+        let start = body.withUnsafeBytes { $0.offset(of: "\"message\":") }.map { $0 + "\"message\":".utf8.count } ?? 0
+        let text = String(decoding: body[start...].drop { $0 == 32 || $0 == 34 }.prefix(2000), as: UTF8.self) + "…"
+        body = Array(
+            openAIError(message: text, type: status < 500 ? "invalid_request_error" : "server_error", code: nil).utf8)
+        contentType = "application/json"
     }
 
     private var message: String { FirstError(status: status, body: body, otherwise: "").message }
@@ -60,20 +69,6 @@ package struct ServerError {
 
     /// Phrases in llama.cpp's 500 responses to images or audio for a text-only model, and to tools or messages that it cannot parse.
     private static let requestPhrases: [StaticString] = ["input is not supported", "Failed to parse "]
-
-    /// Only the server counts tokens. A node estimates them.
-    private static let contextPhrases: [StaticString] = [
-        // OpenAI and FIRST's vLLM; vLLM and SGLang.
-        "context_length_exceeded", "maximum context length",
-        // vLLM, for prompts with images, for responses, and where a text is scored.
-        "maximum model length", "the max_model_len", "than max_model_len",
-        // SGLang.
-        "model's context length", "the maximum allowed length", "embedding input budget", "the KV memory budget",
-        // llama.cpp, and its servers of embeddings, whose batch has to hold a whole text.
-        "exceed_context_size", "available context size", "too large to process",
-        // TGI.
-        "`inputs` tokens + `max_new_tokens` must be <=", "`inputs` must have less than",
-    ]
 
     // What a server lacks is remembered for all users. Other errors quote the request, so these two match a message from its start.
 
@@ -100,8 +95,8 @@ extension RoutingFailure {
         var response = (status: error.status, contentType: error.contentType, body: error.body)
         switch cause {
         case .promptTooLong:
-            // llama.cpp returns 500 here, although it is not a server fault.
-            if error.status >= 500 { response.status = 400 }
+            // llama.cpp may return 500 here, and TGI 422.
+            response.status = 400
             self.init(.contextTooShort, status: response.status, "the prompt is too long for the variant at site \(site)")
         case .badRequest where error.status >= 500:
             let message = FirstError(
@@ -133,7 +128,7 @@ extension Router {
     ///
     /// - Returns: nil if the error is the answer to the request, which the caller then passes on.
     @inline(never)
-    func failure(after error: ServerError, _ request: InferenceRequest, site: String) -> RoutingFailure? {
+    func failure(after error: ServerError, _ request: InferenceRequest, site: String) async -> RoutingFailure? {
         let cause = error.cause
         if let model = request.attempt.model {
             switch cause {
@@ -143,7 +138,7 @@ extension Router {
             case .lacksModel, .busy: break
             case .promptTooLong, .badRequest, .broken:
                 do throws(RoutingFailure) {
-                    if try request.adapt(after: error, by: model) { return .adapted }
+                    if try await request.adapt(after: error, by: model) { return .adapted }
                 } catch { return error }
             }
         }

@@ -1,26 +1,29 @@
 import Base
-import CLinux
-import Glibc
+import Dialects
 import Transport
 
 /// Why a stream broke after it started.
 struct StreamBreak: Sendable, Equatable {
-    /// The code of a request that the server rejected.
-    static let refusedCode = "upstream_refused"
     private static let opening = "The response was interrupted at site "
 
     var code: String
     var message: String
     var site: String
 
+    /// Whether the server rejected the request.
+    var isRefusal: Bool { code == StreamErrorCode.refused || code == ContextOverflow.code }
+
     /// Whether the request itself has caused the break, so that it would break at any site.
-    var isCausedByRequest: Bool { code == Self.refusedCode || code == RoutingFailure.Kind.deadline.rawValue }
+    var isCausedByRequest: Bool { isRefusal || code == RoutingFailure.Kind.deadline.rawValue }
+
+    /// A node that has no memory for one user's response still serves others.
+    var isFaultOfSite: Bool { !isCausedByRequest && code != RoutingFailure.Kind.overloaded.rawValue }
 
     /// The reason for operators. A server's rejection could quote the prompt.
-    var summary: String { code == Self.refusedCode ? "the server rejected the request" : message }
+    var summary: String { isRefusal ? "the server rejected the request" : message }
 
     /// The message for the client.
-    var sentence: String { "\(Self.opening)\(site): \(message)." }
+    func sentence(in dialect: Dialect) -> String { "\(Self.opening)\(site): \(dialect.worded(message, code: code))." }
 }
 
 extension StreamBreak {
@@ -46,35 +49,42 @@ struct StreamFault: Equatable {
     var endsStreamIn: [Dialect] = []
 
     static let aborted = StreamFault(code: "upstream_error", message: "the server aborted its response")
-
-    /// The code for an error that a server reports with this status.
-    static func code(status: Int) -> String {
-        (400..<500).contains(status) && status != 429 ? StreamBreak.refusedCode : "upstream_error"
-    }
 }
 
 extension StreamFault {
     /// Parses an error event of any dialect, from a server or a node. Nil for any other event.
     init?(_ event: EventData.Event) {
-        guard event.data != nil, event.bytes.contains(text: "\"error\""), let root = try? WireJSON.parse(event.text) else {
-            return nil
-        }
-        let type = root["type"]?.text
-        let found = type == "response.failed" ? root["response"]?["error"] : root["error"]
-        let isError = type == "error" || type == "response.failed" || root["object"]?.text == "error"
-        guard let error = found?.isNull == false ? found : isError ? root : nil else { return nil }
+        guard let data = event.data, event.bytes.contains(text: "\"error\""),
+            let (type, error) = event.isSplit ? event.text.withUnsafeBytes(Self.error) : Self.error(in: data)
+        else { return nil }
         let status = Self.status(of: error)
         let isFromNode = error["type"]?.text == "mesh_stream_interrupted"
         let ownCode = error["reason"]?.text ?? (isFromNode ? error["code"]?.text ?? "upstream_lost" : nil)
+        let body = WireValue.members(["error": error]).json
+        let code = ownCode.map { String($0.prefix(100)) } ?? StreamErrorCode.of(status: status)
         self.init(
-            code: ownCode.map { String($0.prefix(100)) } ?? Self.code(status: status),
+            code: ContextOverflow.isReported(status: status, body) ? ContextOverflow.code : code,
             message: String((error.text ?? error["message"]?.scalarText ?? "the server reported an error").prefix(2000)),
-            status: status, body: WireValue.members(["error": error]).json)
+            status: status, body: body)
         if type == "response.failed" {
             endsStreamIn = [.responses]
         } else if isFromNode {
             endsStreamIn = type == "error" ? [.anthropic] : [.openAI, .first]
         }
+    }
+
+    /// An event's type and error. Only that is parsed, because a failed response repeats all its output.
+    private static func error(in data: UnsafeRawBufferPointer) -> (type: String?, error: WireValue)? {
+        guard let root = JSONMembers(data, ["type", "object", "error", "response"]) else { return nil }
+        let type = root.text("type")
+        let found = (type == "response.failed" ? root.object("response", ["error"]) : root)?.json("error")
+        guard found != nil || type == "error" || type == "response.failed" || root.text("object") == "error" else {
+            return nil
+        }
+        return (
+            type,
+            (try? WireJSON.parse(found ?? data, limits: ParseLimits(bytes: RelayLimits.maxRejectionBytes))) ?? .members([:])
+        )
     }
 
     /// The first error event among complete events, and its range.
@@ -98,7 +108,7 @@ extension StreamFault {
 
     private static let statuses = [
         "invalid_request_error": 400, "BadRequestError": 400, "invalid_prompt": 400, "context_length_exceeded": 400,
-        StreamBreak.refusedCode: 400, "not_found_error": 404, "NotFoundError": 404, "request_too_large": 413,
+        StreamErrorCode.refused: 400, "not_found_error": 404, "NotFoundError": 404, "request_too_large": 413,
         "rate_limit_error": 429, "rate_limit_exceeded": 429, "overloaded_error": 503, "mesh_stream_interrupted": 502,
     ]
 }
@@ -143,15 +153,6 @@ final class StreamValidator {
 }
 
 extension UnsafeRawBufferPointer {
-    func contains(text: StaticString) -> Bool { offset(of: text) != nil }
-
-    func offset(of text: StaticString) -> Int? {
-        guard let base = baseAddress, let found = memmem(base, count, text.utf8Start, text.utf8CodeUnitCount) else {
-            return nil
-        }
-        return UnsafeRawPointer(found) - base
-    }
-
     /// Whether any choice of a chunk has a string `finish_reason`. Quotes inside strings are escaped, so a match can only be a member.
     var hasFinishReason: Bool {
         let name: StaticString = "\"finish_reason\":"

@@ -72,9 +72,10 @@ struct Verdict: Equatable {
             case .answered: Verdict(next: .end, reply: .response)
             case .clientGone: Verdict(next: .end, reply: .nothing)
             case .interrupted(let broken):
-                Verdict(next: .end, blame: broken.isCausedByRequest ? .nobody : .candidate, reply: .interruption)
+                Verdict(next: .end, blame: broken.isFaultOfSite ? .candidate : .nobody, reply: .interruption)
             case .broken(let broken) where broken.isCausedByRequest: Verdict(next: .end, reply: .interruption)
-            case .broken: Verdict(next: .resume, blame: .candidate, reply: .interruption)
+            case .broken(let broken):
+                Verdict(next: .resume, blame: broken.isFaultOfSite ? .candidate : .nobody, reply: .interruption)
             case .refused: ofRefusal(circumstances)
             case .failed(let failure): of(failure: failure, circumstances)
             }

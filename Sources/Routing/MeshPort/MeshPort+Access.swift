@@ -1,4 +1,5 @@
 import CLinux
+import Dialects
 import Gossip
 import Transport
 
@@ -136,7 +137,8 @@ extension MeshPort {
         let tokens = request.needs.promptTokens + request.needs.answerTokens
         return try await quotas.take(
             QuotaRequest(
-                user: user, project: request.project, model: request.needs.model, peer: peer.siteName),
+                user: user, project: request.project, model: request.needs.model, parent: request.inFlight.parentModel,
+                peer: peer.siteName),
             TokenEstimate(expected: tokens, minimum: request.needs.promptTokens), leavesHeadroom: request.priority == .batch,
             now: mesh_realtime_ns() / 1_000_000,
             deadline: exchange.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)

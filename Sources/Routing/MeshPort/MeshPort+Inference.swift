@@ -43,7 +43,7 @@ extension MeshPort {
     ) async {
         if let model = offered(fields.model, link) {
             let inFlight = exchange.inFlight
-            inFlight.begin(user: nil, model: model.id, from: peer, startedAt: exchange.startedAt)
+            inFlight.begin(user: nil, model: model.id, parent: model.parent, from: peer, startedAt: exchange.startedAt)
             router.counters.runningForOthers.add(1, ordering: .relaxed)
             if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
                 prepare(admitted.request)
@@ -110,7 +110,7 @@ extension MeshPort {
             return false
         }
         let slot = Slot(of: request.needsSlot ? model.gate : nil)
-        guard await read(exchange, model, into: request) else { return false }
+        guard await read(exchange, model, into: request, queues: queues) else { return false }
         let attempt = await router.run(request, model, slot, queues: queues) {
             $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
@@ -143,16 +143,37 @@ extension MeshPort {
 
     /// Reads the body of a request that holds its slot. Returns false if the request was refused.
     @inline(never)
-    private func read(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest) async -> Bool {
+    private func read(_ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest, queues: Bool) async
+        -> Bool
+    {
+        exchange.request.user = request.user
         do throws(HTTPSyntaxError) {
-            try scan(try await exchange.readBody(limit: bodyLimit), exchange, model, into: request)
+            let body = try await exchange.readBody(limit: bodyLimit)
+            if WorkSize.scanning(body.count).fitsLoop {
+                try scan(body, exchange, model, into: request)
+            } else {
+                try await scanLarge(body, exchange, model, into: request)
+            }
         } catch {
-            await sendError(exchange, error.status, RoutingFailure.Kind.unsupported.rawValue, error.reason, model)
+            await refuse(exchange, model, body: error)
             return false
         }
+        // The entry node keeps a stream alive from now on.
+        if queues, request.isStream { try? await exchange.sendContinue() }
         guard request.inFlight.isEndedByBlock else { return true }
         await refuseBlocked(exchange, model)
         return false
+    }
+
+    @inline(never)
+    private func scanLarge(
+        _ range: Range<Int>, _ exchange: HTTPExchange, _ model: LocalModel, into request: InferenceRequest
+    )
+        async throws(HTTPSyntaxError)
+    {
+        try await offLoop(.scanning(range.count)) { () throws(HTTPSyntaxError) in
+            try self.scan(range, exchange, model, into: request)
+        }
     }
 
     @inline(never)
@@ -181,6 +202,17 @@ extension MeshPort {
     }
 
     // MARK: Refusals
+
+    @inline(never)
+    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, body error: HTTPSyntaxError) async {
+        let code =
+            switch error.status {
+            case 413: "request_too_large"
+            case 503: RoutingFailure.Kind.overloaded.rawValue
+            default: RoutingFailure.Kind.unsupported.rawValue
+            }
+        await sendError(exchange, error.status, code, error.reason, model, retryAfterSeconds: error.status == 503 ? 2 : nil)
+    }
 
     @inline(never)
     private func refuseBlocked(_ exchange: HTTPExchange, _ model: LocalModel) async {
@@ -215,7 +247,9 @@ extension MeshPort {
     private func report(_ failure: RoutingFailure, _ exchange: HTTPExchange, _ model: LocalModel) async {
         if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
         guard let upstream = failure.upstreamResponse else {
-            return await sendError(exchange, failure.status, failure.kind.rawValue, failure.message, model)
+            return await sendError(
+                exchange, failure.status, failure.kind.rawValue, failure.message, model,
+                retryAfterSeconds: failure.retryAfterSeconds)
         }
         await exchange.respond(status: upstream.status, contentType: "application/json", body: upstream.body) {
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }

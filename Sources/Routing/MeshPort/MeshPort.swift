@@ -190,6 +190,7 @@ public final class MeshPort: HTTPHandler {
                     peer: peer, certificate: exchange.stream.peerCertificate ?? [], body: Array(exchange.headBytes[range]),
                     user: user))
             await exchange.respond(status: response.status, contentType: response.contentType, body: response.body)
+            withExtendedLifetime(response) {}
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 

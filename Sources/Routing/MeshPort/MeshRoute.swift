@@ -25,8 +25,11 @@ public struct MeshResponse: Sendable {
     public var status: Int
     public var contentType: StaticString
     public var body: [UInt8]
+    /// The memory of a large body.
+    public let reservation: Reservation?
 
-    public init(_ status: Int = 200, _ contentType: StaticString, _ body: [UInt8]) {
+    public init(_ status: Int = 200, _ contentType: StaticString, _ body: [UInt8], reservation: Reservation? = nil) {
+        self.reservation = reservation
         self.status = status
         self.contentType = contentType
         self.body = body
@@ -72,7 +75,8 @@ extension Router {
     ///   - deadline: the deadline for the whole exchange, in monotonic nanoseconds.
     /// - Throws: if the node is unreachable or does not respond in time.
     public func ask(
-        _ node: NodeID, _ path: StaticString, _ body: [UInt8], for user: RequestUser, limit: Int, deadline: UInt64,
+        _ node: NodeID, _ path: StaticString, _ body: [UInt8], for user: RequestUser, limit: Int,
+        reservation: Reservation? = nil, deadline: UInt64,
         _ worker: WorkerContext
     ) async throws(TransportError) -> BufferedHTTPResponse {
         if let block = blocks.current?.matchingBlock(sendingTo: node, nowSeconds: Self.nowSeconds) {
@@ -83,7 +87,7 @@ extension Router {
         }
         return try await worker.pool.request(
             upstream, method: "POST", target: path.description, fields: [("Content-Type", "application/json")], body: body,
-            limit: limit, deadline: deadline,
+            limit: limit, reservation: reservation, deadline: deadline,
             checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: node) },
             identify: { stream -> [(StaticString, String)] in
                 guard

@@ -64,7 +64,7 @@ extension QuotaRule {
     func subject(of request: QuotaRequest, at site: String) -> String? {
         guard isForPeers == (request.peer != nil) else { return nil }
         if let peer = request.peer, !peers.isEmpty, !peers.contains(Self.anyPeer), !peers.contains(peer) { return nil }
-        if !models.isEmpty, !models.contains(request.model) { return nil }
+        if !models.isEmpty, !models.contains(request.model), request.parent.map(models.contains) != true { return nil }
         if !projects.isEmpty {
             guard let project = request.project, projects.contains(project) else { return nil }
         }
@@ -87,7 +87,7 @@ extension QuotaRule {
             guard let project = request.project else { return nil }
             // Two sites may have projects of the same name, and neither is to use up the other's.
             subject = "project:\(project)\(request.peer.map { " of \($0)" } ?? "")"
-        case .model: subject = "model:\(request.model)"
+        case .model: subject = "model:\(request.parent ?? request.model)"
         case .site: subject = "site:\(site)"
         case .peer: subject = "peer:\(request.peer ?? site)"
         }
@@ -106,13 +106,16 @@ public struct QuotaRequest: Sendable {
     public var project: String?
     /// The model's id in the catalog.
     public var model: String
+    /// For an adapter, the model whose rules apply too.
+    public var parent: String?
     /// The user's site, if the request came through the mesh port.
     public var peer: String?
 
     public init(
         user: RequestUser?, key: String? = nil, keyTokensPerDay: Int? = nil, project: String? = nil, model: String,
-        peer: String? = nil
+        parent: String? = nil, peer: String? = nil
     ) {
+        self.parent = parent
         self.user = user
         self.key = key
         self.keyTokensPerDay = keyTokensPerDay
@@ -134,7 +137,7 @@ extension QuotaRequest {
 /// Compares everything that rules depend on, so equal requests have the same meters.
 extension QuotaRequest: Hashable {
     public static func == (a: QuotaRequest, b: QuotaRequest) -> Bool {
-        a.model == b.model && a.key == b.key && a.project == b.project && a.peer == b.peer
+        a.model == b.model && a.parent == b.parent && a.key == b.key && a.project == b.project && a.peer == b.peer
             && (a.user === b.user || a.user?.identity == b.user?.identity)
     }
 
@@ -235,7 +238,7 @@ extension QuotaRule {
         case .user: "each user"
         case .key: "each key"
         case .project: "the project \(request.project ?? "")\(request.peer.map { " of site \($0)" } ?? "")"
-        case .model: "all users of \(request.model) together"
+        case .model: "all users of \(request.parent ?? request.model) together"
         case .site: "the users of site \(site) together"
         case .peer: "the users of site \(request.peer ?? site) together"
         }

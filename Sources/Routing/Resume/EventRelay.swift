@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Transport
 
@@ -34,7 +35,7 @@ public final class EventRelay {
         buffer.removeFirst(complete.count)
         boundaries.consumed(complete.count)
         guard buffer.count <= RelayLimits.maxEventBytes else {
-            throw TransportError(.limitExceeded, "an event is too large")
+            throw TransportError(.limitExceeded, "an event is larger than \(RelayLimits.maxEventBytes) bytes")
         }
         let fault = complete.withUnsafeBytes { bytes in
             var all = EventData(bytes)
@@ -60,7 +61,7 @@ public final class EventRelay {
     public func lastEvent(code: String, _ message: String) -> [UInt8] {
         hasFailed = true
         let error =
-            #""message":"\#(jsonEscaped(message))","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(code))""#
+            #""message":"\#(jsonEscaped(dialect.worded(message, code: code)))","type":"mesh_stream_interrupted","param":null,"code":"\#(jsonEscaped(code))""#
         return Array(dialect.lastEvent(error, of: BrokenStream(events: events)).utf8)
     }
 }
@@ -73,54 +74,5 @@ extension [Candidate] {
             })
         else { return nil }
         return style.rawValue
-    }
-}
-
-/// Iterates over a buffer of complete server-sent events (WHATWG HTML §9.2.6).
-struct EventData {
-    struct Event {
-        /// The whole event, including its terminating blank line.
-        var bytes: UnsafeRawBufferPointer
-        /// The value of the first `data:` line; nil if there is none, as in comments.
-        var data: UnsafeRawBufferPointer?
-        /// Whether the event has more than one data line.
-        var isSplit = false
-        /// Whether the event is empty.
-        var isBlank = true
-    }
-
-    private let bytes: UnsafeRawBufferPointer
-    private var at = 0
-
-    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
-
-    mutating func next() -> Event? {
-        guard at < bytes.count else { return nil }
-        let start = at
-        var event = Event(bytes: bytes)
-        while at < bytes.count {
-            let line = nextLine()
-            if line.isEmpty { break }
-            event.isBlank = false
-            guard line.starts(with: "data:".utf8) else { continue }
-            let skipped = line.count > 5 && line[5] == 0x20 ? 6 : 5
-            if event.data == nil {
-                event.data = UnsafeRawBufferPointer(rebasing: line[skipped...])
-            } else {
-                event.isSplit = true
-            }
-        }
-        event.bytes = UnsafeRawBufferPointer(rebasing: bytes[start..<at])
-        return event
-    }
-
-    /// The next line without its terminator: LF, CRLF or CR.
-    private mutating func nextLine() -> UnsafeRawBufferPointer {
-        let end = bytes[at...].firstIndex { $0 == 10 || $0 == 13 } ?? bytes.count
-        let line = UnsafeRawBufferPointer(rebasing: bytes[at..<end])
-        at = end + 1
-        if end < bytes.count, bytes[end] == 13, at < bytes.count, bytes[at] == 10 { at += 1 }
-        at = min(at, bytes.count)
-        return line
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Transport
 
 /// Tracks what a client has received of a streamed chat completion, so that another site can continue it if the stream breaks.

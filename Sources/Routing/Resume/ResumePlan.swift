@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Transport
 
@@ -179,63 +180,6 @@ private struct Options: JSONFieldVisitor {
         case "include_usage": wantsUsage = isSet
         case "continuous_usage_stats": wantsRunningUsage = isSet
         default: break
-        }
-    }
-}
-
-/// An edit to a body in transit: a range is replaced with other bytes. An empty range inserts.
-struct BodySplice: Equatable {
-    /// Relative to the body's start.
-    let range: Range<Int>
-    let bytes: [UInt8]
-
-    init(_ range: Range<Int>, _ bytes: [UInt8]) {
-        self.range = range
-        self.bytes = bytes
-    }
-
-    init(at offset: Int, _ text: String) { self.init(offset..<offset, Array(text.utf8)) }
-
-    /// How many bytes the edit adds to the body.
-    var growth: Int { bytes.count - range.count }
-}
-
-extension [BodySplice] {
-    /// These splices plus one more, sorted by position. They must not overlap.
-    func with(_ splice: BodySplice) -> [BodySplice] {
-        (self + [splice]).sorted { $0.range.lowerBound < $1.range.lowerBound }
-    }
-
-    /// The body with all splices applied.
-    func applied(in body: UnsafeRawBufferPointer) -> [UInt8] {
-        var result: [UInt8] = []
-        var at = 0
-        for splice in self {
-            result.append(contentsOf: body[at..<splice.range.lowerBound])
-            result.append(contentsOf: splice.bytes)
-            at = splice.range.upperBound
-        }
-        result.append(contentsOf: body[at...])
-        return result
-    }
-}
-
-/// How to make a server continue an assistant's text.
-enum PrefixStyle: String, Sendable, Equatable {
-    /// The server continues a final assistant message by default.
-    case lastMessage
-    /// The server does so if `continue_final_message` is set.
-    case fields
-
-    /// The style for a declared or observed engine; nil if the engine is not known to support continuation.
-    ///
-    /// llama.cpp: `common_chat_params` treats a final assistant message as prefill (verified with the server used in the tests). vLLM and SGLang:
-    /// `continue_final_message` and `add_generation_prompt` in their chat completions.
-    init?(engine: String?) {
-        switch engine?.lowercased() {
-        case "llama.cpp", "llamacpp": self = .lastMessage
-        case "vllm", "sglang", "simulated": self = .fields
-        default: return nil
         }
     }
 }

@@ -1,3 +1,4 @@
+import Dialects
 import Gossip
 import Transport
 
@@ -6,9 +7,10 @@ import Transport
 /// Only the entry node does this, because it knows what was delivered. A serving node reports a break as an event, which is recognized here.
 extension Router {
     /// The tracker for a resumable request's response; nil if it could not be continued elsewhere.
-    func partialResponse(of request: InferenceRequest) -> PartialResponse? {
-        guard request.resumes, request.isStream, request.route == .chat else { return nil }
-        return PartialResponse(of: request.receivedBytes)
+    func partialResponse(of request: InferenceRequest) async -> PartialResponse? {
+        guard request.route == .chat else { return nil }
+        let body = request.receivedBytes
+        return await offLoop(.scanning(body.count)) { PartialResponse(of: body) }
     }
 
     /// Continues at other candidates a response that broke at one. The client is informed where it continues, or that it has ended.
@@ -158,9 +160,7 @@ extension Relay {
                 do throws(TransportError) { try await send(partial) } catch { return .clientGone }
                 if let fault { return streamBroke(partial, StreamBreak(fault, site: site)) }
             }
-            if request.inFlight.scratch.count > RelayLimits.maxEventBytes {
-                return streamBroke(partial, breakAtLargeEvent())
-            }
+            if let broken = breakAtHeldEvent() { return streamBroke(partial, broken) }
             do throws(TransportError) {
                 guard let part = try await source.nextBodyPart(deadline: nextDeadline) else { break }
                 request.inFlight.scratch.append(part)

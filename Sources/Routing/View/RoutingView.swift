@@ -22,6 +22,8 @@ public final class ModelRoutes: Sendable {
     public let embeddingVariant: VariantKey?
     /// Whether any site has scheduled the model's retirement or has retired it.
     public let isRetiring: Bool
+    /// The model of which this is an adapter at every site, if any.
+    public let parent: String?
 
     public init(
         id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
@@ -33,6 +35,8 @@ public final class ModelRoutes: Sendable {
         self.directs = directs
         longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
+        let parent = candidates.first?.variant.parent
+        self.parent = candidates.allSatisfy { $0.variant.parent == parent } ? parent : nil
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
     }
 }
@@ -147,12 +151,13 @@ public struct RoutingViewBuilder {
             let vouching = Vouching(
                 site: me.site, isOwn: node.id.site == me.site, admitted: admitted, narrowed: catalog.vouching?[me.site])
             for variant in catalog.models {
-                if let seconds = node.roundTripSeconds { load(node.id, variant.id).setRoundTrip(seconds: seconds) }
+                let load = load(node.id, variant.parent ?? variant.id)
+                if let seconds = node.roundTripSeconds { load.setRoundTrip(seconds: seconds) }
                 table.add(
                     Candidate(
                         node: node.id, isLocal: false, nodeState: node.state, isDraining: identity.draining,
                         variant: variant,
-                        load: load(node.id, variant.id), vouching: vouching, api: identity.api), .peer(upstream))
+                        load: load, vouching: vouching, api: identity.api), .peer(upstream))
                 if let direct = direct(node, variant, vouching) { table.directs[variant.id, default: []].append(direct) }
             }
         }
@@ -166,7 +171,7 @@ public struct RoutingViewBuilder {
                 table.add(
                     Candidate(
                         node: node.id, isLocal: false, nodeState: .alive, isDraining: false, variant: variant,
-                        load: load(node.id, variant.id), vouching: vouching), .peer(upstream))
+                        load: load(node.id, variant.parent ?? variant.id), vouching: vouching), .peer(upstream))
             }
         }
         forget(allBut: mesh, linked)
@@ -183,10 +188,14 @@ public struct RoutingViewBuilder {
         loadVersions = loadVersions.filter { nodes.contains($0.key) }
         var models: Set<LoadKey> = []
         for node in mesh.nodes {
-            for variant in node.catalog?.models ?? [] { models.insert(LoadKey(node: node.id, model: variant.id)) }
+            for variant in node.catalog?.models ?? [] {
+                models.insert(LoadKey(node: node.id, model: variant.parent ?? variant.id))
+            }
             for model in node.load?.models ?? [] { models.insert(LoadKey(node: node.id, model: model.id)) }
         }
-        for node in linked { for variant in node.models { models.insert(LoadKey(node: node.id, model: variant.id)) } }
+        for node in linked {
+            for variant in node.models { models.insert(LoadKey(node: node.id, model: variant.parent ?? variant.id)) }
+        }
         linkedReceivedAt = linkedReceivedAt.filter { nodes.contains($0.key) }
         loads = loads.filter { models.contains($0.key) }
         directs = directs.filter { models.contains($0.key) }

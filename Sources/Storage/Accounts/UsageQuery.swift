@@ -23,6 +23,9 @@ public struct UsageQuery: Sendable, Equatable {
         }
     }
 
+    /// The most rows of one result.
+    public static let maxRows = 1_000_000
+
     /// The dimensions to group by; at least one.
     public var by: [Part]
     public var scope: AccountScope

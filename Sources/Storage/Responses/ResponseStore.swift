@@ -36,7 +36,17 @@ public actor ResponseStore {
             dataClasses TEXT NOT NULL, bytes INTEGER NOT NULL, input TEXT NOT NULL, response TEXT NOT NULL) STRICT;
         CREATE INDEX responsesByUser ON responses(subject, createdAt, bytes);
         CREATE INDEX responsesByTime ON responses(createdAt);
+        """,
+        // A response's input is in `input` or, if that is empty, the chain of items that ends at `lastItem`.
         """
+        CREATE TABLE items(
+            id INTEGER PRIMARY KEY, digest BLOB NOT NULL UNIQUE, previous INTEGER, subject TEXT NOT NULL, bytes INTEGER NOT NULL,
+            chainBytes INTEGER NOT NULL, json TEXT NOT NULL) STRICT;
+        CREATE INDEX itemsByPrevious ON items(previous);
+        CREATE INDEX itemsByUser ON items(subject, bytes);
+        ALTER TABLE responses ADD COLUMN lastItem INTEGER;
+        CREATE INDEX responsesByItem ON responses(lastItem);
+        """,
     ]
 
     /// - Parameter now: seconds since 1970.
@@ -57,15 +67,27 @@ public actor ResponseStore {
         self.limits = limits
     }
 
-    /// - Parameter now: seconds since 1970.
+    /// Maximum number of input items of one response.
+    public static let maxItems = 200_000
+
+    /// - Parameters:
+    ///   - json: the response object.
+    ///   - input: all input items, including those of earlier responses. What the user's other responses begin with is stored once.
+    ///   - now: seconds since 1970.
     /// - Returns: false if storing the response would exceed a limit.
-    public func save(_ response: StoredResponse, now: UInt64) throws(StorageError) -> Bool {
+    public func save(_ response: StoredResponse, _ json: ArraySlice<UInt8>, input: BorrowedItems, now: UInt64)
+        throws(StorageError)
+        -> Bool
+    {
         let limits = limits
-        guard response.bytes <= limits.bytesPerUser, limits.countPerUser > 0 else { return false }
+        guard input.items.count <= Self.maxItems, ItemChains.size(of: input.items[...]) + json.count <= limits.bytesPerUser,
+            limits.countPerUser > 0
+        else { return false }
         try Self.deleteExpired(database, limits, now)
-        guard try usedBytes() + response.bytes <= limits.bytes else { return false }
-        try database.transaction { (database) throws(StorageError) in
-            var insert = try database.prepare("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9)")
+        let chain = try ItemChains.plan(input.items, of: response.owner.subject, in: database)
+        guard try usedBytes() + chain.newBytes + json.count <= limits.bytes else { return false }
+        let deleted = try database.transaction { (database) throws(StorageError) in
+            var insert = try database.prepare("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,'',?8,?9)")
             try insert.bind(1, response.id)
             try insert.bind(2, response.owner.subject)
             try insert.bind(3, response.owner.username)
@@ -73,25 +95,13 @@ public actor ResponseStore {
             try insert.bind(5, Int64(clamping: response.createdAt))
             // Data class names contain no spaces.
             try insert.bind(6, response.dataClasses.joined(separator: " "))
-            try insert.bind(7, Int64(response.bytes))
-            try insert.bind(8, response.input)
-            try insert.bind(9, response.response)
+            try insert.bind(7, Int64(json.count))
+            try insert.bind(8, String(decoding: json, as: UTF8.self))
+            try insert.bind(9, try ItemChains.insert(chain, into: database))
             try insert.run()
-            var excess = try database.prepare(
-                """
-                DELETE FROM responses WHERE rowid IN (
-                    SELECT rowid FROM (
-                        SELECT rowid, row_number() OVER newest AS place, sum(bytes) OVER newest AS total
-                        FROM responses WHERE subject = ?1
-                        WINDOW newest AS (ORDER BY createdAt DESC, rowid DESC ROWS UNBOUNDED PRECEDING))
-                    WHERE place > ?2 OR total > ?3)
-                """)
-            try excess.bind(1, response.owner.subject)
-            try excess.bind(2, Int64(limits.countPerUser))
-            try excess.bind(3, Int64(limits.bytesPerUser))
-            try excess.run()
+            return try Self.deleteExcess(of: response.owner.subject, sparing: response.id, database, limits)
         }
-        _ = try Self.checkpointAfterDelete(database)
+        try Self.checkpoint(database, afterDeleting: deleted)
         return true
     }
 
@@ -106,27 +116,43 @@ public actor ResponseStore {
     public func find(_ id: String, now: UInt64) throws(StorageError) -> StoredResponse? {
         var row = try database.prepare(
             """
-            SELECT subject, username, proof, createdAt, dataClasses, input, response FROM responses
-            WHERE id = ?1 AND createdAt >= ?2
+            SELECT r.subject, username, proof, createdAt, dataClasses, r.bytes, lastItem, chainBytes
+            FROM responses r LEFT JOIN items ON items.id = lastItem WHERE r.id = ?1 AND createdAt >= ?2
             """)
         try row.bind(1, id)
         try row.bind(2, Self.oldest(limits, now))
         guard try row.step() else { return nil }
-        return StoredResponse(
+        var found = StoredResponse(
             id: id,
             owner: ResourceOwner(
                 subject: row.text(0) ?? "", username: row.text(1) ?? "", proof: row.isNull(2) ? nil : row.bytes(2)),
             createdAt: UInt64(max(0, row.integer(3))),
-            dataClasses: (row.text(4) ?? "").split(separator: " ").map(String.init), input: row.text(5) ?? "",
-            response: row.text(6) ?? "")
+            dataClasses: (row.text(4) ?? "").split(separator: " ").map(String.init))
+        found.responseBytes = Int(row.integer(5))
+        found.inputBytes = Int(row.integer(row.isNull(6) ? 5 : 7))
+        return found
+    }
+
+    public enum Part: Sendable {
+        /// The response object.
+        case response
+        /// The array of its input items, including those of earlier responses.
+        case input
+    }
+
+    /// - Returns: JSON; nil if the response does not exist.
+    public func read(_ part: Part, of id: String) throws(StorageError) -> [UInt8]? {
+        var row = try database.prepare(
+            "SELECT \(part == .input ? "input" : "response"), lastItem FROM responses WHERE id = ?1")
+        try row.bind(1, id)
+        guard try row.step() else { return nil }
+        let stored = row.bytes(0)
+        return stored.isEmpty ? try ItemChains.read(endingAt: row.isNull(1) ? nil : row.integer(1), from: database) : stored
     }
 
     /// - Returns: false if the response does not exist.
     public func delete(_ id: String) throws(StorageError) -> Bool {
-        var delete = try database.prepare("DELETE FROM responses WHERE id = ?1")
-        try delete.bind(1, id)
-        try delete.run()
-        let count = try Self.checkpointAfterDelete(database)
+        let count = try Self.delete(where: "id = ?1", id, database)
         // The deletion succeeds even if a backup is still reading the write-ahead log.
         if count > 0 { try? database.scrubDeletedData() }
         return count > 0
@@ -137,10 +163,7 @@ public actor ResponseStore {
     /// - Parameter user: the subject or the user name.
     /// - Returns: the number of responses deleted.
     public func purge(user: String) async throws(StorageError) -> Int {
-        var delete = try database.prepare("DELETE FROM responses WHERE subject = ?1 OR username = ?1")
-        try delete.bind(1, user)
-        try delete.run()
-        let count = try Self.checkpointAfterDelete(database)
+        let count = try Self.delete(where: "subject = ?1 OR username = ?1", user, database)
         try database.scrubDeletedData()
         return count
     }
@@ -157,20 +180,74 @@ public actor ResponseStore {
     }
 
     private static func deleteExpired(_ database: borrowing Database, _ limits: Limits, _ now: UInt64) throws(StorageError) {
-        try database.execute("DELETE FROM responses WHERE createdAt < \(oldest(limits, now))")
-        _ = try checkpointAfterDelete(database)
+        _ = try delete(where: "createdAt < CAST(?1 AS INTEGER)", "\(oldest(limits, now))", database)
     }
 
-    /// Returns the number of rows that the last statement deleted. If there were any, truncates the write-ahead log to remove their content there
-    /// too.
-    private static func checkpointAfterDelete(_ database: borrowing Database) throws(StorageError) -> Int {
-        let count = database.changes
-        if count > 0 { try database.execute("PRAGMA wal_checkpoint(TRUNCATE)") }
+    /// Deletes a user's oldest responses until the rest is within the limits, and returns their number.
+    private static func deleteExcess(
+        of subject: String, sparing id: String, _ database: borrowing Database, _ limits: Limits
+    )
+        throws(StorageError) -> Int
+    {
+        var totals = try database.prepare(
+            """
+            SELECT count(*), total(bytes) + (SELECT total(bytes) FROM items WHERE subject = ?1) FROM responses WHERE subject = ?1
+            """)
+        try totals.bind(1, subject)
+        _ = try totals.step()
+        let count = Int(totals.integer(0))
+        var (bytes, deleted) = (Int(totals.integer(1)), 0)
+        totals.reset()
+        while count - deleted > limits.countPerUser || bytes > limits.bytesPerUser {
+            var oldest = try database.prepare(
+                "SELECT id FROM responses WHERE subject = ?1 AND id != ?2 ORDER BY createdAt, rowid LIMIT 1")
+            try oldest.bind(1, subject)
+            try oldest.bind(2, id)
+            guard try oldest.step(), let found = oldest.text(0) else { break }
+            oldest.reset()
+            bytes -= try remove(where: "id = ?1", found, database).bytes
+            deleted += 1
+        }
+        return deleted
+    }
+
+    private static func delete(where condition: String, _ value: String, _ database: borrowing Database) throws(StorageError)
+        -> Int
+    {
+        let count = try database.transaction { (database) throws(StorageError) in
+            try remove(where: condition, value, database).count
+        }
+        try checkpoint(database, afterDeleting: count)
         return count
+    }
+
+    /// Removes responses, and the items that no other has. Call it in a transaction.
+    private static func remove(where condition: String, _ value: String, _ database: borrowing Database) throws(StorageError)
+        -> (count: Int, bytes: Int)
+    {
+        var rows = try database.prepare("SELECT bytes, lastItem FROM responses WHERE \(condition)")
+        try rows.bind(1, value)
+        var (count, bytes, lastItems): (Int, Int, [Int64]) = (0, 0, [])
+        while try rows.step() {
+            count += 1
+            bytes += Int(rows.integer(0))
+            if !rows.isNull(1) { lastItems.append(rows.integer(1)) }
+        }
+        guard count > 0 else { return (0, 0) }
+        var delete = try database.prepare("DELETE FROM responses WHERE \(condition)")
+        try delete.bind(1, value)
+        try delete.run()
+        for item in lastItems { bytes += try ItemChains.release(endingAt: item, in: database) }
+        return (count, bytes)
+    }
+
+    /// Truncates the write-ahead log, to remove deleted content there too.
+    private static func checkpoint(_ database: borrowing Database, afterDeleting count: Int) throws(StorageError) {
+        if count > 0 { try database.execute("PRAGMA wal_checkpoint(TRUNCATE)") }
     }
 }
 
-/// A response that the user asked to store, with its full input.
+/// What is known of a stored response apart from its content.
 public struct StoredResponse: Sendable, Equatable {
     public var id: String
     public var owner: ResourceOwner
@@ -178,23 +255,16 @@ public struct StoredResponse: Sendable, Equatable {
     public var createdAt: UInt64
     /// The data classification labels of the content.
     public var dataClasses: [String]
-    /// The input items as a JSON array, including those of earlier responses.
-    public var input: String
-    /// The response object, JSON.
-    public var response: String
+    /// Upper bounds on the sizes of its parts, once it is stored.
+    public internal(set) var responseBytes = 0
+    public internal(set) var inputBytes = 0
 
-    public init(
-        id: String, owner: ResourceOwner, createdAt: UInt64, dataClasses: [String] = [], input: String, response: String
-    ) {
+    public init(id: String, owner: ResourceOwner, createdAt: UInt64, dataClasses: [String] = []) {
         self.id = id
         self.owner = owner
         self.createdAt = createdAt
         self.dataClasses = dataClasses
-        self.input = input
-        self.response = response
     }
-
-    var bytes: Int { input.utf8.count + response.utf8.count }
 }
 
 /// The user who owns a stored resource.

@@ -154,12 +154,13 @@ extension ConnectionPool {
     /// - Parameters:
     ///   - host: overrides the `Host` header, for peers that are identified only by certificate.
     ///   - limit: maximum size of the response body in bytes; a larger one throws `.limitExceeded`.
+    ///   - reservation: grows with the response body; `.memoryShortage` is thrown if it cannot.
     ///   - deadline: monotonic nanoseconds for the whole exchange.
     ///   - checkPeer: inspects the connection before anything is sent, and throws to reject the peer.
     ///   - identify: returns headers that depend on the connection.
     public func request(
         _ upstream: Upstream, method: StaticString = "GET", target: String, fields: [(StaticString, String)] = [],
-        body: [UInt8] = [], host: StaticString? = nil, limit: Int, deadline: UInt64,
+        body: [UInt8] = [], host: StaticString? = nil, limit: Int, reservation: Reservation? = nil, deadline: UInt64,
         checkPeer: (Stream) throws(TransportError) -> Void = { (_) throws(TransportError) in },
         identify: (Stream) -> [(StaticString, String)] = { _ in [] }
     ) async throws(TransportError) -> BufferedHTTPResponse {
@@ -180,6 +181,11 @@ extension ConnectionPool {
                 while let part = try await connection.nextBodyPart(deadline: deadline) {
                     guard responseBody.count + part.count <= limit else {
                         throw TransportError(.limitExceeded, "the response is larger than \(limit) bytes")
+                    }
+                    let size = max(responseBody.count + part.count, connection.head.contentLength ?? 0)
+                    if let reservation, size <= limit, size > responseBody.capacity {
+                        do throws(MemoryShortage) { try reservation.resize(to: size) } catch { throw TransportError(error) }
+                        if connection.head.contentLength != nil { responseBody.reserveCapacity(size) }
                     }
                     responseBody.append(contentsOf: part)
                 }

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// A request and its response on a server connection. The object is reused for each request and confined to its worker.
@@ -13,7 +14,10 @@ public final class HTTPExchange {
 
     // Request body. Offsets are relative to the start of the stream's input.
     var body = BodyProgress()
-    var reservedBytes = 0
+    /// The memory of a large body.
+    private var reservation: Reservation?
+    /// The size of a body that was refused for lack of memory, and that its client may go on sending.
+    private(set) var refusedBytes = 0
 
     // Response.
     enum ResponseState { case none, head, body, done }
@@ -27,6 +31,8 @@ public final class HTTPExchange {
     public var attachment: AnyObject?
     /// The keep-alive timer; created on first use.
     var keepAliveTimer: KeepAliveTimer?
+    /// When a part of the response or a keep-alive was last written, in monotonic nanoseconds.
+    var lastSentAt: UInt64 = 0
     /// Whether responses on this connection have a `Date` header. Other nodes do not read it.
     public var sendsDate = true
     /// Whether the connection closes after this response.
@@ -44,7 +50,7 @@ public final class HTTPExchange {
         self.stream = stream
         self.service = service
         self.worker = worker
-        request = RequestBytes(stream)
+        request = RequestBytes(stream, service.memory)
         cancellation = RequestCancellation(loop: worker.loop)
         stream.receiver = cancellation
         if stream.peerHungUp { cancellation.receiverLeft() }
@@ -185,9 +191,17 @@ extension HTTPExchange {
     public func readBody(limit: Int) async throws(HTTPSyntaxError) -> Range<Int> {
         while true {
             if let range = try bufferedBody(limit: limit) { return range }
-            let missing = announcedLength.map { request.head.length + $0 - stream.input.count }
-            try await receive(min(missing ?? 4096, 1 << 20))
+            if stream.input.spareCapacity == 0 { try growForBody(limit: limit) }
+            try await receive(1)
         }
+    }
+
+    /// Makes room for more of the body. Memory is charged as the body arrives, so announcing a large one reserves nothing.
+    private func growForBody(limit: Int) throws(HTTPSyntaxError) {
+        let received = stream.input.count - request.head.length
+        let size = min(max(grownCapacity(for: received), MemoryAccount.freeBytes), announcedLength ?? .max)
+        try reserve(min(size, limit), of: announcedLength ?? limit)
+        stream.input.reserveCapacity(request.head.length + size)
     }
 
     /// Like `readBody`, but returns nil instead of waiting for more of the body.
@@ -195,7 +209,6 @@ extension HTTPExchange {
         prepareBody()
         if case .length(let length) = body.framing {
             guard length <= limit else { throw tooLarge(limit) }
-            try takeBudget(length)
             guard stream.input.count >= request.head.length + length else { return nil }
             body.decodedEnd = request.head.length + length
             body.rawStart = body.decodedEnd
@@ -222,7 +235,6 @@ extension HTTPExchange {
             let step = try decode(UnsafeRawBufferPointer(rebasing: raw[body.rawStart...]))
             if !step.data.isEmpty {
                 guard body.decodedEnd - request.head.length + step.data.count <= limit else { throw tooLarge(limit) }
-                try takeBudget(body.decodedEnd - request.head.length + step.data.count)
                 let bytes = stream.input.mutableReadable
                 if let base = bytes.baseAddress {
                     memmove(base + body.decodedEnd, base + body.rawStart + step.data.lowerBound, step.data.count)
@@ -232,6 +244,10 @@ extension HTTPExchange {
             body.rawStart += step.consumed
             body.isComplete = step.finished
         }
+        guard !body.isComplete else { return }
+        // Only framing follows the decoded bytes.
+        stream.input.removeLast(stream.input.count - body.decodedEnd)
+        body.rawStart = body.decodedEnd
     }
 
     /// The next body chunk for handlers that stream, or nil at the end. Valid until the next call.
@@ -279,11 +295,7 @@ extension HTTPExchange {
     /// Reads more from the client, first sending `100 Continue` if the client expects it.
     private func receive(_ wanted: Int, timeout: UInt64? = nil) async throws(HTTPSyntaxError) {
         do throws(TransportError) {
-            if request.head.expectsContinue, !body.sentContinue, responseState == .none {
-                body.sentContinue = true
-                stream.output.append("HTTP/1.1 100 Continue\r\n\r\n")
-                try await stream.flush()
-            }
+            if request.head.expectsContinue { try await sendContinue() }
             stream.readDeadline = worker.loop.now &+ (timeout ?? service.timeouts.body)
             defer { stream.readDeadline = .max }
             if try await stream.fill(wanted) == 0 { throw TransportError.endOfStream }
@@ -299,21 +311,15 @@ extension HTTPExchange {
         HTTPSyntaxError(status: 413, reason: "the request body is larger than the \(limit) bytes allowed here")
     }
 
-    /// Reserves memory from the body budget. Bodies that fit in the connection's buffer are not counted.
-    private func takeBudget(_ length: Int) throws(HTTPSyntaxError) {
-        let wanted = length > 65_536 ? (length + 65_535) / 65_536 * 65_536 : 0
-        guard wanted > reservedBytes else { return }
-        guard service.bodyBudget.take(wanted - reservedBytes) else {
-            throw HTTPSyntaxError(
-                status: 503, reason: "this node is buffering too many large request bodies; try again soon")
+    /// - Parameter total: the size that the body may reach.
+    private func reserve(_ bytes: Int, of total: Int) throws(HTTPSyntaxError) {
+        guard bytes > MemoryAccount.freeBytes else { return }
+        let held = reservation ?? Reservation(request.memory)
+        reservation = held
+        do throws(MemoryShortage) { try held.resize(to: bytes) } catch {
+            refusedBytes = total
+            throw HTTPSyntaxError(status: error.status, reason: error.message)
         }
-        reservedBytes = wanted
-    }
-
-    func releaseBudget() {
-        guard reservedBytes > 0 else { return }
-        service.bodyBudget.release(reservedBytes)
-        reservedBytes = 0
     }
 
     /// An unread body up to this size is drained after the response, so that the connection can be reused.
@@ -332,7 +338,8 @@ extension HTTPExchange {
     /// Ends the exchange: ensures that a response was sent and positions the input at the next request.
     @inline(__always)
     func finish() async -> Finish {
-        releaseBudget()
+        reservation = nil
+        request.endAccount()
         stopKeepAlives()
         guard stream.isOpen, responseState == .done, body.isComplete else { return await finishIncomplete() }
         return skipRequest()
@@ -358,6 +365,8 @@ extension HTTPExchange {
     private func skipRequest() -> Finish {
         if closesAfter { return stream.input.count > body.rawStart ? .closeLingering : .close }
         stream.input.consume(body.rawStart)
+        // A pipelined request must not keep the memory of a large body.
+        if body.rawStart > MemoryAccount.freeBytes { stream.input.shrinkToFit() }
         return .next
     }
 

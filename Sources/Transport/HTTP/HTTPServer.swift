@@ -103,6 +103,7 @@ final class HTTPServerConnection {
         }
         isIdle = false
         exchange.startedAt = worker.loop.now
+        exchange.lastSentAt = exchange.startedAt
         // Our certificate was renewed, so make the client reconnect for further requests.
         if generation != service.secured.generation { exchange.closesAfter = true }
         await service.handler.handle(exchange)
@@ -111,7 +112,7 @@ final class HTTPServerConnection {
         let finish = await exchange.finish()
         if finish == .next { return true }
         try? await stream.finishFlush()
-        if finish == .closeLingering { await stream.closeLingering() }
+        if finish == .closeLingering { await stream.closeLingering(expecting: exchange.refusedBytes) }
         return false
     }
 
@@ -209,6 +210,7 @@ extension HTTPExchange {
         stream.output.removeAll()
         responseState = .none
         status = 0
+        respondsWithEvents = false
     }
 
     /// Ends the head without sending it. The first `write` or `finishResponse` sends it.
@@ -277,9 +279,15 @@ extension HTTPExchange {
     public func write(_ text: String) async throws(TransportError) { try await write(array: Array(text.utf8)) }
 
     public func write(array bytes: [UInt8]) async throws(TransportError) {
-        // Copied into the output: an array's storage cannot be pointed to across a suspension.
-        bytes.withUnsafeBytes { append($0) }
-        try await stream.flush()
+        // Copied into the output, a piece at a time: an array's storage cannot be pointed to across a suspension.
+        var rest = bytes[...]
+        while true {
+            rest.prefix(Stream.maxBurstBytes).withUnsafeBytes { append($0) }
+            rest = rest.dropFirst(Stream.maxBurstBytes)
+            try await stream.flush()
+            if rest.isEmpty { return }
+            await stream.yieldWhileWriting()
+        }
     }
 
     private func append(_ bytes: UnsafeRawBufferPointer) {
@@ -292,6 +300,7 @@ extension HTTPExchange {
     private func beginPiece(_ count: Int) {
         precondition(responseState == .body, "the response body is not open")
         bytesSent += count
+        lastSentAt = stream.now
         if isChunked {
             stream.output.append(hexadecimal: count)
             stream.output.append("\r\n")
@@ -400,6 +409,7 @@ enum HTTPStatus {
         case 416: " Range Not Satisfiable\r\n"
         case 417: " Expectation Failed\r\n"
         case 422: " Unprocessable Content\r\n"
+        case 426: " Upgrade Required\r\n"
         case 429: " Too Many Requests\r\n"
         case 431: " Request Header Fields Too Large\r\n"
         case 500: " Internal Server Error\r\n"

@@ -29,23 +29,25 @@ public final class HTTPService: Sendable {
     /// Whether an address may front many clients. Only such addresses and loopback may use more than a quarter of `maximumConnections`.
     let isShared: @Sendable (SocketAddress) -> Bool
     /// The node-wide memory budget for buffered bodies, shared between listeners.
-    public let bodyBudget: BodyBudget
+    public let memory: MemoryBudget
     /// Which addresses may connect; nil: all.
     let admits: (@Sendable (SocketAddress) -> Bool)?
     /// Called for each connection that arrives while file descriptors are scarce.
     let onShortage: @Sendable () -> Void
+    /// Called for each connection that is closed because of a limit.
+    private let onRefusal: @Sendable () -> Void
     private let connections = Atomic<Int>(0)
-    private let refusedConnections = Atomic<Int>(0)
     /// Number of open connections per source network.
     private let networks = Locked<[UInt64: Int]>([:])
 
     public init(
         handler: any HTTPHandler, securedBy source: TLSSource = TLSSource(nil), limits: HTTPLimits = HTTPLimits(),
         timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), maximumConnections: Limit = Limit(10_000),
-        bodyBudget: BodyBudget = BodyBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
+        memory: MemoryBudget = MemoryBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
         isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false },
-        onShortage: @escaping @Sendable () -> Void = {}
+        onShortage: @escaping @Sendable () -> Void = {}, onRefusal: @escaping @Sendable () -> Void = {}
     ) {
+        self.onRefusal = onRefusal
         self.onShortage = onShortage
         self.isShared = isShared
         self.handler = handler
@@ -54,7 +56,7 @@ public final class HTTPService: Sendable {
         self.limits = limits
         self.timeouts = timeouts
         self.maximumConnections = maximumConnections
-        self.bodyBudget = bodyBudget
+        self.memory = memory
     }
 
     /// An admitted connection's slot in the connection limits.
@@ -81,7 +83,7 @@ public final class HTTPService: Sendable {
 
     private func refuseConnection() -> Slot? {
         connections.subtract(1, ordering: .relaxed)
-        refusedConnections.add(1, ordering: .relaxed)
+        onRefusal()
         return nil
     }
 
@@ -95,8 +97,6 @@ public final class HTTPService: Sendable {
     }
 
     public var openConnections: Int { connections.load(ordering: .relaxed) }
-    /// Number of connections refused because of a limit.
-    public var overLimit: Int { refusedConnections.load(ordering: .relaxed) }
 }
 
 /// A limit that can be changed at run time.
@@ -109,24 +109,4 @@ public final class Limit: Sendable {
         get { held.load(ordering: .relaxed) }
         set { held.store(newValue, ordering: .relaxed) }
     }
-}
-
-/// The total memory available for buffered request bodies.
-public final class BodyBudget: Sendable {
-    /// Lowering the limit does not affect bodies that are already buffered.
-    public let limit: Limit
-    private let held = Atomic<Int>(0)
-
-    public init(bytes: Int) { limit = Limit(bytes) }
-
-    public var bytes: Int { limit.value }
-
-    public func take(_ count: Int) -> Bool {
-        if held.add(count, ordering: .relaxed).newValue <= bytes { return true }
-        held.subtract(count, ordering: .relaxed)
-        return false
-    }
-
-    public func release(_ count: Int) { held.subtract(count, ordering: .relaxed) }
-    public var inUse: Int { held.load(ordering: .relaxed) }
 }

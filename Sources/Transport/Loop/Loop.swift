@@ -37,6 +37,8 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     private var arrived: [UnownedJob] = []
     /// Streams whose output is sent after the jobs (`Stream.flushSoon`).
     private var unsent: [Stream] = []
+    /// Tasks that continue after the next poll.
+    private var yielded: [UnsafeContinuation<Void, Never>] = []
 
     /// Connections with authenticated peers, tracked so that they can be closed when a peer is no longer trusted.
     var authenticatedConnections: [ObjectIdentifier: any AuthenticatedConnection] = [:]
@@ -148,7 +150,14 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
             now = mesh_monotonic_ns()
             for index in 0..<max(0, Int(count)) { deliver(events[index]) }
             fireTimers()
+            while let task = yielded.popLast() { task.resume() }
         }
+    }
+
+    /// Lets every connection that is ready have its turn first.
+    func yield() async {
+        assertCurrent()
+        await withUnsafeContinuation { yielded.append($0) }
     }
 
     /// Ends `run` soon. Callable from any thread.
@@ -187,7 +196,7 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
 
     /// The epoll timeout in milliseconds: 0 if work is pending, -1 to wait indefinitely.
     private func timeout() -> Int32 {
-        if !jobs.isEmpty { return 0 }
+        if !jobs.isEmpty || !yielded.isEmpty { return 0 }
         sleeping.store(true, ordering: .sequentiallyConsistent)
         if inbox.withLock({ !$0.isEmpty }) || stopping.load(ordering: .relaxed) { return 0 }
         guard let wait = wheel.wait(now: mesh_monotonic_ns()) else { return -1 }

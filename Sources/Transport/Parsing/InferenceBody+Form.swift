@@ -96,8 +96,12 @@ extension InferenceBody {
         var isEncoded = false
         for line in head.split(whereSeparator: \.isNewline) {
             let folded = line.lowercased()
-            // Some servers apply this encoding and others ignore it (RFC 7578 §4.7).
-            if folded.hasPrefix("content-transfer-encoding") { isEncoded = true }
+            // Some servers apply this encoding and others ignore it (RFC 7578 §4.7). Java's libraries name one that changes nothing.
+            if folded.hasPrefix("content-transfer-encoding"),
+                !["7bit", "8bit", "binary"].contains(folded.drop { $0 != ":" }.dropFirst().trimmedOfSpace)
+            {
+                isEncoded = true
+            }
             guard folded.hasPrefix("content-disposition:") else { continue }
             for part in line.split(separator: ";").dropFirst() {
                 let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)

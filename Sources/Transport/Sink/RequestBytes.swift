@@ -8,14 +8,37 @@ public final class RequestBytes {
     /// A copy of the head, made when the body is streamed.
     var detachedHead: [UInt8]?
 
+    /// Whose share of the node's memory the request uses. Set it before the body is read.
+    public var user = ""
+    private let budget: MemoryBudget
+    private var account: MemoryAccount?
+    /// The memory of `text`.
+    private var reservation: Reservation?
+
     /// Creates the instance that a connection reuses for all its requests.
-    init(_ stream: Stream) { self.stream = stream }
+    init(_ stream: Stream, _ budget: MemoryBudget) {
+        self.stream = stream
+        self.budget = budget
+    }
+
+    /// The account for the body and for all that is made from it.
+    public var memory: MemoryAccount {
+        let account = account ?? budget.account(of: user)
+        self.account = account
+        return account
+    }
+
+    func endAccount() {
+        account = nil
+        user = ""
+    }
 
     /// Creates a request that has no connection of its own.
     ///
     /// - Throws: if the head exceeds the limits.
     public init(_ text: consuming RequestText) throws(HTTPSyntaxError) {
         stream = nil
+        (budget, account, reservation) = (text.reservation.account.budget, text.reservation.account, text.reservation)
         self.text = text.take()
         guard try head.parse(self.text.readable, limits: HTTPLimits()) else {
             throw HTTPSyntaxError(status: 400, reason: "the request head is incomplete")
@@ -62,36 +85,36 @@ public final class RequestBytes {
 }
 
 /// Builds the bytes of a request that has no connection of its own.
-public struct RequestText: ~Copyable, Sendable {
-    private var bytes: [UInt8]
-
-    public var count: Int { bytes.count }
+///
+/// `@unchecked Sendable`: it cannot be copied, and nothing else points to its buffer.
+public struct RequestText: ~Copyable, @unchecked Sendable {
+    private var bytes = ByteBuffer()
+    fileprivate let reservation: Reservation
 
     /// - Parameter target: the request path.
-    public init(_ target: some Sequence<UInt8>) {
-        bytes = Array("POST ".utf8)
-        bytes += target
-        bytes += " HTTP/1.1\r\nHost: localhost\r\n".utf8
+    public init(_ target: some Sequence<UInt8>, charging memory: MemoryAccount) {
+        reservation = Reservation(memory)
+        bytes.append("POST ")
+        bytes.append(Array(target))
+        bytes.append(" HTTP/1.1\r\nHost: localhost\r\n")
     }
 
     /// Adds a header. Control bytes in the value become spaces, which prevents header injection.
     public mutating func field(_ name: some Sequence<UInt8>, _ value: some Sequence<UInt8>) {
-        bytes += name
-        bytes += ": ".utf8
-        bytes += value.lazy.map { $0 < 32 && $0 != 9 || $0 == 127 ? 32 : $0 }
-        bytes += "\r\n".utf8
+        bytes.append(Array(name))
+        bytes.append(": ")
+        bytes.append(value.map { $0 < 32 && $0 != 9 || $0 == 127 ? 32 : $0 })
+        bytes.append("\r\n")
     }
 
-    public mutating func end(body: UnsafeRawBufferPointer) {
-        bytes += "Content-Length: \(body.count)\r\n\r\n".utf8
-        bytes += body
+    public mutating func end(body: UnsafeRawBufferPointer) throws(MemoryShortage) {
+        try reservation.resize(to: body.count)
+        bytes.append("Content-Length: \(body.count)\r\n\r\n")
+        bytes.reserveCapacity(bytes.count + body.count)
+        bytes.append(body)
     }
 
-    fileprivate consuming func take() -> ByteBuffer {
-        var buffer = ByteBuffer()
-        buffer.append(bytes)
-        return buffer
-    }
+    fileprivate consuming func take() -> ByteBuffer { bytes }
 }
 
 extension RequestBytes {
@@ -99,13 +122,13 @@ extension RequestBytes {
     /// leaves this node.
     ///
     /// - Parameter body: the body's range in `bytes`.
-    public func copy(body: Range<Int>) -> RequestText {
+    public func copy(body: Range<Int>) throws(MemoryShortage) -> RequestText {
         let bytes = bytes
-        var copy = RequestText(bytes[head.target])
+        var copy = RequestText(bytes[head.target], charging: memory)
         for field in head.fields where !isConnectionSpecific(field, bytes) {
             copy.field(bytes[field.nameRange], bytes[field.valueRange])
         }
-        copy.end(body: UnsafeRawBufferPointer(rebasing: bytes[body]))
+        try copy.end(body: UnsafeRawBufferPointer(rebasing: bytes[body]))
         return copy
     }
 

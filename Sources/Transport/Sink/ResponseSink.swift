@@ -19,6 +19,7 @@ public protocol ResponseSink: AnyObject {
     func flush() async throws(TransportError)
     /// Returns when the receiver has taken the bytes, which are valid during the call only.
     func write(_ bytes: UnsafeRawBufferPointer) async throws(TransportError)
+    func write(array bytes: [UInt8]) async throws(TransportError)
     func finishResponse() async throws(TransportError)
     /// Writes a whole body of the announced length and ends the response, as far as that needs no waiting. After `.blocked`, call
     /// `finishResponse`; after `.declined`, call `write` first.

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// A growable, noncopyable byte queue: bytes are appended at the back and consumed from the front.
@@ -8,14 +9,14 @@ public struct ByteBuffer: ~Copyable {
     private var base: UnsafeMutableRawPointer?
     private var start = 0
     private var end = 0
-    private var capacity = 0
+    public private(set) var capacity = 0
 
     /// A buffer with a larger capacity frees its memory when it empties.
     private static let maxRetainedCapacity = 65_536
 
     public init() {}
 
-    deinit { base?.deallocate() }
+    deinit { Glibc.free(base) }
 
     public var count: Int { @inline(__always) get { end &- start } }
     public var isEmpty: Bool { @inline(__always) get { end == start } }
@@ -54,6 +55,11 @@ public struct ByteBuffer: ~Copyable {
         if start == end { empty() }
     }
 
+    mutating func removeLast(_ removed: Int) {
+        precondition(removed >= 0 && removed <= count, "more bytes removed than there are")
+        end &-= removed
+    }
+
     public mutating func removeAll() {
         empty()
     }
@@ -79,7 +85,7 @@ public struct ByteBuffer: ~Copyable {
     public mutating func shrinkToFit() {
         guard let held = base, count <= capacity / 2 else { return }
         guard !isEmpty else { return release() }
-        let smaller = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
+        let smaller = reallocate(nil, to: count)
         memcpy(smaller, held + start, count)
         Self.free(held, capacity: capacity)
         (base, start, end, capacity) = (smaller, 0, count, count)
@@ -92,26 +98,36 @@ public struct ByteBuffer: ~Copyable {
     }
 
     private static func free(_ memory: UnsafeMutableRawPointer, capacity: Int) {
-        if capacity == BlockCache.blockBytes { BlockCache.release(memory) } else { memory.deallocate() }
+        if capacity == BlockCache.blockBytes { BlockCache.release(memory) } else { Glibc.free(memory) }
+    }
+
+    /// How many bytes can be appended without growing.
+    var spareCapacity: Int { capacity &- end }
+
+    /// Makes room for `total` bytes, including those that it holds, and no more. Invalidates pointers to them.
+    public mutating func reserveCapacity(_ total: Int) {
+        let held = count
+        if let base, start > 0 { memmove(base, base + start, held) }
+        (start, end) = (0, held)
+        guard total > capacity else { return }
+        if let block = base, capacity == BlockCache.blockBytes {
+            base = memcpy(reallocate(nil, to: total), block, held)
+            BlockCache.release(block)
+        } else {
+            base = base == nil && total == BlockCache.blockBytes ? BlockCache.take() : reallocate(base, to: total)
+        }
+        capacity = total
     }
 
     @inline(never)
     private mutating func grow(_ minimum: Int) {
-        let held = count
-        if let base, capacity &- held >= minimum, start >= held {
-            memcpy(base, base + start, held)
-        } else {
-            let size = max(capacity &* 2, held &+ minimum, BlockCache.blockBytes)
-            let larger = size == BlockCache.blockBytes ? BlockCache.take() : .allocate(byteCount: size, alignment: 16)
-            if let base {
-                memcpy(larger, base + start, held)
-                Self.free(base, capacity: capacity)
-            }
-            base = larger
-            capacity = size
+        guard base != nil || minimum > BlockCache.blockBytes else {
+            (base, capacity) = (BlockCache.take(), BlockCache.blockBytes)
+            return
         }
-        start = 0
-        end = held
+        let needed = count &+ minimum
+        let isWorthMoving = needed <= capacity && start >= count
+        reserveCapacity(isWorthMoving ? capacity : max(grownCapacity(for: capacity), needed, BlockCache.blockBytes))
     }
 
     @inline(__always)
@@ -193,7 +209,7 @@ enum BlockCache {
             var next = top
             while let block = next {
                 next = block.load(as: FreeBlock.self).next
-                block.deallocate()
+                free(block)
             }
         }
         precondition(result == 0, "no key left for thread-specific data")
@@ -204,7 +220,7 @@ enum BlockCache {
     static var count: Int { pthread_getspecific(key)?.load(as: FreeBlock.self).count ?? 0 }
 
     static func take() -> UnsafeMutableRawPointer {
-        guard let top = pthread_getspecific(key) else { return .allocate(byteCount: blockBytes, alignment: 16) }
+        guard let top = pthread_getspecific(key) else { return reallocate(nil, to: blockBytes) }
         pthread_setspecific(key, top.load(as: FreeBlock.self).next)
         return top
     }
@@ -213,6 +229,6 @@ enum BlockCache {
         let top = pthread_getspecific(key)
         let count = top?.load(as: FreeBlock.self).count ?? 0
         block.storeBytes(of: FreeBlock(next: top, count: count + 1), as: FreeBlock.self)
-        if count == limit || pthread_setspecific(key, block) != 0 { block.deallocate() }
+        if count == limit || pthread_setspecific(key, block) != 0 { free(block) }
     }
 }

@@ -34,6 +34,8 @@ public final class Stream: Source {
     /// The buffer space that a waiting `fill` wants, or 0 if none is waiting; and the number of bytes that the loop has read for it.
     private var wantedBytes: Int32 = 0
     private var prefetched: Int32?
+    /// Bytes received since the owner last waited or yielded.
+    private var burstBytes: Int32 = 0
 
     var readWaiter: UnsafeContinuation<Void, Never>?
     var writeWaiter: UnsafeContinuation<Void, Never>?
@@ -203,6 +205,8 @@ public final class Stream: Source {
 extension Stream {
     /// Maximum bytes per read, so that one fast peer cannot monopolize a loop.
     static let maxReadBytes = 65_536
+    /// After this many bytes without a wait, a task yields its loop.
+    static let maxBurstBytes = 1 << 20
 
     /// Reads available bytes into `input`, waiting if there are none. Returns the number added, or 0 at end of stream.
     ///
@@ -211,8 +215,11 @@ extension Stream {
         while true {
             if let received = try takePrefetched(orRead: wanted) {
                 if deferred != .none { try await finishFlush() }
+                burstBytes &+= Int32(truncatingIfNeeded: received)
+                if burstBytes > Self.maxBurstBytes { await yieldAfterReading() }
                 return received
             }
+            burstBytes = 0
             if deferred == .blocked {
                 try await finishFlush()
             } else if tls?.mustSendFirst == true {
@@ -224,6 +231,12 @@ extension Stream {
                 wantedBytes = 0
             }
         }
+    }
+
+    @inline(never)
+    private func yieldAfterReading() async {
+        burstBytes = 0
+        await loop.yield()
     }
 
     private func takePrefetched(orRead wanted: Int) throws(TransportError) -> Int? {
@@ -322,14 +335,25 @@ extension Stream {
     /// Sends `output` and then `bytes` without copying them. They must stay valid until this returns.
     public func flush(then bytes: UnsafeRawBufferPointer) async throws(TransportError) {
         try await flush()
-        var position = 0
+        var (position, burstEnd) = (0, min(Self.maxBurstBytes, bytes.count))
         while position < bytes.count {
-            if let sent = try send(UnsafeRawBufferPointer(rebasing: bytes[position...])) {
+            if position == burstEnd {
+                await yieldWhileWriting()
+                burstEnd = min(position + Self.maxBurstBytes, bytes.count)
+            } else if let sent = try send(UnsafeRawBufferPointer(rebasing: bytes[position..<burstEnd])) {
                 position += sent
             } else {
                 try await waitToSend()
             }
         }
+    }
+
+    /// Yields the loop in the middle of a message.
+    @inline(never)
+    func yieldWhileWriting() async {
+        isWriting = true
+        await loop.yield()
+        isWriting = false
     }
 
     /// Waits after `send` has sent nothing. TLS may have to receive first.
@@ -374,15 +398,17 @@ extension Stream {
 
     /// Half-closes the connection and briefly discards incoming data before closing, so that the peer can read our last bytes. Closing a socket
     /// with unread data would reset the connection.
-    public func closeLingering() async {
+    ///
+    /// - Parameter expected: how many more bytes are worth waiting for, because the peer reads only after it has sent them.
+    public func closeLingering(expecting expected: Int = 0) async {
         shutDownSecure()
         shutdown(descriptor, Int32(SHUT_WR))
-        readDeadline = loop.now &+ 1_000_000_000
-        var left = 1 << 20
+        readDeadline = loop.now &+ (expected > 0 ? 30_000_000_000 : 1_000_000_000)
+        var left = expected + 1 << 20
         input.removeAll()
         do {
             while left > 0 {
-                let received = try await fill()
+                let received = try await fill(expected > 0 ? Self.maxReadBytes : 1024)
                 if received == 0 { break }
                 left -= received
                 input.removeAll()

@@ -189,14 +189,15 @@ struct AccountGroups {
 
     // MARK: Retention
 
-    private static let firstByID = "SELECT \(StoredGroup.columns) FROM accountGroups WHERE id <= ?1 ORDER BY id LIMIT 1"
+    private static let firstByID =
+        "SELECT \(StoredGroup.columns) FROM accountGroups WHERE id <= ?1 AND open = 0 ORDER BY id LIMIT 1"
     private static let firstByAge =
         "SELECT \(StoredGroup.columns) FROM accountGroups WHERE until < ?1 ORDER BY until LIMIT 1"
 
     /// Rolls groups up into daily totals and deletes them, at most a few thousand records per call.
     ///
     /// - Parameters:
-    ///   - last: roll up groups with IDs up to this one.
+    ///   - last: roll up groups with IDs up to this one, once they are reconciled.
     ///   - oldest: also roll up groups that end before this time, in milliseconds since 1970.
     /// - Returns: the number of records rolled up.
     mutating func rollUp(last: Int64, oldest: Int64, _ database: borrowing Database) throws(StorageError) -> Int {

@@ -201,14 +201,14 @@ extension AccountStore {
     ) throws(StorageError) -> Int {
         let span = UInt64(limits.rowDays) * AccountTables.dayMilliseconds
         let oldest = Int64(clamping: now > span ? now - span : 0)
-        // IDs increase with each row, so the newest N rows are those above the highest ID minus N.
+        // IDs increase with each row, so the newest N rows are those above the highest ID minus N. A row that is not reconciled yet stays.
         let last = try AccountGroups.newest(database) - Int64(limits.rows)
         var count = try groups.rollUp(last: last, oldest: oldest, database)
         if try first(database, "SELECT 1 FROM accounts WHERE at < ?1 LIMIT 1", oldest) != nil {
             count += try rollUp(database, where: "at < \(oldest)", by: "at, id")
         }
-        if try first(database, "SELECT 1 FROM accounts WHERE id <= ?1 LIMIT 1", last) != nil {
-            count += try rollUp(database, where: "id <= \(last)", by: "id")
+        if try first(database, "SELECT 1 FROM accounts WHERE id <= ?1 AND state IS NOT 0 LIMIT 1", last) != nil {
+            count += try rollUp(database, where: "id <= \(last) AND state IS NOT 0", by: "id")
         }
         return count
     }

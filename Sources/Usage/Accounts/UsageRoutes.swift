@@ -55,6 +55,8 @@ extension UsageCapability {
 
     /// The allowed number of rows in one response.
     static let usageLimitRange = 1...10_000
+    /// The same for sums. Pages of them are separate queries whose order may change, so one response must be able to hold all.
+    static let sumLimitRange = 1...UsageQuery.maxRows
 
     private func usageQuery(
         _ exchange: HTTPExchange, by defaultParts: [UsageQuery.Part]
@@ -75,7 +77,7 @@ extension UsageCapability {
         }
         if let since = try parseTime("since", exchange) { query.since = since }
         if let until = try parseTime("until", exchange) { query.until = until }
-        query.limit = try number("limit", Self.usageLimitRange, exchange) ?? query.limit
+        query.limit = try number("limit", Self.sumLimitRange, exchange) ?? query.limit
         query.offset = try number("offset", 0...1_000_000_000, exchange) ?? 0
         return query
     }
@@ -229,8 +231,10 @@ extension [OperationDescription.Parameter] {
         .init(name: "by", text: "the dimensions to group by, separated by commas", schema: .pattern(usageParts)),
         .init(name: "since", text: "a day such as `2026-12-01`, a time, or how long ago: `90s`, `30m`, `24h`, `7d`"),
         .init(name: "until", text: "same format as `since`; exclusive"),
-        .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.usageLimitRange)),
-        .init(name: "offset", text: "number of rows to skip", schema: .count(0...1_000_000_000)),
+        .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.sumLimitRange)),
+        .init(
+            name: "offset", text: "number of rows to skip; new requests may change the order between two calls",
+            schema: .count(0...1_000_000_000)),
     ]
 
     static let usageLimit: Self = [

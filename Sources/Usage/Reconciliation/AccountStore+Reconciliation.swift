@@ -74,9 +74,9 @@ extension AccountStore {
                 }
                 try grouped.moveOut(row, database)
                 switch reply.verdict {
-                // Rows are only rolled up into totals once they are more than a day old.
-                case .forgotten where age > AccountTables.dayMilliseconds: try Self.set(.agreed, of: row, database)
-                case .later, .forgotten, .unknown:
+                // The peer has only totals for that time, however recent: it may keep no records at all.
+                case .forgotten: try Self.set(.agreed, of: row, database)
+                case .later, .unknown:
                     try Self.dispute(row, nil, .notInTheirs, database, now: now)
                     tally.disputed += 1
                 case .known:
@@ -229,7 +229,7 @@ extension AccountStore {
         guard try database.integer("SELECT 1 FROM totals LIMIT 1") != nil else { return 0 }
         return try database.integer(
             """
-            SELECT min(at) FROM (
+            SELECT coalesce(min(at), \(Int64.max)) FROM (
                 SELECT min(at) AS at FROM accounts UNION ALL SELECT min(since) FROM accountGroups
                 WHERE until <= (SELECT min(until) FROM accountGroups) + \(AccountGroup.spanMilliseconds))
             """) ?? .max

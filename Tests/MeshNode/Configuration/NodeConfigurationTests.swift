@@ -379,7 +379,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
         #expect(truncated?.description.hasSuffix("node.json5: and 10 more") == true)
     }
 
-    @Test("counts are limited", arguments: [("tokens", 256), ("seeds", 64), ("trustedProxies", 64), ("models", 256)])
+    @Test("counts are limited", arguments: [("tokens", 256), ("seeds", 64), ("trustedProxies", 64), ("models", 1024)])
     func counts(key: String, limit: Int) throws {
         func item(_ number: Int) -> String {
             switch key {

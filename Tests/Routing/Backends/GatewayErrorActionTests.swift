@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import FoundationEssentials
 import Testing
 

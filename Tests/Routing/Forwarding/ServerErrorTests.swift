@@ -1,3 +1,4 @@
+import Dialects
 import Testing
 
 @testable import Routing
@@ -61,5 +62,5 @@ func otherEventsAreNoFaults(data: String) { #expect(fault(data) == nil) }
 
 @Test func aBreakThatANodeReportedIsSaidOnce() {
     let first = StreamBreak(code: "upstream_lost", message: "reset: by peer", site: "c")
-    #expect(StreamBreak(StreamFault(code: first.code, message: first.sentence), site: "c") == first)
+    #expect(StreamBreak(StreamFault(code: first.code, message: first.sentence(in: .openAI)), site: "c") == first)
 }

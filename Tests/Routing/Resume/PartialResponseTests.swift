@@ -1,4 +1,6 @@
+import Dialects
 import Testing
+import Transport
 
 @testable import Routing
 

@@ -19,7 +19,7 @@ import Testing
         let slots = (0..<10).compactMap { _ in service.admitConnection(from: address) }
         #expect(slots.count == 10)
         #expect(service.admitConnection(from: address) == nil)
-        #expect(service.openConnections == 10 && service.overLimit == 1)
+        #expect(service.openConnections == 10)
         #expect(service.admitConnection(from: try Self.address("10.0.0.2")) != nil)
         service.connectionEnded(slots[0])
         #expect(service.admitConnection(from: address) != nil)

@@ -74,8 +74,7 @@ import Testing
         #expect(text.hasSuffix("\(comment)9\r\ndata: 2\n\n\r\n0\r\n\r\n"))
     }
 
-    /// The head of a stream is held back until its first event.
-    @Test func aHeadThatWaitsForItsFirstEvent() async throws {
+    @Test func aCommittedHeadIsSentWithTheFirstKeepAlive() async throws {
         let text = try await rawResponse { exchange in
             exchange.startKeepAlives(every: 20_000_000)
             exchange.startResponse(200)
@@ -87,8 +86,8 @@ import Testing
                 try await exchange.finishResponse()
             } catch {}
         }
-        #expect(text.hasPrefix(Self.interim + Self.interim))
-        #expect(text.hasSuffix("\r\n\r\n9\r\ndata: 1\n\n\r\n0\r\n\r\n"))
+        #expect(text.hasPrefix("HTTP/1.1 200 OK") && text.contains("\r\n\r\n3\r\n:\n\n\r\n"))
+        #expect(text.hasSuffix("\r\n9\r\ndata: 1\n\n\r\n0\r\n\r\n"))
     }
 
     /// No keep-alive may interrupt an event that the client reads slowly. Afterwards they continue.

@@ -28,6 +28,7 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
         (part("stream", "false") + part("model", "größe"), "größe", false),
         ("text before\r\n" + part("model", "m"), "m", false),
         ("--b \t\r\ncontent-disposition:form-data;NAME=model\r\nX: y\r\n\r\nm\r\n", "m", false),
+        (part("model", "m", "\r\nContent-Transfer-Encoding: 8bit"), "m", false),
         (part("prompt", "", "") + part("model", "m"), "m", false),
     ]
     @Test(arguments: accepted) func model(_ form: String, _ model: String, _ stream: Bool) throws {

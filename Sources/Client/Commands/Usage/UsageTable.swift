@@ -1,6 +1,7 @@
 import Base
 import Host
 import Storage
+import Transport
 
 /// Usage data from a node, rendered as text, CSV or JSON.
 struct UsageTable {
@@ -51,26 +52,44 @@ struct UsageTable {
     var total: Row?
 
     private static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
+    /// The most rows that nodes of release 7408211 and earlier return at once.
     private static let pageRows = 10_000
-    private static let maximumPages = 100
+    private static let maxResponseBytes = 1 << 30
 
-    /// Fetches all pages from a node.
+    /// Fetches all rows from a node, as of one moment.
     ///
     /// - Parameter query: additional query parameters, with a leading `&`.
     static func fetch(
         _ path: String, by parts: [UsageQuery.Part], _ query: String, from node: NodeClient
     ) throws(CommandFailure) -> UsageTable {
-        let by = parts.map(\.rawValue).joined(separator: ",")
-        var table = UsageTable(by: parts, rows: [])
-        for _ in 0..<maximumPages {
-            let page = try decode(
-                Response.self, node.get("\(path)?by=\(by)&limit=\(pageRows)&offset=\(table.rows.count)\(query)"))
-            table.rows += page.rows
-            if !page.more { return table }
+        let target = "\(path)?by=\(parts.map(\.rawValue).joined(separator: ","))\(query)"
+        var request = node.request("GET", "\(target)&limit=\(UsageQuery.maxRows)")
+        request.maxResponseBytes = maxResponseBytes
+        let response = try node.send(request)
+        if response.status == 400 { return UsageTable(by: parts, rows: try fetchPages(target, from: node)) }
+        guard response.status == 200 else { throw CommandFailure(exitCode: 1, message: node.explain(response)) }
+        let all = try decode(Response.self, response.body)
+        guard !all.more else { throw tooManyRows }
+        return UsageTable(by: parts, rows: all.rows)
+    }
+
+    private static let tooManyRows = CommandFailure(
+        exitCode: 1, message: "there are more than \(UsageQuery.maxRows) rows: ask for fewer with --by, --since or --until")
+
+    /// Reads from an older node. A row that new requests move to an earlier page shows as another row twice.
+    private static func fetchPages(_ target: String, from node: NodeClient) throws(CommandFailure) -> [Row] {
+        var rows: [Row] = []
+        while rows.count < UsageQuery.maxRows {
+            let page = try decode(Response.self, node.get("\(target)&limit=\(pageRows)&offset=\(rows.count)"))
+            rows += page.rows
+            guard Set(rows.map(\.names)).count == rows.count else {
+                throw CommandFailure(
+                    exitCode: 1,
+                    message: "the usage changed while it was read: upgrade the node, or give --until a time in the past")
+            }
+            if !page.more || page.rows.isEmpty { return rows }
         }
-        throw CommandFailure(
-            exitCode: 1,
-            message: "there are more than \(maximumPages * pageRows) rows: ask for fewer with --by, --since or --until")
+        throw tooManyRows
     }
 
     /// A copy of the table with a final row of totals.

@@ -1,0 +1,210 @@
+import Base
+import Dialects
+import Gossip
+import Host
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// Restores the conversation that a Responses API request continues, and stores its response. Only the entry node does this.
+extension NodeAPI {
+    /// How many items one query asks for. Their IDs and proofs must fit into it.
+    private static let itemsPerQuery = 50
+
+    /// Prepares a request to `/v1/responses`.
+    ///
+    /// - Parameter received: the client's body.
+    @inline(never)
+    func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ received: UnsafeRawBufferPointer)
+        async throws(APIError)
+    {
+        let source = draft.body
+        defer { withExtendedLifetime(source) {} }
+        guard let body = try await scan(source?.bytes ?? received) else { return }
+        try body.checkSupported()
+        // The lines of a batch would displace all of their user's conversations.
+        let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
+        let id = isStored ? StoredObjectID(.response, at: router.me) : nil
+        draft.body = try await expand(body, size: (source?.bytes ?? received).count, call, &draft) ?? source
+        let (expanded, classes) = (draft.body, draft.needs.data.classes)
+        let save = id.flatMap { id in expanded.flatMap { makeSaver(id, call, $0, classes) } }
+        draft.rewriters.append(
+            ResponseRecorder(id: id.map { "\($0)" }, previous: body.previous, save: save ?? { _ in false }))
+    }
+
+    /// Replaces a request in the format of the Responses API by another that is made from its whole conversation.
+    ///
+    /// - Parameter make: returns the new request and a value for the caller. It may run on another thread.
+    func replaceConversation<Value>(
+        _ call: Call, _ draft: inout InferenceDraft, _ received: UnsafeRawBufferPointer,
+        _ make: @escaping (WireValue) throws(APIError) -> (WireValue, Value)
+    ) async throws(APIError) -> Value {
+        var expanded: GeneratedBody?
+        defer { withExtendedLifetime(expanded) {} }
+        if let body = try await scan(received) { expanded = try await expand(body, size: received.count, call, &draft) }
+        let (bytes, memory) = (expanded?.bytes ?? received, call.client.memory)
+        let (body, value) = try await offLoop(.parsing(bytes.count)) { () throws(APIError) in
+            let reservation = try APIError.ifShort { () throws(MemoryShortage) in try memory.reserve(forParsing: bytes) }
+            let request: WireValue
+            do throws(WireError) { request = try WireJSON.parse(bytes, limits: ParseLimits(bytes: bytes.count)) } catch {
+                throw APIError(400, code: "invalid_json", "invalid request body: \(error.message)")
+            }
+            let (made, value) = try make(request)
+            return (
+                try APIError.ifShort { () throws(MemoryShortage) in try GeneratedBody(WireJSON.buffer(of: made), reservation)
+                }, value
+            )
+        }
+        draft.body = body
+        return value
+    }
+
+    private func scan(_ bytes: UnsafeRawBufferPointer) async throws(APIError) -> ResponsesBody? {
+        try await offLoop(.parsing(bytes.count)) { () throws(APIError) in try ResponsesBody(bytes) }
+    }
+
+    private func expand(_ body: ResponsesBody, size: Int, _ call: Call, _ draft: inout InferenceDraft) async throws(APIError)
+        -> GeneratedBody?
+    {
+        let earlier = if let previous = body.previous { try await context(of: previous, call) } else { StoredItems?.none }
+        let (referenced, replies) = try await items(body.references.map(\.id), call)
+        let stored = replies + [earlier].compactMap(\.self)
+        defer { withExtendedLifetime(stored) {} }
+        // The earlier data classes still apply to the conversation.
+        let classes = stored.flatMap(\.dataClasses)
+        if !classes.isEmpty {
+            var seen: Set<String> = []
+            draft.needs.data = try demands(
+                of: call.caller?.user.identity, (classes + draft.needs.data.classes).filter { seen.insert($0).inserted })
+        }
+        let (limit, memory) = (settings.bodyLimit, call.client.memory)
+        let total = referenced.reduce(size + (earlier?.list.count ?? 0)) { $0 + $1.count }
+        return try await offLoop(.scanning(total)) { () throws(APIError) in
+            try body.expanded(earlier: earlier?.list ?? [], referenced: referenced, limit: limit, charging: memory)
+        }
+    }
+
+    /// All items of one of the caller's responses, from the node that stores it.
+    private func context(of name: String, _ call: Call) async throws(APIError) -> StoredItems {
+        func notFound(_ reason: String) -> APIError {
+            APIError(
+                400, code: "previous_response_not_found", parameter: "previous_response_id",
+                "Previous response with id '\(name.prefix(200))' not found: \(reason)")
+        }
+        guard let id = StoredObjectID(name), id.kind == .response else { throw notFound(storageHint) }
+        do throws(APIError) {
+            return try await StoredItems(try await ask(.context, id, call), parameter: "previous_response_id")
+        } catch {
+            throw error.status == 404 ? notFound("it was deleted, or has expired") : error
+        }
+    }
+
+    /// The caller's stored items with these IDs, in order, and the replies that hold them.
+    private func items(_ names: [String], _ call: Call) async throws(APIError) -> ([ArraySlice<UInt8>], [StoredItems]) {
+        var queries: [NodeID: [(name: String, response: StoredObjectID)]] = [:]
+        var seen: Set<String> = []
+        for name in names where seen.insert(name).inserted {
+            guard let response = StoredItemID(name).flatMap({ StoredObjectID($0.response) }) else {
+                throw APIError(
+                    404, code: "item_not_found", parameter: "input", "Item with id '\(name)' not found: \(storageHint)")
+            }
+            queries[response.storingNode, default: []].append((name, response))
+        }
+        var (found, replies): ([String: ArraySlice<UInt8>], [StoredItems]) = ([:], [])
+        for wanted in queries.values {
+            for start in stride(from: 0, to: wanted.count, by: Self.itemsPerQuery) {
+                let part = wanted[start...].prefix(Self.itemsPerQuery)
+                let arguments = Dictionary(
+                    uniqueKeysWithValues: part.map { ($0.name, proof(call, $0.response).map(Digest.hex) ?? "") })
+                let reply = try await StoredItems(
+                    try await ask(.items, wanted[start].response, arguments: arguments, call), parameter: "input")
+                let items = await offLoop(.scanning(reply.list.count)) { reply.items(atMost: part.count) }
+                guard items.count == part.count else { throw StoredItems.unreadable(parameter: "input") }
+                for (name, item) in zip(arguments.keys.sorted(), items) { found[name] = item }
+                replies.append(reply)
+            }
+        }
+        return (names.map { found[$0] ?? [] }, replies)
+    }
+
+    /// Returns a closure that stores the completed response.
+    private func makeSaver(_ id: StoredObjectID, _ call: Call, _ body: GeneratedBody, _ dataClasses: [String])
+        -> ((ArraySlice<UInt8>) async -> Bool)?
+    {
+        guard let store = self.responses, let user = call.caller?.user.identity else { return nil }
+        let owner = ResourceOwner(subject: user.subject, username: user.username, proof: proof(call, id))
+        let (log, memory) = (log, call.client.memory)
+        return { response in
+            let stored = StoredResponse(id: "\(id)", owner: owner, createdAt: wallSeconds(), dataClasses: dataClasses)
+            do {
+                let input = try await offLoop(.scanning(body.bytes.count)) { () throws(MemoryShortage) in
+                    try ResponsesBody.items(of: body.bytes, charging: memory)
+                }
+                defer { withExtendedLifetime((input, body)) {} }
+                return try await store.save(stored, response, input: BorrowedItems(input.items), now: stored.createdAt)
+            } catch {
+                log.warning(
+                    "a response could not be stored: \((error as? MemoryShortage)?.message ?? (error as? StorageError)?.message ?? "")"
+                )
+                return false
+            }
+        }
+    }
+}
+
+/// A storing node's reply with items: `{"items":[…],"dataClasses":[…]}`.
+private struct StoredItems {
+    /// The items, separated by commas.
+    let list: ArraySlice<UInt8>
+    let dataClasses: [String]
+    private let reply: MeshResponse
+    private let array: Range<Int>
+
+    private static let maxDataClassesBytes = 16_384
+
+    /// - Parameter parameter: the request's field that asked for them.
+    /// - Throws: the node's error.
+    init(_ reply: MeshResponse, parameter: String) async throws(APIError) {
+        let found = await offLoop(.scanning(reply.body.count)) {
+            reply.body.withUnsafeBytes { bytes -> (array: Range<Int>?, classes: WireValue?, error: WireValue?) in
+                let members = JSONMembers(bytes, ["items", "dataClasses", "error"])
+                func parse(_ name: StaticString) -> WireValue? {
+                    members?.json(name).flatMap {
+                        try? WireJSON.parse($0, limits: ParseLimits(bytes: Self.maxDataClassesBytes))
+                    }
+                }
+                return (
+                    members?["items"].flatMap { $0.kind == .array ? $0.value : nil }, parse("dataClasses"), parse("error")
+                )
+            }
+        }
+        guard reply.status == 200 else {
+            throw APIError(
+                reply.status, type: reply.status < 500 ? "invalid_request_error" : "server_error",
+                code: found.error?["code"]?.text ?? "keeper_failed", parameter: parameter,
+                found.error?["message"]?.text ?? "the stored items cannot be read",
+                retryAfterSeconds: reply.status == 503 ? 2 : nil)
+        }
+        guard let array = found.array, let classes = found.classes?.items else {
+            throw Self.unreadable(parameter: parameter)
+        }
+        (self.reply, self.array) = (reply, array)
+        list = reply.body[array].dropFirst().dropLast().drop(while: WireJSON.isSpace)
+        dataClasses = classes.compactMap(\.text)
+    }
+
+    static func unreadable(parameter: String) -> APIError {
+        APIError(502, type: "server_error", code: "keeper_failed", parameter: parameter, "the stored items cannot be read")
+    }
+
+    func items(atMost count: Int) -> [ArraySlice<UInt8>] {
+        var items: [ArraySlice<UInt8>] = []
+        reply.body.withUnsafeBytes { bytes in
+            try? JSONScanner.array(bytes, in: array) { (range, _) throws(JSONSyntaxError) in
+                if items.count < count { items.append(reply.body[range]) }
+            }
+        }
+        return items
+    }
+}

@@ -1,0 +1,174 @@
+import Base
+import Dialects
+import Gossip
+import Host
+import Routing
+import Storage
+import Transport
+
+/// Answers queries about the responses that this node stores, for its own users and for other nodes.
+extension NodeAPI {
+    func handleResponseQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+        -> MeshResponse
+    {
+        do throws(APIError) {
+            if query.verb == .items { return try await items(query.arguments, requester) }
+            let found = try await find(query.id, for: requester, isRead: query.verb != .delete)
+            switch query.verb {
+            case .read:
+                let reservation = try APIError.ifShort { () throws(MemoryShortage) in
+                    try requester.memory.reserve(found.responseBytes)
+                }
+                return MeshResponse(200, "application/json", try await read(.response, of: found), reservation: reservation)
+            case .delete:
+                _ = try await withStore { (store) throws(StorageError) in try await store.delete(found.id) }
+                let deletion = WireValue.members([
+                    "id": .string(found.id), "object": .string("response"), "deleted": .bool(true),
+                ])
+                return MeshResponse(200, "application/json", deletion.json)
+            case .inputItems: return try await inputPage(of: found, query.arguments, requester.memory)
+            case .context: return try await context(of: found, requester.memory)
+            default: return .refusal(400, "bad_question", "a response can only be read or deleted")
+            }
+        } catch { return .refusal(error.status, error.code ?? "", error.message) }
+    }
+
+    private func withStore<Value>(_ body: (ResponseStore) async throws(StorageError) -> Value?) async throws(APIError)
+        -> Value?
+    {
+        guard let responses else { return nil }
+        do { return try await body(responses) } catch {
+            log.warning("stored responses cannot be read: \(error.message)")
+            throw APIError(503, code: "storage_unavailable", "stored responses are temporarily unavailable")
+        }
+    }
+
+    private static func notFound(_ id: String) -> APIError {
+        APIError(404, code: "response_not_found", "you have no response \(id): it was deleted, or has expired")
+    }
+
+    /// - Parameter isRead: whether its content goes to the requester.
+    private func find(_ id: String, for requester: StoredObjectRequester, isRead: Bool) async throws(APIError)
+        -> StoredResponse
+    {
+        guard
+            let found = try await withStore({ (store) throws(StorageError) in try await store.find(id, now: wallSeconds()) }
+            ),
+            requester.owns(found.owner)
+        else { throw Self.notFound(id) }
+        let siteBound = found.dataClasses.first { settings.data.demands(forwarded: [$0]).paths?.contains(.peer) == false }
+        if isRead, !requester.isOurs, let siteBound {
+            throw APIError(
+                403, code: "data_policy_refused",
+                "this response has the data class \(siteBound), which keeps it at \(router.me.site): ask a node of that site"
+            )
+        }
+        return found
+    }
+
+    private func read(_ part: ResponseStore.Part, of found: StoredResponse) async throws(APIError) -> [UInt8] {
+        guard let bytes = try await withStore({ (store) throws(StorageError) in try await store.read(part, of: found.id) })
+        else {
+            throw Self.notFound(found.id)
+        }
+        return bytes
+    }
+
+    private func inputPage(of found: StoredResponse, _ arguments: [String: String], _ memory: MemoryAccount)
+        async throws(APIError)
+        -> MeshResponse
+    {
+        let reservation = try APIError.ifShort { () throws(MemoryShortage) in try memory.reserve(found.inputBytes) }
+        let input = try await read(.input, of: found)
+        return try await offLoop(.parsing(input.count)) { () throws(APIError) in
+            let work = try APIError.ifShort { () throws(MemoryShortage) in
+                try memory.reserve(input.withUnsafeBytes(WireJSON.workingMemory))
+            }
+            defer { withExtendedLifetime(work) {} }
+            let items = InputItems.of(try? WireJSON.parse(input, limits: .response)) {
+                StoredItemID(response: found.id, .input, $0).text(type: $1)
+            }
+            guard let page = InputItems.page(items, arguments) else {
+                throw .invalidParameter("limit", "`limit` must be 1 to 100, `order` asc or desc, `after` the id of an item")
+            }
+            return MeshResponse(200, "application/json", page.json, reservation: reservation)
+        }
+    }
+
+    /// The input and then the output of a response.
+    private func context(of found: StoredResponse, _ memory: MemoryAccount) async throws(APIError) -> MeshResponse {
+        let size = found.inputBytes + found.responseBytes
+        let reservation = try APIError.ifShort { () throws(MemoryShortage) in try memory.reserve(2 * size) }
+        let (input, response) = (try await read(.input, of: found), try await read(.response, of: found))
+        return await offLoop(.scanning(size)) {
+            let output = response.withUnsafeBytes { JSONMembers($0, ["output"])?["output"] }
+            let lists = [input[...], output?.kind == .array ? response[output?.value ?? 0..<0] : []]
+            let items = lists.map { $0.dropFirst().dropLast().drop(while: WireJSON.isSpace) }.filter { !$0.isEmpty }
+            return Self.reply(items, dataClasses: found.dataClasses, reservation)
+        }
+    }
+
+    /// - Parameter wanted: the items' IDs, each with the proof for its response. The reply is ordered by ID.
+    private func items(_ wanted: [String: String], _ requester: StoredObjectRequester) async throws(APIError) -> MeshResponse
+    {
+        let reservation = Reservation(requester.memory)
+        var (items, classes, size): ([ArraySlice<UInt8>], Set<String>, Int) = ([], [], 0)
+        for (name, proof) in wanted.sorted(by: <) {
+            let missing = APIError(
+                404, code: "item_not_found", "Item with id '\(name)' not found: its response was deleted, or has expired")
+            guard let id = StoredItemID(name) else { throw missing }
+            var requester = requester
+            requester.proof = OwnershipProof.decode(proof)
+            let found: StoredResponse
+            do { found = try await find(id.response, for: requester, isRead: true) } catch {
+                throw error.status == 404 ? missing : error
+            }
+            let needed = 2 * (size + (id.list == .input ? found.inputBytes : found.responseBytes))
+            try APIError.ifShort { () throws(MemoryShortage) in try reservation.resize(to: needed) }
+            let json = try await read(id.list == .input ? .input : .response, of: found)
+            guard let item = await offLoop(.scanning(json.count), { json.withUnsafeBytes { Self.item(id, in: $0) } }) else {
+                throw missing
+            }
+            size += item.count
+            guard size <= settings.bodyLimit else {
+                throw APIError(
+                    413, code: "request_too_large",
+                    "with the items that it refers to, the request exceeds \(settings.bodyLimit) bytes")
+            }
+            items.append(item[...])
+            classes.formUnion(found.dataClasses)
+        }
+        return await offLoop(.scanning(size)) { [items, classes] in
+            Self.reply(items, dataClasses: classes.sorted(), reservation)
+        }
+    }
+
+    /// - Parameter json: the input or the response, whichever has the item.
+    private static func item(_ id: StoredItemID, in json: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard let list = id.list == .input ? 0..<json.count : JSONMembers(json, ["output"])?["output"]?.value else {
+            return nil
+        }
+        var (position, found): (Int, [UInt8]?) = (0, nil)
+        try? JSONScanner.array(json, in: list) { (range, _) throws(JSONSyntaxError) in
+            if position == id.position { found = Array(json[range]) }
+            position += 1
+        }
+        return found
+    }
+
+    /// - Parameter reservation: has room for the reply twice.
+    private static func reply(_ items: [ArraySlice<UInt8>], dataClasses: [String], _ reservation: Reservation)
+        -> MeshResponse
+    {
+        var body =
+            Array(#"{"dataClasses":"#.utf8) + WireValue.list(dataClasses.map(WireValue.string)).json + #","items":["#.utf8
+        body.reserveCapacity(items.reduce(body.count + 2) { $0 + $1.count + 1 })
+        for (index, item) in items.enumerated() {
+            if index > 0 { body.append(UInt8(ascii: ",")) }
+            body += item
+        }
+        body += "]}".utf8
+        try? reservation.resize(to: body.count)
+        return MeshResponse(200, "application/json", body, reservation: reservation)
+    }
+}

@@ -1,0 +1,61 @@
+import Routing
+import Transport
+
+/// What routing needs to know of a valid request body. Finding it takes a time that grows with the body, and may happen on any thread.
+struct BodyFacts {
+    let scan: InferenceBody
+    /// The model's name inside its quotes.
+    let model: Range<Int>
+    /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
+    let longestPromptTokens: Int
+    let hasToolImagesOnly: Bool
+
+    @inline(__always)
+    init(_ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute, contentTypes: @autoclosure () -> [String])
+        throws(APIError)
+    {
+        if route == .messages || route == .countTokens {
+            do throws(MessagesValidationError) {
+                try MessagesValidationError.check(bytes, requiresMaxTokens: route == .messages)
+            } catch {
+                throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
+            }
+        }
+        do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: contentTypes()) } catch {
+            throw APIError(error)
+        }
+        guard let model = scan.model, !model.isEmpty else {
+            throw APIError(400, code: "missing_model", parameter: "model", "the request does not specify a \"model\"")
+        }
+        self.model = model
+        do throws(UnmetRequirement) { try route.check(scan) } catch { throw APIError(error) }
+        var prompt = route.acceptsLists ? scan.longestPromptTokens(bytes) : scan.estimatedPromptTokens
+        // Only the server knows how much of the tool schemas its chat template includes.
+        if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
+        longestPromptTokens = min(prompt, scan.truncatedPromptTokens ?? .max)
+        hasToolImagesOnly = scan.hasImages && route.hasToolImagesOnly(bytes)
+    }
+}
+
+extension InferenceRoute {
+    /// Whether the input may be a list in which each text is a separate prompt.
+    fileprivate var acceptsLists: Bool {
+        switch self {
+        case .embeddings, .completions, .rerank, .score, .classify, .pooling: true
+        default: false
+        }
+    }
+}
+
+extension InferenceBody {
+    /// Estimated tokens of the longest prompt in a list of texts or of token lists.
+    fileprivate func longestPromptTokens(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard let prompt, bytes[prompt.lowerBound] == UInt8(ascii: "[") else { return estimatedPromptTokens }
+        var numbers = 0
+        var longest = 0
+        try? JSONScanner.array(bytes, in: prompt) { (range, kind) throws(JSONSyntaxError) in
+            if kind == .number { numbers += 1 } else { longest = max(longest, JSONScanner.decodedCount(bytes, in: range)) }
+        }
+        return max(numbers, longest / 4, 1)
+    }
+}

@@ -1,0 +1,250 @@
+import Base
+
+/// Converts the messages of a conversation to the chat completions format.
+///
+/// There, tool results are separate messages that directly follow the calls. They can contain only text, so their images move to the next user
+/// message.
+struct ChatTurns {
+    let acceptsImages: Bool
+    private(set) var list: [WireValue] = []
+    /// Whether the last message is from the assistant and has no tool call.
+    private(set) var endsWithAssistant = false
+    private(set) var loadedTools = LoadedTools()
+    private(set) var hasResultImages = false
+
+    init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
+
+    /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
+    static let billing = "x-anthropic-billing-header"
+
+    mutating func addSystem(_ content: WireValue, _ path: String) throws(TranslationError) {
+        var messageContent = ChatContent()
+        for (index, block) in (content.items ?? [content]).enumerated() {
+            let path = content.items == nil ? path : "\(path).\(index)"
+            if let text = block.text ?? (block["type"]?.text == "text" ? block["text"]?.text : nil) {
+                let lines = text.hasPrefix(Self.billing) ? text.drop { !$0.isNewline }.dropFirst() : text[...]
+                if !lines.isEmpty { messageContent.add(text: String(lines)) }
+            } else if let change = change(of: block) {
+                messageContent.add(text: change)
+            } else {
+                try content.items == nil ? messageContent.add(block, path) : messageContent.add(block: block, path)
+            }
+        }
+        guard messageContent.images.isEmpty else { throw .untranslatable(path, "only text is allowed here") }
+        if !messageContent.isEmpty {
+            list.append(.members(["role": .string("system"), "content": .string(messageContent.text)]))
+        }
+    }
+
+    /// Records a tool that is added or removed during the conversation, and returns a line that informs the model; nil for any other block.
+    private mutating func change(of block: WireValue) -> String? {
+        let tool = block["tool"]
+        guard let name = (tool?["definition"] ?? tool ?? block)["name"]?.text ?? block["tool_name"]?.text else { return nil }
+        switch block["type"]?.text {
+        case "tool_addition", "tool_reference":
+            loadedTools.names.insert(name)
+            if let definition = tool?["definition"] { loadedTools.definitions.append(definition) }
+            return "The tool \(name) can be called now."
+        case "tool_removal": return "The tool \(name) can no longer be called."
+        default: return nil
+        }
+    }
+
+    /// - Parameter path: The path of the message in the request.
+    mutating func add(_ message: WireValue, _ path: String) throws(TranslationError) {
+        guard let content = message["content"] else { throw .untranslatable("\(path).content", "it is missing") }
+        endsWithAssistant = false
+        switch message["role"]?.text {
+        case "user": try addUser(content, "\(path).content")
+        case "assistant": try addAssistant(content, "\(path).content")
+        case "system": try addSystem(content, "\(path).content")
+        default: throw .untranslatable("\(path).role", "it must be user, assistant or system")
+        }
+    }
+
+    private mutating func addUser(_ content: WireValue, _ path: String) throws(TranslationError) {
+        var messageContent = ChatContent()
+        var resultImages: [WireValue] = []
+        var hasResults = false
+        if content.items == nil { try messageContent.add(content, path) }
+        for (index, block) in (content.items ?? []).enumerated() {
+            let path = "\(path).\(index)"
+            guard block["type"]?.text == "tool_result" else {
+                // Clients put files that a tool has read next to its result.
+                if let line = change(of: block) ?? (hasResults ? Self.unreadable(block) : nil) {
+                    messageContent.add(text: line)
+                } else {
+                    try messageContent.add(block: block, path)
+                }
+                continue
+            }
+            hasResults = true
+            let result = try result(block["content"] ?? .null, "\(path).content")
+            let isError = block["is_error"]?.truth == true || block["status"]?.text == "failed"
+            list.append(
+                .members([
+                    "role": .string("tool"), "tool_call_id": block["tool_use_id"] ?? .null,
+                    "content": .string((isError ? "Error: " : "") + result.text),
+                ]))
+            resultImages += result.images
+        }
+        guard acceptsImages || messageContent.images.isEmpty else {
+            throw .untranslatable(
+                path, "this model does not accept images: send text, or choose a model that has the capability images")
+        }
+        messageContent.add(images: resultImages)
+        if !hasResults || !messageContent.isEmpty {
+            list.append(.members(["role": .string("user"), "content": messageContent.value]))
+        }
+    }
+
+    /// Converts a tool result. The user did not choose its content, so anything the model cannot read becomes a placeholder line.
+    private mutating func result(_ content: WireValue, _ path: String) throws(TranslationError) -> ChatContent {
+        var result = ChatContent()
+        guard let blocks = content.items else {
+            if !content.isNull { try result.add(content, path) }
+            return result
+        }
+        for (index, block) in blocks.enumerated() {
+            let isImage = block["type"]?.text == "image"
+            if isImage { hasResultImages = true }
+            if let line = change(of: block) ?? Self.unreadable(block) {
+                result.add(text: line)
+            } else if isImage, !acceptsImages {
+                result.add(text: ContentPlaceholder.image)
+            } else {
+                try result.add(block: block, "\(path).\(index)")
+            }
+        }
+        return result
+    }
+
+    private static func unreadable(_ block: WireValue) -> String? {
+        guard block["type"]?.text == "document" else { return nil }
+        var document = ChatContent()
+        return (try? document.add(block: block, "")) == nil ? ContentPlaceholder.document : nil
+    }
+
+    private mutating func addAssistant(_ content: WireValue, _ path: String) throws(TranslationError) {
+        var messageContent = ChatContent()
+        var reasoning = ""
+        var calls: [WireValue] = []
+        if let blocks = content.items {
+            for (index, block) in blocks.enumerated() {
+                switch block["type"]?.text {
+                // The chat template decides how much of the reasoning the model sees.
+                case "thinking": reasoning += Thought.text(token: block["signature"]) ?? block["thinking"]?.text ?? ""
+                case "tool_use": calls.append(Self.call(block))
+                case "text", "compaction", nil: try messageContent.add(block: block, "\(path).\(index)")
+                // Skip tools that ran at Anthropic, and reasoning that only Anthropic can decrypt.
+                default: break
+                }
+            }
+        } else {
+            try messageContent.add(content, path)
+        }
+        var turn = [WirePair("role", .string("assistant"))]
+        turn.append(WirePair("content", messageContent.isEmpty && !calls.isEmpty ? .null : messageContent.value))
+        turn += Thought.members(reasoning)
+        if !calls.isEmpty { turn.append(WirePair("tool_calls", .list(calls))) }
+        list.append(.dictionary(turn))
+        endsWithAssistant = calls.isEmpty
+    }
+
+    private static func call(_ block: WireValue) -> WireValue {
+        .members([
+            "id": block["id"] ?? .null, "type": .string("function"),
+            "function": .members([
+                "name": block["name"] ?? .null, "arguments": .string(ToolArguments.text(block["input"])),
+            ]),
+        ])
+    }
+}
+
+/// Placeholders for content that the model cannot read.
+enum ContentPlaceholder {
+    static let image = "[An image was here. This model cannot see images.]"
+    static let document = "[A document was here that this model cannot read. Its text has to be extracted first.]"
+}
+
+/// The content of one message: text and images, in order.
+struct ChatContent {
+    private var parts: [WireValue] = []
+    private var texts: [String] = []
+    private(set) var images: [WireValue] = []
+
+    var isEmpty: Bool { parts.isEmpty }
+    /// All text, one block per line.
+    var text: String { texts.count == 1 ? texts[0] : texts.joined(separator: "\n") }
+    /// A string, or a list of parts if there are images. Many chat templates accept only a string.
+    var value: WireValue { images.isEmpty ? .string(text) : .list(parts) }
+
+    /// - Parameter content: A string or a list of blocks.
+    mutating func add(_ content: WireValue, _ path: String) throws(TranslationError) {
+        if let text = content.text { return add(text: text) }
+        guard let blocks = content.items else { throw .untranslatable(path, "expected a string or a list of blocks") }
+        for (index, block) in blocks.enumerated() { try add(block: block, "\(path).\(index)") }
+    }
+
+    mutating func add(block: WireValue, _ path: String) throws(TranslationError) {
+        switch block["type"]?.text {
+        case "text":
+            guard let text = block["text"]?.text else { throw .untranslatable("\(path).text", "expected a string") }
+            add(text: text)
+        case "image": add(images: [try Self.image(block["source"], path)])
+        case "document":
+            for name in ["title", "context"] { if let text = block[name]?.text { add(text: text) } }
+            try add(document: block["source"], "\(path).source")
+        case "search_result":
+            for name in ["title", "source"] { if let text = block[name]?.text { add(text: text) } }
+            try add(block["content"] ?? .null, "\(path).content")
+        // A summary of the earlier conversation.
+        case "compaction": if let text = block["content"]?.text { add(text: text) }
+        case .some(let type):
+            throw .untranslatable(path, "the server of this model does not accept \(type.prefix(100)) here")
+        case nil: throw .untranslatable("\(path).type", "it is missing")
+        }
+    }
+
+    mutating func add(images more: [WireValue]) {
+        parts += more
+        images += more
+    }
+
+    mutating func add(text: String) {
+        texts.append(text)
+        parts.append(.members(["type": .string("text"), "text": .string(text)]))
+    }
+
+    private static func image(_ source: WireValue?, _ path: String) throws(TranslationError) -> WireValue {
+        let url: String
+        switch source?["type"]?.text {
+        case "base64":
+            guard let data = source?["data"]?.text, let type = source?["media_type"]?.text else {
+                throw .untranslatable("\(path).source", "it needs media_type and data")
+            }
+            url = "data:\(type);base64,\(data)"
+        case "url":
+            guard let sourceURL = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
+            url = sourceURL
+        default: throw .untranslatable("\(path).source", "an image must come as base64 or url: file ids are not supported")
+        }
+        return .members(["type": .string("image_url"), "image_url": .members(["url": .string(url)])])
+    }
+
+    private mutating func add(document source: WireValue?, _ path: String) throws(TranslationError) {
+        switch source?["type"]?.text {
+        case "text":
+            guard let text = source?["data"]?.text else { throw .untranslatable("\(path).data", "expected a string") }
+            add(text: text)
+        case "content": try add(source?["content"] ?? .null, "\(path).content")
+        case "base64":
+            guard
+                let text = EmbeddedFile.text(
+                    mediaType: source?["media_type"]?.text ?? "", base64: source?["data"]?.text ?? "")
+            else { throw .untranslatable(path, "the server of this model cannot read this type of document; send its text") }
+            add(text: text)
+        default: throw .untranslatable(path, "the server of this model cannot read this type of document; send its text")
+        }
+    }
+}

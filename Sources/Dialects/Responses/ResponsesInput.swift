@@ -1,0 +1,259 @@
+import Base
+
+/// Converts Responses API input items into chat messages. Several items may form one message.
+struct ResponsesInput {
+    private let acceptsImages: Bool
+    private var list: [ChatMessage] = []
+    /// The text of a reasoning item, for the next assistant message. Servers pass it to models that think between tool calls.
+    private var reasoning: String?
+    /// Images from tool results. Chat tool results are text only, so these follow in a user message.
+    private var pendingImages: [WireValue] = []
+    private(set) var hasResultImages = false
+    /// Tools added during the conversation, in the format of `tools` entries.
+    private(set) var addedTools: [WireValue] = []
+    /// The last `configuration_update`.
+    private(set) var configuration = WireValue.null
+
+    init(_ root: WireValue, acceptsImages: Bool) throws(TranslationError) {
+        self.acceptsImages = acceptsImages
+        if let instructions = root["instructions"]?.text {
+            list.append(ChatMessage(role: "system", content: .string(instructions)))
+        }
+        switch root["input"] {
+        case .string(let text)?: list.append(ChatMessage(role: "user", content: .string(text)))
+        case .list(let items)?:
+            for (index, item) in items.enumerated() { try take(item, at: "input[\(index)]") }
+        default: throw ResponsesTranslation.refusal("input", "the request has no `input`: a text, or a list of items")
+        }
+        flushImages()
+    }
+
+    var messages: [WireValue] { ChatNormalizer.strict(list.map(\.value)) }
+
+    private mutating func take(_ item: WireValue, at path: String) throws(TranslationError) {
+        let type = item["type"]?.text ?? (item["role"] == nil ? "item_reference" : "message")
+        if let tool = BuiltInTool.allCases.first(where: { $0.callType == type }) {
+            // A tool that OpenAI ran itself has no call id and needs no result.
+            if let id = item["call_id"], !id.isNull { call(tool.rawValue, item[tool.member], id: id) }
+            return
+        }
+        if BuiltInTool.allCases.contains(where: { $0.outputType == type }) {
+            addedTools += item["tools"]?.items ?? []
+            let output = item["output"] ?? item["tools"] ?? item["status"] ?? .null
+            let id = item["call_id"] ?? item["id"]
+            if let id, !id.isNull { addToolResult(output.text ?? String(decoding: output.json, as: UTF8.self), id: id) }
+            return
+        }
+        switch type {
+        case "message": try takeMessage(item, at: path)
+        case "reasoning":
+            guard let thought = Self.thought(in: item) else { return }
+            if reasoning == nil { reasoning = thought } else { reasoning? += "\n" + thought }
+        case "function_call":
+            let name = ClientTool.functionName(item["name"]?.text ?? "", namespace: item["namespace"]?.text)
+            call(name, item["arguments"], id: item["call_id"])
+        case "custom_tool_call":
+            let name = ClientTool.functionName(item["name"]?.text ?? "", namespace: item["namespace"]?.text)
+            call(name, .members(["input": item["input"] ?? .string("")]), id: item["call_id"])
+        case "function_call_output", "custom_tool_call_output":
+            try takeOutput(item, at: "\(path).output")
+        case "additional_tools": addedTools += item["tools"]?.items ?? []
+        case "configuration_update": configuration = item
+        case "agent_message":
+            let texts = (item["content"]?.items ?? []).compactMap { $0["text"]?.text }
+            if !texts.isEmpty { add(ChatMessage(role: "user", content: .string(texts.joined(separator: "\n")))) }
+        case "item_reference":
+            throw ResponsesTranslation.refusal(
+                path, "the node that you called does not resolve `item_reference`: send the item itself")
+        case "compaction", "compaction_summary", "context_compaction":
+            let lost = "[Earlier messages were compacted by another service. Their summary cannot be read here.]"
+            add(ChatMessage(role: "system", content: .string(lost)))
+        case "compaction_trigger":
+            throw ResponsesTranslation.refusal(
+                path, "a conversation is not compacted by an item here: ask the model for a summary instead")
+        // Skip items of tools that ran at OpenAI: the assistant's text already has their outcome.
+        default: break
+        }
+    }
+
+    /// The text of a reasoning item, from the fullest form that the client has kept.
+    private static func thought(in item: WireValue) -> String? {
+        func text(_ name: String) -> String? {
+            let texts = (item[name]?.items ?? []).compactMap { $0["text"]?.text }.filter { !$0.isEmpty }
+            return texts.isEmpty ? nil : texts.joined(separator: "\n")
+        }
+        return text("content") ?? Thought.text(token: item["encrypted_content"]) ?? text("summary")
+    }
+
+    private mutating func takeMessage(_ item: WireValue, at path: String) throws(TranslationError) {
+        let path = "\(path).content"
+        switch item["role"]?.text {
+        case "system", "developer":
+            add(ChatMessage(role: "system", content: .string(try ResponsesParts.text(item["content"], at: path))))
+        case "assistant": addAssistantMessage(.string(try ResponsesParts.text(item["content"], at: path)))
+        case "user":
+            let content = try ResponsesParts.content(item["content"], at: path)
+            guard acceptsImages || !ResponsesParts.hasImages(content) else {
+                throw ResponsesTranslation.refusal(
+                    path, "this model does not accept images: send text, or choose a model that has the capability images")
+            }
+            add(ChatMessage(role: "user", content: content))
+        default:
+            throw ResponsesTranslation.refusal(
+                String(path.dropLast(7)) + "role", "`role` must be user, assistant, system or developer")
+        }
+    }
+
+    // MARK: Tools
+
+    private mutating func call(_ name: String, _ arguments: WireValue?, id: WireValue?) {
+        let call = WireValue.members([
+            "id": id ?? .null, "type": .string("function"),
+            "function": .members(["name": .string(name), "arguments": .string(ToolArguments.text(arguments))]),
+        ])
+        if list.last?.role != "assistant" || reasoning != nil { addAssistantMessage(nil) }
+        list[list.count - 1].calls.append(call)
+    }
+
+    private mutating func takeOutput(_ item: WireValue, at path: String) throws(TranslationError) {
+        let content = try ResponsesParts.content(item["output"], at: path)
+        var texts = [content.text].compactMap(\.self)
+        for part in content.items ?? [] {
+            if let text = part["text"]?.text {
+                texts.append(text)
+            } else if part["type"]?.text == "image_url" {
+                hasResultImages = true
+                if acceptsImages { pendingImages.append(part) } else { texts.append(ContentPlaceholder.image) }
+            } else {
+                texts.append(ContentPlaceholder.document)
+            }
+        }
+        let text = texts.joined(separator: "\n")
+        if let id = item["call_id"], !id.isNull {
+            addToolResult(text, id: id)
+        } else {
+            // An update from a tool that keeps running in the background.
+            add(ChatMessage(role: "user", content: .string("\(item["name"]?.text ?? "A tool"): \(text)")))
+        }
+    }
+
+    private mutating func addToolResult(_ text: String, id: WireValue) {
+        reasoning = nil
+        list.append(ChatMessage(role: "tool", content: .string(text), callID: id))
+    }
+
+    // MARK: Messages
+
+    private mutating func add(_ message: ChatMessage) {
+        flushImages()
+        if message.role == "user" { reasoning = nil }
+        list.append(message)
+    }
+
+    private mutating func flushImages() {
+        guard !pendingImages.isEmpty else { return }
+        list.append(ChatMessage(role: "user", content: .list(pendingImages)))
+        pendingImages = []
+    }
+
+    private mutating func addAssistantMessage(_ content: WireValue?) {
+        flushImages()
+        list.append(ChatMessage(role: "assistant", content: content, reasoning: reasoning))
+        reasoning = nil
+    }
+}
+
+/// One message of a chat.
+private struct ChatMessage {
+    let role: String
+    /// nil if the message has only tool calls.
+    var content: WireValue?
+    var reasoning: String?
+    var calls: [WireValue] = []
+    /// The id of the tool call that this message answers.
+    var callID: WireValue?
+
+    var value: WireValue {
+        var pairs = [WirePair("role", .string(role)), WirePair("content", content ?? .null)]
+        pairs += Thought.members(reasoning ?? "")
+        if !calls.isEmpty { pairs.append(WirePair("tool_calls", .list(calls))) }
+        if let callID { pairs.append(WirePair("tool_call_id", callID)) }
+        return .dictionary(pairs)
+    }
+}
+
+/// Converts the content parts of Responses API messages to the chat completions format.
+enum ResponsesParts {
+    /// A string if the content is a single text; otherwise a list of parts.
+    static func content(_ content: WireValue?, at path: String) throws(TranslationError) -> WireValue {
+        if let text = content?.text { return .string(text) }
+        guard let parts = content?.items else {
+            throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
+        }
+        if parts.count == 1, let text = text(of: parts[0]) { return .string(text) }
+        var converted: [WireValue] = []
+        for (index, part) in parts.enumerated() { converted.append(try self.part(part, at: "\(path)[\(index)]")) }
+        return .list(converted)
+    }
+
+    /// - Parameter content: A result of `content(_:at:)`.
+    static func hasImages(_ content: WireValue) -> Bool {
+        content.items?.contains { $0["type"]?.text == "image_url" } ?? false
+    }
+
+    /// The content for roles that allow only text.
+    static func text(_ content: WireValue?, at path: String) throws(TranslationError) -> String {
+        if let text = content?.text { return text }
+        guard let parts = content?.items else {
+            throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
+        }
+        var joined = ""
+        for (index, part) in parts.enumerated() {
+            guard let text = text(of: part) else {
+                throw ResponsesTranslation.refusal("\(path)[\(index)]", "a message of this role can contain only text")
+            }
+            joined += text
+        }
+        return joined
+    }
+
+    private static func text(of part: WireValue) -> String? {
+        switch part["type"]?.text {
+        case "input_text", "output_text", "text": part["text"]?.text
+        case "refusal": part["refusal"]?.text
+        default: nil
+        }
+    }
+
+    private static func part(_ part: WireValue, at path: String) throws(TranslationError) -> WireValue {
+        if let text = text(of: part) { return .members(["type": .string("text"), "text": .string(text)]) }
+        switch part["type"]?.text {
+        case "input_image":
+            guard let url = part["image_url"], url.text != nil else {
+                throw ResponsesTranslation.refusal(path, "an image must be sent as `image_url`, which may be a data: URL")
+            }
+            var image = WireValue.members(["url": url])
+            // Chat completions support fewer `detail` values.
+            if let detail = part["detail"], ["auto", "low", "high"].contains(detail.text) {
+                image = image.with("detail", detail)
+            }
+            return .members(["type": .string("image_url"), "image_url": image])
+        case "input_file":
+            guard let data = part["file_data"], let url = data.text else {
+                throw ResponsesTranslation.refusal(
+                    path, "a file must be sent as `file_data`: nothing is fetched from elsewhere")
+            }
+            if let text = EmbeddedFile.text(url: url) {
+                let title = part["filename"]?.text.map { "\($0):\n" } ?? ""
+                return .members(["type": .string("text"), "text": .string(title + text)])
+            }
+            var file = WireValue.members(["file_data": data])
+            if let name = part["filename"], !name.isNull { file = file.with("filename", name) }
+            return .members(["type": .string("file"), "file": file])
+        case "input_audio": return part
+        default:
+            throw ResponsesTranslation.refusal(
+                path, "a part must be input_text, input_image, input_file, input_audio or output_text")
+        }
+    }
+}

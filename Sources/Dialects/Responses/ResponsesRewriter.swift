@@ -1,0 +1,77 @@
+import Base
+import CLinux
+import Transport
+
+/// Converts a server's chat completion, streamed or not, into a Responses API response.
+final class ResponsesRewriter: ResponseRewriter {
+    private let frame: ResponseFrame
+    private let tools: [String: ClientTool]
+    private let maxBytes: Int
+    private var streamAssembler: ResponseAssembler
+    /// Whether the stream has ended; further input is ignored.
+    private var hasEnded = false
+
+    /// - Parameters:
+    ///   - tools: The request's tools, by the names that the model sees.
+    ///   - maxBytes: Maximum size of a streamed response, which is buffered because the final event repeats it.
+    init(_ frame: ResponseFrame, tools: [String: ClientTool] = [:], maxBytes: Int = 56 << 20) {
+        self.frame = frame
+        self.tools = tools
+        self.maxBytes = maxBytes
+        streamAssembler = ResponseAssembler(frame, tools: tools, isStream: true)
+    }
+
+    private var now: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
+
+    var heldBytes: Int { frame.bytes + streamAssembler.bytes }
+
+    /// The first two events have the request's settings. The end has the whole output in four events.
+    func repeatedBytes(after events: UnsafeRawBufferPointer) -> Int {
+        (streamAssembler.hasStarted ? 0 : 2 * frame.bytes)
+            + (events.mayEndChat ? frame.bytes + 4 * streamAssembler.bytes : 0)
+    }
+
+    func workingMemory(for input: UnsafeRawBufferPointer) -> Int { WireJSON.workingMemory(for: input) + 2 * frame.bytes }
+
+    func rewrite(events bytes: UnsafeRawBufferPointer, into output: inout [UInt8]) {
+        var events = EventData(bytes)
+        while !hasEnded, let event = events.next() {
+            guard let data = event.data else {
+                if !event.isBlank { output.append(contentsOf: event.bytes) }
+                continue
+            }
+            if data.elementsEqual("[DONE]".utf8) {
+                hasEnded = true
+                // A stream without a finish reason was truncated; omitting the final event signals that to the client.
+                if streamAssembler.isComplete { _ = streamAssembler.finish(now: now) }
+            } else if let chunk = try? WireJSON.parse(data, limits: .response) {
+                if let error = FirstError(event: chunk) {
+                    hasEnded = true
+                    _ = streamAssembler.fail(
+                        Dialect.responses.worded(error.message, code: error.clientCode),
+                        code: BrokenStream.code(error.clientCode), reason: StreamErrorCode.of(status: error.status))
+                } else {
+                    streamAssembler.take(chunk)
+                }
+            }
+            if streamAssembler.bytes > maxBytes, !hasEnded {
+                hasEnded = true
+                _ = streamAssembler.fail("the response is larger than \(maxBytes) bytes")
+            }
+            if output.isEmpty { output = streamAssembler.events.take() } else { output += streamAssembler.events.take() }
+        }
+    }
+
+    func rewrite(body: [UInt8], status: Int) -> [UInt8] {
+        guard let completion = try? WireJSON.parse(body, limits: .response), completion["choices"]?.items?.isEmpty == false
+        else {
+            let error = WireValue.members([
+                "code": .string("server_error"), "message": .string("the server's response is not a chat completion"),
+            ])
+            return frame.object(.failed, model: nil, error: error).json
+        }
+        var assembler = ResponseAssembler(frame, tools: tools, isStream: false)
+        assembler.take(completion)
+        return assembler.finish(now: now).json
+    }
+}

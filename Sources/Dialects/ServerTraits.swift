@@ -1,0 +1,53 @@
+/// What is known about a model's server, for translating requests to it.
+package struct ServerTraits {
+    /// How to make the server continue a final assistant message.
+    package var prefix = PrefixStyle.fields
+    package var contextTokens: Int?
+    /// The fallbacks that the server needs.
+    package var fallbacks: Fallbacks = []
+
+    package init(prefix: PrefixStyle = .fields, contextTokens: Int? = nil, fallbacks: Fallbacks = []) {
+        self.prefix = prefix
+        self.contextTokens = contextTokens
+        self.fallbacks = fallbacks
+    }
+
+    var acceptsImages: Bool { !fallbacks.contains(.images) }
+}
+
+/// Parts of a request that some servers reject, and that can be written in another way.
+package struct Fallbacks: OptionSet, Sendable {
+    package let rawValue: UInt8
+
+    package init(rawValue: UInt8) { self.rawValue = rawValue }
+
+    /// A role, an order of messages, or empty arguments of a tool call.
+    package static let messageOrder = Fallbacks(rawValue: 1)
+    package static let images = Fallbacks(rawValue: 2)
+    /// A `reasoning_effort` other than `low`, `medium` and `high`.
+    package static let efforts = Fallbacks(rawValue: 4)
+    /// `max_tokens` above the remaining context. The server then chooses the limit.
+    package static let tokenLimit = Fallbacks(rawValue: 8)
+    /// `chat_template_kwargs`.
+    package static let templateOptions = Fallbacks(rawValue: 16)
+}
+
+/// How to make a server continue an assistant's text.
+package enum PrefixStyle: String, Sendable, Equatable {
+    /// The server continues a final assistant message by default.
+    case lastMessage
+    /// The server does so if `continue_final_message` is set.
+    case fields
+
+    /// The style for a declared or observed engine; nil if the engine is not known to support continuation.
+    ///
+    /// llama.cpp: `common_chat_params` treats a final assistant message as prefill (verified with the server used in the tests). vLLM and SGLang:
+    /// `continue_final_message` and `add_generation_prompt` in their chat completions.
+    package init?(engine: String?) {
+        switch engine?.lowercased() {
+        case "llama.cpp", "llamacpp": self = .lastMessage
+        case "vllm", "sglang", "simulated": self = .fields
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,228 @@
+import Base
+import Dialects
+import Gossip
+import Transport
+
+/// How a request was changed for its server.
+final class Adaptation {
+    /// The parts that have a fallback translation if the server rejects the request.
+    var alternatives: Fallbacks = []
+    /// The fallbacks already applied.
+    var tried: Fallbacks = []
+    /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
+    var trial: Fallbacks = []
+}
+
+extension InferenceRequest {
+    /// Whether `adapt(to:)` may have something to do.
+    @inline(never)
+    func mayNeedAdapting(to model: LocalModel) -> Bool {
+        route.isTranslated
+            || route == .chat && (model.refused.contains(.messageOrder) || Thought.mayOccur(in: receivedBytes))
+    }
+
+    /// Adapts the request to what the model's server is known to accept.
+    @inline(never)
+    func adapt(to model: LocalModel) async throws(RoutingFailure) {
+        if route.isTranslated { return try await translate(for: model, unlessNative: true) }
+        try await copyThoughts(for: model)
+        if model.refused.contains(.messageOrder) { try await orderMessages() }
+    }
+
+    /// Adapts a request that its server has rejected, so that it can be sent again.
+    ///
+    /// - Returns: false if the error stands.
+    /// - Throws: if the model cannot do what the request needs.
+    func adapt(after error: ServerError, by model: LocalModel) async throws(RoutingFailure) -> Bool {
+        guard [400, 422, 500, 501].contains(error.status), !error.isEndpointFault else { return false }
+        if await translateInstead(for: model) { return true }
+        if attempt.adaptation == nil, route == .chat, error.cause != .promptTooLong, (try? await orderMessages()) == true {
+            attempt.adaptation?.trial = .messageOrder
+            return true
+        }
+        return try await applyFallback(after: error.body, by: model)
+    }
+
+    /// Translates a request that the server's native route has not taken. Servers are stricter there than with chat completions.
+    ///
+    /// - Returns: false if it was not sent to such a route, or cannot be translated.
+    func translateInstead(for model: LocalModel) async -> Bool {
+        // Counting by translation would generate, without a slot.
+        guard attempt.form.route.isTranslated, needsSlot else { return false }
+        return (try? await translate(for: model)) != nil
+    }
+
+    /// Translates the request to chat completions.
+    private func translate(for model: LocalModel, unlessNative: Bool = false) async throws(RoutingFailure) {
+        guard let kind = route.translatable else { return }
+        let adaptation = attempt.adaptation ?? Adaptation()
+        var traits = model.traits
+        traits.fallbacks.formUnion(adaptation.tried)
+        let (route, requestID) = (route, requestID)
+        let translated = try await withParsed(receivedBytes) {
+            (root, memory) throws(RoutingFailure) -> (
+                body: ScannedBody, rewriter: any ResponseRewriter, alternatives: Fallbacks
+            )? in
+            if unlessNative, model.acceptsNatively(root, route) { return nil }
+            let translation: Translation
+            do throws(TranslationError) { translation = try Translation.of(root, kind, requestID: requestID, traits) } catch
+            {
+                throw RoutingFailure(error)
+            }
+            let body = try ScannedBody(WireJSON.buffer(of: translation.chat), memory)
+            return (body, translation.rewriter, translation.alternatives)
+        }
+        guard let translated else { return }
+        adaptation.alternatives = translated.alternatives.subtracting(adaptation.tried)
+        replaceBody(translated.body)
+        attempt.adaptation = adaptation
+        attempt.form.rewriters = [translated.rewriter] + form.rewriters
+        attempt.form.route = .chat
+    }
+
+    /// Normalizes the roles and order of chat messages for strict servers.
+    ///
+    /// - Returns: false if they are already normalized, or the body was already edited to continue a response.
+    @discardableResult
+    private func orderMessages() async throws(RoutingFailure) -> Bool {
+        guard attempt.form.splices.isEmpty else { return false }
+        let body = try await withParsed(bodyBytes) { (root, memory) throws(RoutingFailure) -> ScannedBody? in
+            guard let messages = root["messages"]?.items else { return nil }
+            let ordered = ChatNormalizer.strict(messages)
+            return ordered == messages
+                ? nil : try ScannedBody(WireJSON.buffer(of: root.with("messages", .list(ordered))), memory)
+        }
+        guard let body else { return false }
+        replaceBody(body)
+        attempt.adaptation = Adaptation()
+        attempt.adaptation?.tried = .messageOrder
+        return true
+    }
+
+    /// Gives earlier thoughts in a chat the name that this server reads.
+    private func copyThoughts(for model: LocalModel) async throws(RoutingFailure) {
+        guard attempt.form.splices.isEmpty, let field = Thought.Field(engine: model.variant.engine.value) else { return }
+        let (bytes, memory) = (bodyBytes, inFlight.client.memory)
+        let body = try await offLoop(.parsing(bytes.count)) { () throws(RoutingFailure) -> ScannedBody? in
+            guard Thought.mayOccur(in: bytes) else { return nil }
+            let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in try memory.reserve(4 * bytes.count) }
+            let copies = Thought.copies(in: bytes, to: field)
+            return copies.isEmpty ? nil : try ScannedBody(TextBuffer(bytes, with: copies), reservation)
+        }
+        if let body { replaceBody(body) }
+    }
+
+    /// Parses a body and works with it, away from the loop if it is large.
+    ///
+    /// - Parameter work: also gets the memory that is reserved for it, which it may keep for its result.
+    func withParsed<Value>(
+        _ body: UnsafeRawBufferPointer, _ work: @escaping (WireValue, Reservation) throws(RoutingFailure) -> Value
+    ) async throws(RoutingFailure) -> Value {
+        let memory = inFlight.client.memory
+        return try await offLoop(.parsing(body.count)) { () throws(RoutingFailure) in
+            let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in try memory.reserve(forParsing: body)
+            }
+            let root: WireValue
+            do throws(WireError) { root = try WireJSON.parse(body, limits: ParseLimits(bytes: body.count)) } catch {
+                throw RoutingFailure(.unsupported, status: 400, error.message)
+            }
+            return try work(root, reservation)
+        }
+    }
+
+    private var hasImages: Bool { bodyBytes.contains(text: "\"image_url\"") }
+
+    /// Applies the fallback for what a server rejected.
+    ///
+    /// - Returns: false if no fallback matches the error.
+    /// - Throws: If the request cannot be adapted.
+    func applyFallback(after refusal: [UInt8], by model: LocalModel) async throws(RoutingFailure) -> Bool {
+        guard attempt.form.route == .chat else { return false }
+        let alternatives = attempt.adaptation?.alternatives ?? []
+        let text = String(decoding: refusal.prefix(Self.maxRefusalBytes), as: UTF8.self).lowercased()
+        let kind: Fallbacks
+        if Self.imageRefusals.contains(where: text.contains), hasImages {
+            kind = .images
+        } else if alternatives.contains(.templateOptions), text.contains("chat_template") {
+            kind = .templateOptions
+        } else if alternatives.contains(.efforts), text.contains("effort") {
+            kind = .efforts
+        } else if alternatives.contains(.tokenLimit), Self.limitRefusals.contains(where: text.contains) {
+            kind = .tokenLimit
+        } else {
+            return false
+        }
+        if kind == .images { model.refused.learn(kind) }
+        guard let adaptation = attempt.adaptation, alternatives.contains(kind) else {
+            throw RoutingFailure(
+                .unsupported, status: 400,
+                "the model \(model.id) does not accept images: send text, or choose a model that has the capability images")
+        }
+        adaptation.tried.insert(kind)
+        adaptation.trial.insert(kind)
+        try await translate(for: model)
+        return true
+    }
+
+    /// How much of an error is searched for its cause. The rest quotes the request.
+    private static let maxRefusalBytes = 8192
+
+    /// Error texts with which llama.cpp, vLLM and SGLang report a text-only model.
+    private static let imageRefusals = [
+        "image input is not supported", "not a multimodal model", "at most 0 image", "does not support image",
+        "does not support multimodal", "multimodal inputs are not supported", "images are not supported",
+    ]
+
+    /// Error texts with which vLLM, SGLang and TGI report that prompt and response together are too long.
+    private static let limitRefusals = ["max_tokens", "max_completion_tokens", "max_new_tokens", "maximum context length"]
+
+    private func replaceBody(_ body: ScannedBody) {
+        attempt.form.generatedBody = body.generated
+        attempt.form.modelRange = body.model
+        attempt.form.splices = []
+        if attempt.form.usageSplice != nil { attempt.form.usageSplice = body.usageSplice }
+    }
+}
+
+/// A chat completions body that this node has written, and where it is edited when it is sent.
+private struct ScannedBody {
+    let generated: GeneratedBody
+    let model: Range<Int>
+    let usageSplice: BodySplice?
+
+    init(_ text: consuming TextBuffer, _ reservation: Reservation) throws(RoutingFailure) {
+        do throws(MemoryShortage) { generated = try GeneratedBody(text, reservation) } catch { throw RoutingFailure(error) }
+        guard let scan = try? InferenceBody.scan(generated.bytes), let model = scan.model else {
+            throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
+        }
+        self.model = model
+        usageSplice = InferenceRequest.usageSplice(scan, generated.bytes)
+    }
+}
+
+extension RoutingFailure {
+    init(_ error: TranslationError) {
+        self.init(.unsupported, status: 400, error.message)
+        guard let parameter = error.parameter else { return }
+        let body = openAIError(
+            message: error.message, type: "invalid_request_error", parameter: parameter, code: "unsupported_parameter")
+        self.upstreamResponse = (400, "application/json", Array(body.utf8))
+    }
+}
+
+extension Router {
+    /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
+    /// estimate.
+    @inline(never)
+    func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
+        async -> Attempt
+    {
+        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
+            return await callBackend(model, Slot(of: model.gate), request, fields: fields)
+        }
+        await request.sink.respond(
+            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
+            fields: fields)
+        return request.isAbandoned ? .clientGone : .answered
+    }
+}

@@ -1,0 +1,66 @@
+import Base
+import Dialects
+import Gossip
+import Synchronization
+import Transport
+
+/// What a model's server is known to reject although a fallback exists. Learned once per model, from the server's errors.
+final class LearnedRefusals: Sendable {
+    private let bits = Atomic<UInt8>(0)
+
+    var kinds: Fallbacks { Fallbacks(rawValue: bits.load(ordering: .relaxed)) }
+
+    func contains(_ kind: Fallbacks) -> Bool { kinds.contains(kind) }
+
+    /// The token limit differs for each prompt, so it is never learned.
+    func learn(_ kinds: Fallbacks) {
+        _ = bits.bitwiseOr(kinds.subtracting(.tokenLimit).rawValue, ordering: .relaxed)
+    }
+}
+
+extension LocalModel {
+    var traits: ServerTraits {
+        let variant = variant
+        let isDirect = if case .server(let server) = backend { server.gateway == nil } else { false }
+        let isDeclared = variant.capabilities.provenance == .declared
+        var fallbacks = refused.kinds
+        if variant.lacks.contains("images") || isDeclared && variant.capabilities.value?.contains("images") != true {
+            fallbacks.insert(.images)
+        }
+        // A rejection from behind a gateway or a function may take long, or not name its cause.
+        if !isDirect { fallbacks.insert(.efforts) }
+        return ServerTraits(
+            prefix: variant.prefixStyle ?? .fields, contextTokens: variant.contextTokens.value, fallbacks: fallbacks)
+    }
+
+    /// Whether the model's server takes a request on the route for which it was written.
+    func acceptsNatively(_ root: WireValue, _ route: InferenceRoute) -> Bool {
+        // Servers behind Globus Compute or a FIRST gateway cannot be probed, and all of them support chat completions.
+        guard case .server(let server) = backend, server.gateway == nil, server.nativeRoutes.contains(route) else {
+            return false
+        }
+        // Without a tool parser, vLLM answers a response's tool call as text. With chat completions it says what is missing.
+        if root["tools"]?.items?.isEmpty == false, variant.lacks.contains("tools") { return false }
+        return route.translatable.map { NativeSchema.accepts(root, $0) } ?? true
+    }
+}
+
+/// Which of the translatable routes a server supports natively.
+package final class NativeRoutes: Sendable {
+    /// Bit i is the route with raw value i; the highest bit is set once the routes are known.
+    private let bits = Atomic<UInt32>(0)
+    private static let known: UInt32 = 1 << 31
+
+    package var areKnown: Bool { bits.load(ordering: .relaxed) & Self.known != 0 }
+
+    package func contains(_ route: InferenceRoute) -> Bool {
+        bits.load(ordering: .relaxed) & 1 << UInt32(route.rawValue) != 0
+    }
+
+    package func learn(_ routes: [InferenceRoute]) {
+        bits.store(routes.reduce(Self.known) { $0 | 1 << UInt32($1.rawValue) }, ordering: .relaxed)
+    }
+
+    /// Clears the routes when the server goes down, because a different one may replace it.
+    func forget() { bits.store(0, ordering: .relaxed) }
+}

@@ -1,0 +1,64 @@
+import Transport
+
+/// Sends the head of a stream before its first event if that is late, so that keep-alives can follow. A later failure then becomes an error event.
+///
+/// The time counts only once a site has given the request a slot, so a request in a queue still gets its real status.
+final class EarlyHead {
+    /// Where the current attempt runs.
+    var origin: ResponseOrigin?
+    private let sink: any ResponseSink
+    private let loop: Loop
+    private let interval: UInt64
+    private let fields: (any ResponseSink, ResponseOrigin?) -> Void
+    private var ticker: Ticker?
+    /// When the request first had a slot, in monotonic nanoseconds.
+    private var firstSlotAt: UInt64?
+
+    /// After a failover or a queue, a server gets this long to reject the request with a status, in nanoseconds.
+    private static let graceNanoseconds: UInt64 = 1_000_000_000
+
+    /// - Parameters:
+    ///   - interval: the interval of keep-alives, in nanoseconds.
+    ///   - fields: writes the entry node's headers.
+    init(_ request: InferenceRequest, interval: UInt64, fields: @escaping (any ResponseSink, ResponseOrigin?) -> Void) {
+        sink = request.sink
+        loop = request.loop
+        self.interval = interval
+        self.fields = fields
+    }
+
+    func didGetSlot() {
+        guard ticker == nil, !sink.isHeadCommitted else { return }
+        let since = firstSlotAt ?? loop.now
+        firstSlotAt = since
+        let delay = max(interval - min(loop.now - since, interval), min(Self.graceNanoseconds, interval))
+        ticker = Ticker(loop: loop, every: delay) { [unowned self] in !send() }
+    }
+
+    func attemptEnded() { ticker = nil }
+
+    /// Returns false while a response that is not a stream is being read.
+    private func send() -> Bool {
+        guard !sink.isHeadCommitted else { return true }
+        if sink.status == 0 {
+            sink.beginStreamEarly { fields($0, origin) }
+        } else if sink.respondsWithEvents {
+            sink.endFields(.streamed)
+        } else {
+            return false
+        }
+        sink.startKeepAlives(every: interval)
+        return true
+    }
+}
+
+extension Router {
+    /// Makes sure that a streamed request is not silent before its first event. Call it before `run`.
+    ///
+    /// - Parameter fields: as for `run`, which releases it.
+    public func keepAlive(_ request: InferenceRequest, fields: @escaping (any ResponseSink, ResponseOrigin?) -> Void) {
+        // A stream of speech may be plain audio.
+        guard request.route != .speech else { return }
+        request.earlyHead = EarlyHead(request, interval: timeouts.streamKeepAlive, fields: fields)
+    }
+}
