@@ -68,8 +68,9 @@ let package = Package(
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
+        module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(
-            "Globus", ["Base", "Transport", "Trust", "CLinux", "CGlobusFiles"],
+            "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"]),
         module("Routing", ["Base", "Dialects", "Gossip", "Transport", "Trust", "CLinux"], optimized + unchecked),
@@ -115,7 +116,7 @@ let package = Package(
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
     ]
         + [
-            "Base", "Trust", "Gossip", "Storage", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
+            "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
             "Configuration",
             "NodeCore",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",

@@ -25,9 +25,10 @@ package struct AccessCapability: Capability {
         registerLogin(in: &registry)
         registerDiscovery(in: &registry)
         registerPolicy(in: &registry)
+        registerIssuers(in: &registry)
         registerBlocks(in: &registry)
         registerAudit(in: &registry)
-        registry.personalData.append(access.keys)
+        registry.personalData += [access.keys, access.names]
         registry.databaseWriters.append(audit)
         registry.metrics.append {
             $0.gauge("meshnode_api_keys", "API keys stored at this node.", access.keys.list(of: nil).count)
@@ -49,6 +50,8 @@ package struct NodeAccess: Sendable {
     package let keys: KeyStore
     package let login: LoginInfo?
     package let blocks: BlockStore
+    let names: NameStore
+    private let loginCheck: LoginCheck
     private let globus: GlobusAccess?
     private let providers: IdentityProviders
     /// SHA-256 of each static token, by its name.
@@ -58,7 +61,13 @@ package struct NodeAccess: Sendable {
     package init(_ environment: NodeEnvironment) throws(CommandFailure) {
         let (configuration, thread, log) = (environment.configuration, environment.disk, environment.log)
         let replacedTokens = PolicyDigests.note(configuration, environment.audit, log)
-        blocks = try Self.blockStore(configuration, on: thread, environment.audit, log: log)
+        names = try orFail {
+            try NameStore(
+                path: configuration.stateDirectory + "/names.db", thread: thread, nowSeconds: wallSeconds(), log: log)
+        }
+        let loginCheck = LoginCheck(site: configuration.site, terms: configuration.vouchingTerms, names: names.names)
+        self.loginCheck = loginCheck
+        blocks = try Self.blockStore(configuration, on: thread, names.names, environment.audit, log: log)
         let tokens = Snapshot(Self.digests(of: configuration.tokens))
         self.tokens = tokens
         let roles = RoleRules(configuration.access.roles)
@@ -74,7 +83,8 @@ package struct NodeAccess: Sendable {
         self.providers = providers
         authenticator = AuthenticationChain(
             tokens: StaticTokens(configured: configuration.tokens), keys: keys,
-            users: providers.isEmpty ? nil : LoggedInUsers(roles: roles) { await providers.identify($0, from: $1) })
+            users: providers.isEmpty
+                ? nil : LoggedInUsers(roles: roles) { loginCheck.checked(await providers.identify($0, from: $1)) })
         login = configuration.authentication.globus.map {
             LoginInfo(
                 authorizationServer: $0.services.auth, scope: $0.requiredScope, isShared: $0.isShared,
@@ -98,12 +108,12 @@ package struct NodeAccess: Sendable {
     }
 
     /// The login with Globus at `/login`; nil if it is not offered.
-    var webLogin: (any WebLoginFlow)? { globus?.webLogin }
+    var webLogin: (any WebLoginFlow)? { globus?.webLogin.map(loginCheck.checked) }
 
     package func identification(_ configuration: NodeConfiguration, apiURL: String) -> NodeAPI.Identification {
         let proxies = configuration.trustedProxies
         return NodeAPI.Identification(
-            authenticator: authenticator, keys: keys, login: login, issuers: providers.offered(apiURL: apiURL),
+            authenticator: authenticator, keys: keys, login: login, issuers: providers.offered(apiURL: apiURL, loginCheck),
             isProxy: { address in proxies.contains { $0.contains(address.host) } })
     }
 
@@ -111,11 +121,11 @@ package struct NodeAccess: Sendable {
     ///
     /// - Throws: a failure with exit code 1 that names the unusable file.
     private static func blockStore(
-        _ configuration: NodeConfiguration, on thread: StorageThread, _ audit: AuditLog, log: Logger
+        _ configuration: NodeConfiguration, on thread: StorageThread, _ names: UserNames, _ audit: AuditLog, log: Logger
     ) throws(CommandFailure) -> BlockStore {
         try orFail {
             try BlockStore(
-                path: configuration.stateDirectory + "/blocks.db", thread: thread, nowSeconds: wallSeconds()
+                path: configuration.stateDirectory + "/blocks.db", thread: thread, names: names, nowSeconds: wallSeconds()
             ) { level, message in
                 log.log(level, message)
                 if level == .error { audit.record(.block, actor: "this node", subject: "blocks.db", detail: message) }

@@ -131,7 +131,7 @@ extension NodeConfiguration {
         }
     }
 
-    package var warnings: [String] { capabilities.all.flatMap(\.warnings) }
+    package var warnings: [String] { accessWarnings + capabilities.all.flatMap(\.warnings) }
 
     /// Renders the configuration as a commented file that decodes to an equal value. It contains no secrets, only references to them.
     package func render() -> String {

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Globus
+import Logins
 import Trust
 
 /// A secret in a file or an environment variable. It is read again on each use.
@@ -14,22 +15,22 @@ package struct SecretSource: Sendable {
     }
 
     /// - Throws: `.configuration`, naming the secret's location but never its content.
-    @Sendable package func read() throws(GlobusError) -> String {
+    @Sendable package func read() throws(ServiceError) -> String {
         let secret: String
         if let file {
             do {
                 secret = SecretText.token(in: try SecretFile.read(file))
-            } catch { throw GlobusError(.configuration, "\(error)") }
+            } catch { throw ServiceError(.configuration, "\(error)") }
         } else if let environment {
             guard let value = getenv(environment) else {
-                throw GlobusError(.configuration, "the variable \(environment), which should hold a secret, is not set")
+                throw ServiceError(.configuration, "the variable \(environment), which should hold a secret, is not set")
             }
             secret = SecretText.token(in: Array(String(cString: value).utf8))
         } else {
             secret = ""
         }
         guard !secret.isEmpty else {
-            throw GlobusError(.configuration, "the secret in \(file ?? environment ?? "") is empty")
+            throw ServiceError(.configuration, "the secret in \(file ?? environment ?? "") is empty")
         }
         return secret
     }

@@ -73,6 +73,7 @@ struct Program {
             case .undrain: try DrainCommand.undrain(invocation)
             case .block: try BlockCommands.block(invocation)
             case .unblock: try BlockCommands.unblock(invocation)
+            case .issuers: try IssuersCommand.run(invocation)
             case .blocks: try BlockCommands.list(invocation)
             case .isolate: try BlockCommands.isolate(invocation)
             case .pin: try PinCommand.run(invocation)

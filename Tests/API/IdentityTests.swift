@@ -48,7 +48,7 @@ struct TestFederation: Sendable {
     ) -> IdentityVerifier {
         let known = [entry.id: entry.certificate, other.id: other.certificate]
         return IdentityVerifier(
-            site: site, federation: "tests", vouches: vouches, narrowing: narrowing, counters: counters
+            site: site, federation: "tests", vouches: vouches, terms: VouchingTerms(sites: narrowing), counters: counters
         ) { node, _ in known[node] }
     }
 

@@ -1,4 +1,5 @@
 import Globus
+import Logins
 import Testing
 
 @testable import Client
@@ -47,9 +48,9 @@ import Testing
         arguments: [
             (.badRequest, true), (.unauthorized, true), (.forbidden, true), (.notFound, true), (.rateLimited, false),
             (.unavailable, false), (.unreachable, false), (.protocolViolation, false),
-        ] as [(GlobusError.Code, Bool)])
-    func failures(code: GlobusError.Code, isRefusal: Bool) {
-        let failure = AuthorizationServer.Failure(GlobusError(code, "why"))
+        ] as [(ServiceError.Code, Bool)])
+    func failures(code: ServiceError.Code, isRefusal: Bool) {
+        let failure = AuthorizationServer.Failure(ServiceError(code, "why"))
         #expect(failure == (isRefusal ? .refused("why") : .unavailable("why")))
     }
 }

@@ -7,7 +7,7 @@ import pytest
 from federations import federation, know_each_other
 from harness import PROGRAM
 from issuer_stub import IssuerStub
-from releases import RELEASES
+from releases import RELEASES, program
 from stub import CHAT_MODEL, Stub
 
 
@@ -48,3 +48,45 @@ def test_a_later_release_accepts_such_users_and_follows_a_successor(released: pa
                 headers = {"Authorization": f"Bearer {issuer.token(sub=subject)}"}
                 answer = old.client.post("/v1/chat/completions", json=body, headers=headers)
                 assert answer.status_code == status, answer.text
+
+
+def test_the_release_admits_no_more_than_before(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(Stub()) as stub, IssuerStub("anl.example") as issuer:
+        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
+        sites = {
+            "old": {"access": {"vouching": {"new": ["anl.example"]}},
+                    "models": [{"id": "open", "backend": backend},
+                               {"id": "anl", "backend": backend, "access": {"domains": ["anl.example"]}}]},
+            "new": {"authentication": {"issuers": [issuer.configuration("social", domains=["*"])]},
+                    "access": {"vouching": {"old": ["*", issuer.url]}, "providers": {"*": []}},
+                    "models": [{"id": "new", "backend": backend}]}}
+        with federation(tmp_path, sites) as (old, new):
+            old.start(released)
+            new.start(PROGRAM)
+            know_each_other([old, new], {"old": "open", "new": "new"})
+
+            def ask(model: str, address: str) -> int:
+                body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
+                headers = {"Authorization": f"Bearer {issuer.token(sub=address, email=address)}"}
+                return new.client.post("/v1/chat/completions", json=body, headers=headers).status_code
+
+            assert [ask("open", "bob@anl.example"), ask("anl", "bob@anl.example")] == [200, 403]
+            assert ask("open", "bob@elsewhere.example") == 403 and old.chat("new").is_success
+            block = {"kind": "user", "subject": "bob@anl.example", "reason": "a test"}
+            old.post("/mesh/blocks", "operator", json=block).raise_for_status()
+            assert ask("open", "bob@anl.example") == 403
+
+
+def test_the_release_cannot_give_two_accounts_one_name_here(tmp_path: pathlib.Path):
+    with contextlib.closing(Stub()) as stub, IssuerStub("lab.example") as issuer:
+        backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
+        sites = {"old": {"authentication": {"issuers": [issuer.configuration("own", usernameClaim="login")]}},
+                 "new": {"models": [{"id": "m", "backend": backend, "access": {"users": ["alice@lab.example"]}}]}}
+        with federation(tmp_path, sites) as (old, new):
+            old.start(program("7408211"))
+            new.start(PROGRAM)
+            know_each_other([old, new], {"new": "m"})
+            body = {"model": "m", "messages": [{"role": "user", "content": "Hello."}]}
+            for name, status in [("alice", 200), ("alice@lab.example", 403)]:
+                headers = {"Authorization": f"Bearer {issuer.token(sub=name, login=name)}"}
+                assert old.client.post("/v1/chat/completions", json=body, headers=headers).status_code == status

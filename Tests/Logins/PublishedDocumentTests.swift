@@ -1,7 +1,7 @@
 import Base
 import Testing
 
-@testable import Globus
+@testable import Logins
 
 struct PublishedDocumentTests {
     /// Publishes the number of the fetch. Sleeping moves its clock.
@@ -9,13 +9,13 @@ struct PublishedDocumentTests {
         let state = Locked((seconds: 0.0, fetches: 0, isDown: false))
 
         var document: PublishedDocument<Int> {
-            let clock = GlobusClock(
+            let clock = ServiceClock(
                 monotonic: { self.state.withLock { UInt64($0.seconds * 1e9) } }, wallSeconds: { 0 },
                 sleep: { seconds in self.state.withLock { $0.seconds += seconds } })
-            return PublishedDocument(freshSeconds: 300, staleSeconds: 3600, clock: clock) { () throws(GlobusError) in
+            return PublishedDocument(freshSeconds: 300, staleSeconds: 3600, clock: clock) { () throws(ServiceError) in
                 self.state.withLock { $0.fetches += 1 }
                 let state = self.state.withLock { $0 }
-                if state.isDown { throw GlobusError(.unreachable, "down") }
+                if state.isDown { throw ServiceError(.unreachable, "down") }
                 return state.fetches
             }
         }
@@ -29,7 +29,7 @@ struct PublishedDocumentTests {
             #expect(try await document.current() == expected)
         }
         provider.state.withLock { $0.seconds = 3900 }
-        await #expect(throws: GlobusError.self) { try await document.current() }
+        await #expect(throws: ServiceError.self) { try await document.current() }
     }
 
     @Test func isFetchedOnceASecondAtMost() async throws {

@@ -22,7 +22,8 @@ class IssuerStub(ThreadingHTTPServer):
         self.documents: dict[str, object] = {
             "/.well-known/openid-configuration": {
                 "issuer": self.url, "jwks_uri": f"{self.url}/keys", "userinfo_endpoint": f"{self.url}/userinfo",
-                "introspection_endpoint": f"{self.url}/introspect",
+                "introspection_endpoint": f"{self.url}/introspect", "authorization_endpoint": f"{self.url}/authorize",
+                "token_endpoint": f"{self.url}/token",
                 "id_token_signing_alg_values_supported": ["RS256", "HS256", "none"]},
             "/keys": {"keys": [{**jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key(), as_dict=True), "kid": name}
                                for name, key in self.keys.items()]},
@@ -59,9 +60,14 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(body).encode())
 
     def do_GET(self) -> None:
+        # As Unity.
+        if self.path == "/keys" and "application/jwk-set+json" not in self.headers["Accept"]:
+            return self.send_error(406)
         token = self.headers.get("Authorization", "").removeprefix("Bearer ")
         self.answer(self.server.opaque[token][1] if token else self.server.documents[self.path])
 
     def do_POST(self) -> None:
         form = urllib.parse.parse_qs(self.rfile.read(int(self.headers["Content-Length"])).decode())
+        if self.path == "/token":
+            return self.answer({"access_token": self.server.token(), "expires_in": 3600})
         self.answer(self.server.opaque.get(form["token"][0], [{"active": False}])[0])

@@ -31,6 +31,8 @@ class LoginStub:
         self.log: list[tuple[str, dict]] = []
         self.codes: dict[str, dict] = {}
         self.refresh: dict[str, str] = {}  # refresh token: resource server
+        #: Whether another authorization server has issued a token for a site.
+        self.introspect = lambda site, token: False
         self.access: dict[str, str] = {}  # access token: resource server
         self.revoked: set[str] = set()
         self.keys: list[dict] = []
@@ -102,7 +104,8 @@ class Handler(JSONHandler):
 
     def is_known(self) -> bool:
         token = self.headers.get("Authorization", "").removeprefix("Bearer ")
-        if self.stub.access.get(token) == SITES[self.site] and token not in self.stub.revoked:
+        is_issued = self.stub.access.get(token) == SITES[self.site] or self.stub.introspect(self.site, token)
+        if is_issued and token not in self.stub.revoked:
             return True
         self.refuse(401, f"this node takes tokens with the scope {scope_of(SITES[self.site])}")
         return False

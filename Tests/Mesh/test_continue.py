@@ -264,6 +264,7 @@ def test_all_else_of_the_request_stays(lasting: Mesh, script: Script):
     assert second.pop("continue_final_message") is True and second.pop("add_generation_prompt") is False
     assert second["messages"].pop() == {"role": "assistant", "content": "".join(TOKENS[:5]).rstrip()}
     assert (first.pop("max_tokens"), second.pop("max_tokens")) == (35, 30)
+    assert first.pop("cache_salt") != second.pop("cache_salt"), "each site has its own secret"
     assert first == second
 
 

@@ -62,7 +62,9 @@ def test_every_byte_of_a_body_reaches_the_server(globus_mesh: Mesh, entry, stub:
             '"messages":[{"role":"user","content":"\u202e x"}], "top_k": 1.0e0 }').encode()
     answer = globus_mesh.post(entry, "/v1/chat/completions", content=body)
     assert answer.status_code == 200, answer.text
-    assert stub.request_with("globus-bytes")["body"] == body.replace(b"globus-stub", b"stub-chat")
+    received = stub.request_with("globus-bytes")["body"]
+    salt = json.loads(received)["cache_salt"].encode()
+    assert received == body.replace(b"globus-stub", b'stub-chat","cache_salt":"' + salt)
 
 
 def test_the_server_is_told_of_the_trace(globus_mesh: Mesh, entry, stub: Stub):

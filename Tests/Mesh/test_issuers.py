@@ -173,11 +173,11 @@ def test_mistakes_in_the_configuration(tmp_path: pathlib.Path, stub: Stub, chang
 
 
 def test_the_manuals_configurations(tmp_path: pathlib.Path, stub: Stub):
-    examples = re.findall(r"```json5\n(\{ name: .*?)```", (ROOT / "docs/access.md").read_text(), re.DOTALL)
-    assert len(examples) == 4
+    examples = re.findall(r"```json5\n(\{ name: .*?)```", (ROOT / "docs/openid.md").read_text(), re.DOTALL)
+    assert len(examples) == 7
     for name in re.findall(r'secretFile: "(.*?)"', "".join(examples)):
         write_secret(tmp_path / name)
     path = Place(tmp_path, stub, authentication={"issuers": ["EXAMPLES"]}).configuration
     path.write_text(path.read_text().replace('"EXAMPLES"', ",".join(examples)))
     result = run("check", path)
-    assert result.returncode == 0, result
+    assert result.returncode == 0 and "warning" not in result.stderr, result

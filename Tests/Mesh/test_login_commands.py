@@ -136,6 +136,7 @@ def test_login_at_the_emulation_of_globus(user: User, stub: LoginStub, tmp_path:
     person = {"username": "ada@alpha.example", "sub": "44444444-4444-4444-8444-444444444444"}
     with emulation(tmp_path, clients=[{"id": CLIENT, "kind": "native"}, *servers], users=[person]) as globus:
         stub.auth = globus.url
+        stub.introspect = lambda site, token: introspect(globus.url, site, token)["active"]
         process = user.start("login", "--node", stub.urls["alpha"])
         code = httpx.get(page_of(process), headers={"Accept": "application/json"}).json()["code"]
         out, err = process.communicate(f"{code}\n", timeout=RUN_SECONDS)

@@ -22,7 +22,6 @@ NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemc
 FOREIGN = {
     "Benchmarks/README.md": ["pwrite", "vllm_register_function…py"],
     "CONTRIBUTING.md": ["COMMIT/meshnode-x86_64", "Type+Aspect.swift", "actionlint", "fatalError"],
-    "docs/access.md": ["requestedAccessTokenVersion: 2", "upn"],
     "docs/clients.md": ["--model_args", "--tokenizer", "local-completions"],
     "docs/compatibility.md": ["adaptive", "budget_tokens", "code_execution_…", "file_id", "file_search", "mcp",
                               "redacted_thinking", "web_search", "web_search_…"],
@@ -33,6 +32,7 @@ FOREIGN = {
     "docs/fips.md": ["fips.so"],
     "docs/first.md": ["--base-url https://NODE/resource_server/", "GET /v1/batches/{id}/result", "alcf-ai",
                       "alcf-proxy", "inference_base_url"],
+    "docs/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
     "docs/globus.md": ["URL KEY_VARIABLE, URL"],
     "docs/internals/trust.md": ["certificate_revoked"],
     "docs/models.md": ["--enable-metrics", "HF_TOKEN", "OLLAMA_CONTEXT_LENGTH", "SLURM_JWT"],

@@ -1,14 +1,19 @@
 """`meshnode setup`: the key, the clients' files as people have them, and the proof. Tests/Clients runs the clients."""
 
+import contextlib
 import json
 import pathlib
+import sqlite3
+import ssl
 import subprocess
 from collections.abc import Callable, Iterator
 
+import httpx
 import pytest
 import tomllib
 import yaml
 from harness import Mesh, run, write_topology
+from laptop import Remote
 from strict_server import StrictServer
 
 MODEL = "lab/coder"
@@ -140,3 +145,54 @@ def test_a_model_that_does_not_answer_is_not_set_up(setup: Setup, tmp_path: path
     done = setup("claude-code", model=model)
     assert done.returncode == 1 and words in done.stderr
     assert not (tmp_path / CLAUDE).exists()
+
+
+@pytest.mark.parametrize(("client", "name", "text", "gone"), [
+    ("claude-code", CLAUDE, '{"env": {"ANTHROPIC_AUTH_TOKEN": "other", "CLAUDE_CODE_USE_VERTEX": "other"}}', "other"),
+    ("crush", ".local/share/crush/crush.json", '{"models": {"large": {"provider": "other", "model": "x"}}}', "other"),
+    ("aider", AIDER, "weak-model: gpt-4o-mini\n", "gpt-4o")])
+def test_an_earlier_choice_is_replaced(setup: Setup, tmp_path: pathlib.Path, client: str, name: str, text: str,
+                                       gone: str):
+    path = put(tmp_path / name, text)
+    done = setup(client)
+    assert done.returncode == 0 and str(path) in done.stdout and gone not in path.read_text(), done
+
+
+def test_claude_codes_variables_in_the_shell_are_turned_off(setup: Setup, tmp_path: pathlib.Path, monkeypatch):
+    monkeypatch.setenv("CLAUDE_CODE_USE_BEDROCK", "1")
+    assert "CLAUDE_CODE_USE_BEDROCK" in setup("claude-code").stderr
+    assert json.loads((tmp_path / CLAUDE).read_text())["env"]["CLAUDE_CODE_USE_BEDROCK"] == ""
+
+
+@pytest.mark.parametrize(("client", "name", "text"), [
+    ("claude-code", "work/.claude/settings.local.json", '{"env": {"ANTHROPIC_BASE_URL": "https://other.example"}}'),
+    ("codex", CODEX, 'profile = "p"\n[profiles.p]\nmodel_provider = "openai"\n'),
+    ("crush", "work/.crush.json", '{"models": {"small": {"provider": "other"}}}'),
+    ("opencode", ".config/opencode/opencode.json", '{"agent": {"plan": {"model": "other/x"}}}'),
+    ("aider", "work/.aider.conf.yml", "model: gpt-4o\n")])
+def test_what_would_still_win_is_a_failure(setup: Setup, tmp_path: pathlib.Path, monkeypatch, client: str, name: str,
+                                           text: str):
+    path = put(tmp_path / name, text)
+    monkeypatch.chdir(put(tmp_path / "work/src/a.py", "").parent)
+    done = setup(client)
+    assert done.returncode == 1 and f"from {path}" in done.stderr and "start it" not in done.stdout, done
+    path.unlink()
+    assert setup(client).returncode == 0
+
+
+def test_open_webuis_database_is_noticed(setup: Setup, tmp_path: pathlib.Path):
+    with contextlib.closing(sqlite3.connect(put(tmp_path / ".open-webui/webui.db", ""))) as database, database:
+        database.execute("CREATE TABLE config(id, data)")
+        database.execute("INSERT INTO config VALUES(1, ?)", ['{"openai": {"api_base_urls": ["https://other.example"]}}'])
+    done = setup("open-webui")
+    assert done.returncode == 1 and "Admin Panel" in done.stderr, done
+
+
+def test_a_private_authority_is_passed_on(tmp_path: pathlib.Path):
+    with Remote(tmp_path) as remote:
+        url = remote.start("alpha")
+        shown = remote.laptop.succeed("setup", "claude-code", "--model", "twin", "--node", url, "--print").stdout
+        roots = json.loads(shown)["env"]["NODE_EXTRA_CA_CERTS"]
+        assert f"SSL_CERT_FILE={roots} python" in remote.laptop.succeed(
+            "setup", "openai", "--model", "twin", "--node", url).stdout.replace("'", "")
+        assert httpx.get(f"{url}/healthz", verify=ssl.create_default_context(cafile=roots)).is_success

@@ -19,7 +19,7 @@ SECONDS = 180
 UPSTREAM_MODEL = "smol"
 CONTEXT_TOKENS = 2048
 SEQUENCES = 32
-CHAT_OPTIONS = ["--max-model-len", CONTEXT_TOKENS, "--max-num-seqs", SEQUENCES]
+CHAT_OPTIONS = ["--max-model-len", CONTEXT_TOKENS, "--max-num-seqs", SEQUENCES, "--enable-prompt-tokens-details"]
 OFFLINE = {"HF_HUB_OFFLINE": "1", "HF_DATASETS_OFFLINE": "1", "DO_NOT_TRACK": "1"}
 VLLM_ENVIRONMENT = {
     "VLLM_NO_USAGE_STATS": "1", "VLLM_HOST_IP": "127.0.0.1", "GLOO_SOCKET_IFNAME": "lo",

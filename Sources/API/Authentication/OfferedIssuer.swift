@@ -13,6 +13,7 @@ package struct OfferedIssuer: Sendable {
     /// The public client of `meshnode login`, and the port of its redirect URI if that is fixed.
     package var nativeClientID: String?
     package var nativePort: Int?
+    package var nativeRedirect = NativeRedirect.address
     /// Other sites that accept the same tokens. The operator lists them, because trusting a site's own claim would send it our users' tokens.
     package var sharedWith: [String] = []
     /// The browser login flow; nil if the provider is not offered at `/login`.
@@ -21,6 +22,14 @@ package struct OfferedIssuer: Sendable {
     package init(name: String, title: String, url: String) {
         (self.name, self.title, self.url) = (name, title, url)
     }
+}
+
+/// The host of the redirect URI that a provider allows `meshnode login`.
+package enum NativeRedirect: String, CaseIterable, Sendable {
+    case address = "127.0.0.1"
+    case localhost
+    /// It allows none, so users log in with a device code.
+    case unavailable = "none"
 }
 
 /// The authorization code flow as the `/login` page needs it (RFC 6749 §4.1, PKCE of RFC 7636).

@@ -203,7 +203,8 @@ extension NodeAPI {
         if route == .embeddings, !needs.mayChangeVariant, needs.revision == nil, needs.dtype == nil {
             needs.variant = routes.embeddingVariant
         }
-        needs.affinity = AffinityKey.of(scan, bytes, model: routes.id)
+        needs.affinity = AffinityKey.of(
+            scan, bytes, model: routes.id, sharedBy: routes.cacheSharers(user: call.caller?.name, project: draft.project))
         needs.servedBy = router.affinities.place(of: needs.affinity)
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
@@ -214,8 +215,7 @@ extension NodeAPI {
         request.outputLimit = scan.outputLimit
         if router.isTracing { request.trace = call.trace }
         if draft.body != nil || !draft.rewriters.isEmpty { request.replace(body: draft.body, rewriters: draft.rewriters) }
-        request.promptRange = scan.prompt
-        request.parameterRanges = scan.parameters
+        request.locate(scan)
         request.dialect = call.dialect
         if let dialect = draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id

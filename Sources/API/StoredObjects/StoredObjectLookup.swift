@@ -161,6 +161,8 @@ package struct StoredObjectRequester: Sendable {
         if user.provesSubject { return user.subject == owner.subject }
         // Two issuers, or two users of one issuer in turn, may have the same name.
         if user.isOpenID || UserIdentity.isOpenID(owner.subject), user.subject != owner.subject { return false }
+        // The object may be from when the name still counted.
+        if !user.provesName { return owner.proof == nil && [user.username, user.claimedName].contains(owner.username) }
         // A static token can have any name, so a username match does not apply to its objects.
         return owner.proof == nil && user.username == owner.username
     }

@@ -144,9 +144,10 @@ extension AccessCapability {
         switch request.kind {
         case .peer: try validatePeer(request.subject)
         case .user:
-            let identity = caller?.user.identity
-            let names = [identity?.subject, identity?.username].compactMap { $0?.lowercased() }
-            guard !names.contains(request.subject.lowercased()) else { throw lockedOut("that is you") }
+            let block = Block(id: "", kind: .user, subject: request.subject, reason: "", by: "", at: 0)
+            if BlockSet([block], names: access.names.names).user(caller?.user.identity, nowSeconds: 0) != nil {
+                throw lockedOut("that is you")
+            }
         case .key:
             let block = Block(id: "", kind: .key, subject: request.subject, reason: "", by: "", at: 0)
             if BlockSet([block]).key(caller?.key?.id, of: caller?.user.identity, nowSeconds: 0) != nil {

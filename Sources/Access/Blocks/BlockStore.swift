@@ -17,7 +17,8 @@ package final class BlockStore: Sendable {
     ///
     /// - Throws: if the file is unusable; the error says what to do.
     init(
-        path: String, thread: StorageThread, nowSeconds: UInt64, log: @escaping @Sendable (LogLevel, String) -> Void
+        path: String, thread: StorageThread, names: UserNames = UserNames(), nowSeconds: UInt64,
+        log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: BlockDatabase.migrations, nowSeconds: nowSeconds)
         var found = try BlockDatabase.load(database).filter { $0.isActive(nowSeconds: nowSeconds) }
@@ -31,7 +32,7 @@ package final class BlockStore: Sendable {
             found.append(isolation)
         }
         state = Locked(found)
-        blocks = Blocks()
+        blocks = Blocks(names: names)
         blocks.set(found)
         self.log = log
         storage = BlockDatabase(database: database, thread: thread)

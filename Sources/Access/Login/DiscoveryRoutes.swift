@@ -78,6 +78,7 @@ extension AccessCapability {
             $0.field("scopes", issuer.scopes)
             $0.field("nativeClientId", issuer.nativeClientID)
             $0.field("nativePort", issuer.nativePort)
+            $0.field("nativeRedirect", issuer.nativeRedirect.rawValue)
             $0.array("sites") { list in
                 for site in Set([router.me.site] + issuer.sharedWith).sorted() {
                     let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }

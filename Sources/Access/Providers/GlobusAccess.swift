@@ -1,9 +1,10 @@
-import Base
 import API
+import Base
 import Configuration
 import Globus
 import Gossip
 import Host
+import Logins
 import Transport
 
 /// A node's use of Globus Auth: token introspection, and logins through its own page.
@@ -20,10 +21,10 @@ struct GlobusAccess: Sendable {
         let web = WebClient(globus.reach.webSettings(proxy))
         let services = globus.reach.services
         let secret = SecretSource(file: globus.secretFile, environment: globus.secretEnvironment)
-        do throws(GlobusError) { _ = try secret.read() } catch {
+        do throws(ServiceError) { _ = try secret.read() } catch {
             throw CommandFailure(exitCode: 1, message: "the secret of the Globus client cannot be read: \(error.message)")
         }
-        let client = GlobusClient(clientID: globus.clientID, secret: secret.read)
+        let client = ConfidentialClient(clientID: globus.clientID, secret: secret.read)
         var introspection = IntrospectionSettings(client: client, scope: globus.scope)
         introspection.policies = globus.policies
         introspection.policiesForServiceAccounts = false
@@ -82,7 +83,7 @@ private struct GlobusWebLogin: WebLoginFlow {
 
     /// Uses the token once, to identify the user, and then revokes it.
     func identify(code: String, verifier: String) async -> UserIntrospection {
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             let tokens = try await login.exchange(code: code, verifier: verifier)
             guard let token = tokens.first?.accessToken else {
                 return .unavailable(retryAfterSeconds: 10, "Globus Auth returned no token")
@@ -102,16 +103,17 @@ private struct GlobusWebLogin: WebLoginFlow {
 }
 
 extension UserIdentity {
-    init(_ identity: GlobusIdentity) {
+    init(_ identity: LoginIdentity) {
         self.init(
             subject: identity.subject, username: identity.username, identityProvider: identity.identityProvider,
             domain: identity.domain, groups: identity.groups, policies: identity.policies,
             authenticatedAt: identity.authenticatedAt, isServiceAccount: identity.isServiceAccount)
+        if !identity.provesName { discountName() }
     }
 }
 
 extension AuthenticationRefusal {
-    init(_ refusal: GlobusRefusal, scope: String?) {
+    init(_ refusal: TokenRefusal, scope: String?) {
         let code: String
         switch refusal.reason {
         case .malformed, .inactive: code = "invalid_token"

@@ -3,6 +3,7 @@ import Configuration
 import Globus
 import Gossip
 import Host
+import Logins
 import Transport
 
 /// Dispatches each token to the one provider that it belongs to. No provider sees another's token, with which it could impersonate the user.
@@ -72,18 +73,20 @@ struct IdentityProviders: Sendable {
             AuthenticationRefusal(code: "invalid_token", "\(message); issuers here: \(names.joined(separator: ", "))"))
     }
 
-    func offered(apiURL: String) -> [OfferedIssuer] {
+    func offered(apiURL: String, _ check: LoginCheck) -> [OfferedIssuer] {
         issuers.map { configured, _, issuer in
             var offered = OfferedIssuer(name: configured.name, title: configured.title ?? configured.name, url: issuer.url)
             offered.scopes = configured.scopes
             offered.nativeClientID = configured.nativeClientID
             offered.nativePort = configured.nativePort
+            offered.nativeRedirect = configured.nativeRedirect
             offered.sharedWith = configured.sharedWith
             if configured.hasLoginPage {
                 // A redirect URI for each issuer, against mix-up attacks (RFC 9700 §4.4.2.2).
-                offered.webLogin = IssuerWebLogin(
+                let flow = IssuerWebLogin(
                     issuer: issuer, scopes: configured.scopes.filter { $0 != "offline_access" },
                     redirect: "\(apiURL)/login/callback?issuer=\(configured.name)")
+                offered.webLogin = check.checked(flow)
             }
             return offered
         }
@@ -91,13 +94,13 @@ struct IdentityProviders: Sendable {
 }
 
 extension IssuerConfiguration {
-    fileprivate func client() throws(CommandFailure) -> GlobusClient? {
+    fileprivate func client() throws(CommandFailure) -> ConfidentialClient? {
         guard let clientID, hasSecret else { return nil }
         let secret = SecretSource(file: secretFile, environment: secretEnvironment)
-        do throws(GlobusError) { _ = try secret.read() } catch {
+        do throws(ServiceError) { _ = try secret.read() } catch {
             throw CommandFailure(exitCode: 1, message: "the secret for issuer \(name) cannot be read: \(error.message)")
         }
-        return GlobusClient(clientID: clientID, secret: secret.read)
+        return ConfidentialClient(clientID: clientID, secret: secret.read)
     }
 }
 
@@ -114,14 +117,14 @@ private struct IssuerWebLogin: WebLoginFlow {
     let redirect: String
 
     func authorizationURL(state: String, challenge: String) async throws(AuthenticationRefusal) -> String {
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             return try await issuer.login().authorizationURL(
                 scopes: scopes, redirect: redirect, state: state, challenge: challenge)
         } catch { throw AuthenticationRefusal(status: 503, code: "authentication_unavailable", error.message) }
     }
 
     func identify(code: String, verifier: String) async -> UserIntrospection {
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             let login = try await issuer.login()
             let token = try await login.exchange(code: code, redirect: redirect, verifier: verifier)
             let bytes = Array(token.accessToken.utf8)

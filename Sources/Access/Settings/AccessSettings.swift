@@ -1,5 +1,7 @@
 import Configuration
 import Globus
+import Gossip
+import Logins
 
 /// The settings of the `Access` capability: how callers prove who they are. The rules on what they may use belong to the node's core.
 package struct AccessSettings: CapabilitySettings {
@@ -17,6 +19,8 @@ package struct AccessSettings: CapabilitySettings {
 
     package mutating func reload(from next: Self) { tokens = next.tokens }
 
+    package var warnings: [String] { authentication.issuers.flatMap(\.warnings) }
+
     package var policies: [PolicyText] { tokens.map { $0.policy(as: $0.role) } }
 }
 
@@ -29,6 +33,20 @@ extension NodeConfiguration {
     package var authentication: AuthenticationConfiguration {
         get { capabilities[AccessSettings.self].authentication }
         set { capabilities[AccessSettings.self].authentication = newValue }
+    }
+
+    /// The domains of each OpenID issuer whose users log in here.
+    package var issuerDomains: [String: [String]] {
+        Dictionary(authentication.issuers.map { ($0.rules.issuer, $0.rules.domains) }) { first, _ in first }
+    }
+
+    /// Unless `access.providers` lists a domain, the issuer that this node has for it is the one that speaks for it.
+    package var vouchingTerms: VouchingTerms {
+        var providers = access.providers
+        for (issuer, domains) in issuerDomains {
+            for domain in domains where domain != Vouching.any && providers[domain] == nil { providers[domain] = [issuer] }
+        }
+        return VouchingTerms(sites: access.vouching, providers: providers)
     }
 
     package var keys: KeyConfiguration {

@@ -1,7 +1,7 @@
 import API
 import Configuration
-import Globus
 import Gossip
+import Logins
 
 /// An OpenID provider whose users this node accepts.
 package struct IssuerConfiguration: Equatable, Sendable {
@@ -16,6 +16,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
     package var secretEnvironment: String?
     var nativeClientID: String?
     var nativePort: Int?
+    var nativeRedirect = NativeRedirect.address
     var scopes = defaultScopes
     var queriesUserinfo = false
     var hasLoginPage = false
@@ -47,6 +48,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
         table.text("secretEnvironment", &secretEnvironment) { $0.environmentVariable() }
         table.text("nativeClientId", &nativeClientID) { $0.word("a client id") }
         table.integer("nativePort", &nativePort, in: 1024...65_535)
+        table.written(if: nativeRedirect != .address).choice("nativeRedirect", &nativeRedirect)
         table.list("scopes", &scopes, atMost: 32) { $0.word("a scope") }
         if scopes.isEmpty { scopes = Self.defaultScopes }
         table.flag("userinfo", &queriesUserinfo)
@@ -66,11 +68,34 @@ package struct IssuerConfiguration: Equatable, Sendable {
         }
         if clientID == nil, hasSecret {
             fields["clientId"].fail("is missing; allowed: the id of the client whose secret is given")
-        } else if clientID == nil, nativeClientID == nil, rules.audience == nil {
+        } else if clientID == nil, nativeClientID == nil, rules.audience == nil, rules.allowedClients.isEmpty {
             fields["audience"].fail(
                 "is missing; allowed: audience, clientId or nativeClientId, to recognise this node's tokens")
         }
         if hasLoginPage, !hasSecret { fields["loginPage"].fail("needs clientId, and secretFile or secretEnvironment") }
+        if rules.appendsDomain == true, !rules.mayAppendDomain {
+            fields["appendsDomain"].fail("needs usernameClaim, and exactly one domain in domains")
+        }
+    }
+
+    var warnings: [String] {
+        var warnings: [String] = []
+        if rules.audience != nil, rules.allowedClients.isEmpty, rules.requiredScope == nil {
+            warnings.append(
+                "audience alone admits the tokens of any client that can ask for it. Add allowedClients or requiredScope")
+        }
+        if rules.mayAppendDomain, rules.appendsDomain == nil, !ClaimRules.principalClaims.contains(rules.usernameClaim ?? "")
+        {
+            warnings.append(
+                "the accounts NAME and NAME@\(rules.domains[0]) get one name, which goes to the first that logs in. Set appendsDomain to "
+                    + "true if \(rules.usernameClaim ?? "") has no domain, and to false if it has")
+        }
+        if rules.domains.contains(Vouching.any), rules.usernameClaim.map(ClaimRules.principalClaims.contains) != false {
+            warnings.append(
+                "domains has \"*\", so its eduPerson names count for any institution. List the domains, or set usernameClaim: \"email\""
+            )
+        }
+        return warnings.map { "issuer \(name): \($0)" }
     }
 }
 
@@ -91,7 +116,10 @@ extension ClaimRules {
             return domain
         }
         table.text("audience", &audience) { $0.plainText("a value of the claim aud") }
+        table.list("allowedClients", &allowedClients, atMost: 32) { $0.word("a client id") }
+        table.text("requiredScope", &requiredScope) { $0.word("a scope") }
         table.text("usernameClaim", &usernameClaim) { $0.word("the name of a claim") }
+        table.boolean("appendsDomain", &appendsDomain)
         table.written(if: true).list("groupClaims", &groupClaims, atMost: 16) { $0.word("the name of a claim") }
         table.text("separator", &separator) { $0.plainText("the text between the values of a claim") }
     }

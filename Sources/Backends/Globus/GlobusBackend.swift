@@ -195,7 +195,7 @@ package final class GlobusBackend: Sendable {
             do throws(WireError) {
                 let payload = try FIRSTPayload.arguments(
                     body: Array(request.body.utf8), endpoint: String(request.path.description.dropFirst("/v1/".count)),
-                    port: settings.apiPort, stream: stream)
+                    port: settings.apiPort, stream: stream, hasSalt: request.hasSalt)
                 return TaskArguments.encode(rawArgumentsJSON: payload)
             } catch { throw RoutingFailure(.unsupported, status: 400, error.message) }
         }

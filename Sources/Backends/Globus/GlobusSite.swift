@@ -3,6 +3,7 @@ import Configuration
 import Globus
 import Gossip
 import Host
+import Logins
 import Routing
 import Transport
 import Trust
@@ -38,11 +39,11 @@ package final class GlobusSite: Sendable {
         let web = WebClient(compute.services.webSettings(try configuration.proxy?.httpProxy()))
         let services = compute.services.services
         token = ClientToken(
-            client: GlobusClient(
+            client: ConfidentialClient(
                 clientID: compute.clientID,
                 secret: SecretSource(file: compute.secretFile, environment: compute.secretEnvironment).read),
             scope: ClientToken.computeScope, resourceServer: ClientToken.computeServer, services: services, web: web,
-            jitter: GlobusJitter(seed: .random(in: 0 ... .max)))
+            jitter: RetryJitter(seed: .random(in: 0 ... .max)))
         var settings = ComputeSettings()
         settings.requestsPerWindow = compute.requestsPerTenSeconds
         settings.statusSeconds = compute.statusSeconds

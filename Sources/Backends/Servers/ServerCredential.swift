@@ -1,6 +1,7 @@
 import Configuration
 import Globus
 import Host
+import Logins
 import Routing
 import Transport
 
@@ -33,9 +34,9 @@ struct ServerCredential {
         web.nodeProxy = proxy
         let secret = SecretSource(file: client.secretFile, environment: client.secretEnvironment)
         return ClientToken(
-            client: GlobusClient(clientID: client.clientID, secret: secret.read), scope: client.scope,
+            client: ConfidentialClient(clientID: client.clientID, secret: secret.read), scope: client.scope,
             resourceServer: TokenClientConfiguration.resourceServer(ofScope: client.scope) ?? "", services: services,
-            web: WebClient(web), jitter: GlobusJitter(seed: UInt64.random(in: 0 ... .max)))
+            web: WebClient(web), jitter: RetryJitter(seed: UInt64.random(in: 0 ... .max)))
     }
 
     private func file(_ path: String, url: String) -> Credential {

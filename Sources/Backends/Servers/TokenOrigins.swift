@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Glibc
 import Globus
+import Logins
 import Routing
 import Transport
 import Trust
@@ -141,7 +142,7 @@ final class IssuedToken: TokenOrigin {
 
     func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         if let refused { token.drop(refused) }
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             return TokenReading(
                 token: try await token.token(), renewAfter: Self.checkInterval, expiresAfter: Self.maxUncheckedInterval)
         } catch {

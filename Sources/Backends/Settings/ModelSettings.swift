@@ -24,6 +24,7 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var retirement: Retirement?
     /// A shell pattern for the LoRA adapters of its server that are offered with it.
     package var adapters: String?
+    package var promptCache = PromptCacheScope.user
 
     /// The data path to its backend.
     package var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }
@@ -74,6 +75,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         }
         description.visit(table)
         table.choice("policy", &policy)
+        table.written(if: promptCache != .user).choice("promptCache", &promptCache)
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
@@ -178,7 +180,7 @@ extension ConfigurationCursor {
 extension ModelConfiguration {
     /// The model's catalog entry before its server has been probed.
     package func variant(of configuration: NodeConfiguration) -> Variant {
-        Variant(
+        var variant = Variant(
             id: id, aliases: aliases, state: .unknown, backend: backend.kind.rawValue,
             repository: Fact(description.repository, .declared), revision: Fact(description.revision, .declared),
             dtype: Fact(description.dtype, .declared), contextTokens: Fact(description.contextTokens, .declared),
@@ -186,6 +188,8 @@ extension ModelConfiguration {
             engine: Fact(description.engine, .declared), policy: policy.rawValue, access: configuration.rules(of: self),
             highAssurance: data.highAssurance, dataClasses: data.dataClasses,
             path: path, retirement: retirement)
+        variant.promptCache = promptCache
+        return variant
     }
 }
 

@@ -25,7 +25,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationInvites = "federation invites"
     case federationJoin = "federation join"
     case federationSign = "federation sign"
-    case drain, undrain, block, unblock, blocks, isolate, pin, purge
+    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, purge
     case logLevel = "log-level"
     case backup, restore
     case auditList = "audit list"
@@ -338,6 +338,9 @@ extension CommandSpecification {
             positionals: [blockOrKind, unblockSubject], lastIsOptional: true, options: clientOptions),
         CommandSpecification(
             name: .blocks, summary: "list what is blocked at a node", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .issuers, summary: "show which OpenID providers speak for which domains", discussion: needsToken,
+            options: clientOptions),
         CommandSpecification(
             name: .isolate, summary: "restrict a node to its own users and its own models",
             discussion:

@@ -3,6 +3,8 @@ import Configuration
 import Glibc
 import Globus
 import Host
+import Logins
+import Transport
 import Trust
 
 /// `meshnode login`: obtains consent for all sites of a federation in the user's browser, and stores the tokens for later commands.
@@ -24,7 +26,7 @@ package enum LoginCommand {
         let provider = LoginTokenProvider(store: store)
         if !invocation.flag(.force), let siteCount = try reuseStoredLogin(login, discovery.federation, store) {
             let issued = try? provider.token(node: node, federation: discovery.federation)
-            if let issued {
+            if let issued, refusal(of: issued.token, at: node) == nil {
                 return Output.write(
                     "already logged in at \(Quoting.cut(discovery.federation)), \(siteCount) sites; the token is "
                         + "\(Lifetime.validity(of: issued.token, now: provider.now()))\n--force logs in again\n")
@@ -40,7 +42,25 @@ package enum LoginCommand {
         }
         let newLogin = login
         try store.update { (logins) throws(CommandFailure) in logins.federations[discovery.federation] = newLogin }
+        if let issued = try? provider.token(node: node, federation: discovery.federation),
+            let refusal = refusal(of: issued.token, at: node)
+        {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(server) gave a token, which is stored in \(store.path), but it does not work: \(refusal)")
+        }
         report(discovery.federation, login, store, now: provider.now())
+    }
+
+    /// Tries a token at a node. Nil if it works.
+    private static func refusal(of token: StoredToken, at node: String) -> String? {
+        do throws(CommandFailure) {
+            let client = try NodeClient(node: node, token: token.accessToken, timeoutSeconds: 30)
+            let response = try client.fetch("/v1/whoami")
+            // Release ce80511 lacks that route.
+            if response.status == 404 { _ = try client.get("/v1/models") }
+            return [200, 404].contains(response.status) ? nil : client.explain(response)
+        } catch { return error.message }
     }
 
     /// Returns `--node`, else the node of the only stored login, else the default node.

@@ -3,6 +3,7 @@ import Configuration
 import Glibc
 import Globus
 import Host
+import Logins
 import Transport
 import Trust
 
@@ -25,7 +26,7 @@ struct AuthorizationServer: Sendable {
             }
         }
 
-        init(_ error: GlobusError) {
+        init(_ error: ServiceError) {
             self = error.isTransient ? .unavailable(error.message) : .refused(error.message)
         }
     }
@@ -48,7 +49,7 @@ struct AuthorizationServer: Sendable {
     /// Exchanges an authorization code for tokens, keyed by resource server.
     func exchange(code: String, redirect: String, verifier: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], redirect)
-        let tokens = try Self.perform { () async throws(GlobusError) in
+        let tokens = try Self.perform { () async throws(ServiceError) in
             try await login.exchange(code: code, verifier: verifier)
         }
         return StoredToken.byServer(tokens, now: now)
@@ -57,13 +58,13 @@ struct AuthorizationServer: Sendable {
     /// Exchanges a refresh token for new tokens, keyed by resource server.
     func refresh(_ token: String, now: Int64) throws(Failure) -> [String: StoredToken] {
         let login = login([], codePageURL)
-        let tokens = try Self.perform { () async throws(GlobusError) in try await login.refresh(token) }
+        let tokens = try Self.perform { () async throws(ServiceError) in try await login.refresh(token) }
         return StoredToken.byServer(tokens, now: now)
     }
 
     func revoke(_ token: String) throws(Failure) {
         let login = login([], codePageURL)
-        try Self.perform { () async throws(GlobusError) in try await login.revoke(token) }
+        try Self.perform { () async throws(ServiceError) in try await login.revoke(token) }
     }
 
     private func login(_ scopes: [String], _ redirect: String) -> NativeLogin {
@@ -73,9 +74,9 @@ struct AuthorizationServer: Sendable {
     }
 
     static func perform<Value: Sendable>(
-        _ work: @escaping @Sendable () async throws(GlobusError) -> Value
+        _ work: @escaping @Sendable () async throws(ServiceError) -> Value
     ) throws(Failure) -> Value {
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             return try Blocking.run(work)
         } catch { throw Failure(error) }
     }
@@ -83,7 +84,7 @@ struct AuthorizationServer: Sendable {
 
 extension StoredToken {
     /// Converts freshly issued tokens, keyed by resource server.
-    fileprivate static func byServer(_ tokens: [GlobusToken], now: Int64) -> [String: StoredToken] {
+    fileprivate static func byServer(_ tokens: [IssuedToken], now: Int64) -> [String: StoredToken] {
         tokens.reduce(into: [:]) { byServer, token in
             byServer[token.resourceServer] = StoredToken(
                 accessToken: token.accessToken, refreshToken: token.refreshToken, scope: token.scope,

@@ -1,7 +1,7 @@
 import API
 import Configuration
-import Globus
 import Host
+import Logins
 import Trust
 
 /// The OpenID provider client of the commands `login`, `token` and `logout`.
@@ -15,7 +15,7 @@ struct IssuerClient {
     /// - Parameter name: the issuer's name in the nodes' configuration.
     init(_ stored: FederationLogin, name: String) throws(AuthorizationServer.Failure) {
         tag = name + OfferedIssuer.tagSeparator
-        login = try AuthorizationServer.perform { () async throws(GlobusError) in
+        login = try AuthorizationServer.perform { () async throws(ServiceError) in
             try await OpenIDLogin.discover(
                 issuer: stored.authorizationServer, clientID: stored.clientID,
                 web: BlockingHTTP.client(for: stored.authorizationServer))
@@ -24,12 +24,12 @@ struct IssuerClient {
 
     func refresh(_ token: String, now: Int64) throws(AuthorizationServer.Failure) -> [String: StoredToken] {
         storedTokens(
-            try AuthorizationServer.perform { () async throws(GlobusError) in try await login.refresh(token) }, now: now)
+            try AuthorizationServer.perform { () async throws(ServiceError) in try await login.refresh(token) }, now: now)
     }
 
     func revoke(_ token: String) throws(AuthorizationServer.Failure) {
         let untagged = token.hasPrefix(tag) ? String(token.dropFirst(tag.count)) : token
-        try AuthorizationServer.perform { () async throws(GlobusError) in try await login.revoke(untagged) }
+        try AuthorizationServer.perform { () async throws(ServiceError) in try await login.revoke(untagged) }
     }
 
     /// Uses this machine's browser if there is one, else a device code, else an address that the user pastes.
@@ -40,19 +40,23 @@ struct IssuerClient {
         do { client = try IssuerClient(stored, name: issuer.name) } catch {
             throw CommandFailure(exitCode: 1, message: "no login: \(error.text)")
         }
-        if invocation.flag(.device), !client.login.offersDeviceCode {
-            throw CommandFailure(exitCode: 1, message: "\(issuer.name) offers no device codes; log in without --device")
+        let needsDeviceCode = invocation.flag(.device) || issuer.redirect == .unavailable
+        if needsDeviceCode, !client.login.offersDeviceCode {
+            let advice =
+                issuer.redirect == .unavailable
+                ? "ask the node's operator to check nativeRedirect" : "log in without --device"
+            throw CommandFailure(exitCode: 1, message: "\(issuer.name) offers no device codes; \(advice)")
         }
         let isLocal = invocation.flag(.local) || Browser.isAvailable && !invocation.flag(.noBrowser)
-        let usesDeviceCode = invocation.flag(.device) || !isLocal && client.login.offersDeviceCode
+        let usesDeviceCode = needsDeviceCode || !isLocal && client.login.offersDeviceCode
         let token =
             try usesDeviceCode
             ? client.logInWithDeviceCode(issuer) : client.logInWithBrowser(issuer, isLocal: isLocal, invocation)
         return client.storedTokens(token, now: now())
     }
 
-    private func logInWithDeviceCode(_ issuer: NodeDiscovery.Issuer) throws(CommandFailure) -> GlobusToken {
-        try perform { () async throws(GlobusError) in
+    private func logInWithDeviceCode(_ issuer: NodeDiscovery.Issuer) throws(CommandFailure) -> IssuedToken {
+        try perform { () async throws(ServiceError) in
             let verifier = LoginChallenge.verifier()
             let grant = try await login.requestDeviceGrant(
                 scopes: issuer.scopes, challenge: LoginChallenge.challenge(verifier))
@@ -63,44 +67,45 @@ struct IssuerClient {
 
     private func logInWithBrowser(_ issuer: NodeDiscovery.Issuer, isLocal: Bool, _ invocation: Invocation)
         throws(CommandFailure)
-        -> GlobusToken
+        -> IssuedToken
     {
         let (verifier, state, isForced) = (LoginChallenge.verifier(), Random.token(), invocation.flag(.force))
         func show(_ redirect: String) throws(CommandFailure) {
-            let url = try perform { () async throws(GlobusError) in
+            let url = try perform { () async throws(ServiceError) in
                 try login.authorizationURL(
                     scopes: issuer.scopes, redirect: redirect, state: state, challenge: LoginChallenge.challenge(verifier),
                     forcesLogin: isForced)
             }
             LoginCommand.show(url, invocation)
         }
+        let host = issuer.redirect.rawValue
         let (code, redirect): (String, String)
         if isLocal {
             let receiver = try LoopbackReceiver(port: issuer.nativePort ?? 0)
-            redirect = receiver.redirect + "/"
+            redirect = receiver.redirect.replacing(NativeRedirect.address.rawValue, with: host) + "/"
             try show(redirect)
             Output.write("waiting for the browser on this machine; Ctrl-C cancels\n")
             code = try receiver.code(state: state)
         } else {
-            redirect = "http://127.0.0.1:\(issuer.nativePort ?? .random(in: 49_152...65_535))/"
+            redirect = "http://\(host):\(issuer.nativePort ?? .random(in: 49_152...65_535))/"
             try show(redirect)
-            Output.write("The browser then fails to load a page at 127.0.0.1. Paste that page's address: ")
+            Output.write("The browser then fails to load a page at \(host). Paste that page's address: ")
             code = try LoginCommand.pastedCode(state: state)
         }
-        return try perform { () async throws(GlobusError) in
+        return try perform { () async throws(ServiceError) in
             try await login.exchange(code: code, redirect: redirect, verifier: verifier)
         }
     }
 
     private func perform<Value: Sendable>(
-        _ work: @escaping @Sendable () async throws(GlobusError) -> Value
+        _ work: @escaping @Sendable () async throws(ServiceError) -> Value
     ) throws(CommandFailure) -> Value {
-        do throws(GlobusError) { return try Blocking.run(work) } catch {
+        do throws(ServiceError) { return try Blocking.run(work) } catch {
             throw CommandFailure(exitCode: 1, message: "cannot obtain tokens: \(error.message)")
         }
     }
 
-    private func storedTokens(_ token: GlobusToken, now: Int64) -> [String: StoredToken] {
+    private func storedTokens(_ token: IssuedToken, now: Int64) -> [String: StoredToken] {
         let (isOpaque, lifetime) = (WebToken(Array(token.accessToken.utf8)) == nil, Int64(clamping: token.expiresInSeconds))
         return [
             Self.scope: StoredToken(
@@ -117,7 +122,10 @@ extension NodeDiscovery {
         var scopes: [String]
         var nativeClientId: String?
         var nativePort: UInt16?
+        var nativeRedirect: String?
         var sites: [SiteScope]
+
+        var redirect: NativeRedirect { nativeRedirect.flatMap(NativeRedirect.init) ?? .address }
     }
 
     /// Finds an issuer by name or URL. The default is Globus, or else the only issuer. Returns nil for Globus.

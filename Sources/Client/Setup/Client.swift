@@ -1,5 +1,4 @@
 import Configuration
-import Glibc
 
 /// What a client is configured to use: a node, a model, and the model's capabilities.
 package struct ClientTarget: Sendable {
@@ -16,6 +15,8 @@ package struct ClientTarget: Sendable {
     package var keyFile: String
     /// The API key, for clients that store it in their own files. Nil if the configuration is only displayed.
     var key: String?
+    /// A file with the roots by which the node is trusted; nil if the system's suffice.
+    var rootsFile: String?
 
     var api: String { "\(node)/v1" }
     /// The context length to configure if no site reports one.
@@ -28,6 +29,14 @@ package struct ClientTarget: Sendable {
     /// The user's folder for configurations (XDG Base Directory Specification).
     var configHome: String {
         variable("XDG_CONFIG_HOME").flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "\(home)/.config"
+    }
+
+    var codexFile: String { "\(variable("CODEX_HOME") ?? "\(home)/.codex")/config.toml" }
+
+    /// If both files exist, the client uses the `.jsonc` one.
+    var opencodeFile: String {
+        let file = "\(configHome)/opencode/opencode.json"
+        return FileText.exists("\(file)c") ? "\(file)c" : file
     }
 }
 
@@ -45,6 +54,8 @@ package struct ClientFile: Equatable, Sendable {
     package var settings: [Setting]
     /// Whether the file contains the key, so that only its owner may read it.
     var containsKey = false
+    /// What the user should know of a change to it.
+    var note: String?
 
     package init(
         _ path: String, _ format: Format, _ settings: KeyValuePairs<String, SettingValue>, containsKey: Bool = false
@@ -53,6 +64,18 @@ package struct ClientFile: Equatable, Sendable {
         self.format = format
         self.settings = settings.map { Setting($0, $1) }
         self.containsKey = containsKey
+    }
+
+    /// The file with more settings, in the object of a key or else at the top.
+    func adding(_ more: [Setting], to key: String? = nil) -> ClientFile {
+        var file = self
+        guard let index = settings.firstIndex(where: { $0.key == key }), case .object(let members) = settings[index].value
+        else {
+            file.settings += more
+            return file
+        }
+        file.settings[index].value = .object(members + more)
+        return file
     }
 
     /// Returns the file's text with the settings merged in.
@@ -79,8 +102,10 @@ package struct Client: Sendable {
     var needsTools = false
     /// Minimum context length that leaves room beside the client's own instructions, in tokens.
     var minContextTokens = 4096
-    /// Environment variables that override the client's configuration.
-    var overriddenBy: [String] = []
+    /// What the user must change for the client's files to take effect.
+    var overrides: @Sendable (ClientTarget) -> [String] = { _ in [] }
+    /// The variables from which it takes its trusted roots.
+    var rootVariables = ["SSL_CERT_FILE"]
     package var files: @Sendable (ClientTarget) -> [ClientFile] = { _ in [] }
     /// For libraries: the code that uses the model.
     package var code: (@Sendable (ClientTarget) -> String)?
@@ -100,12 +125,18 @@ extension Client {
 
     private static let claudeCode = Client(
         name: "claude-code", api: .messages, needsTools: true, minContextTokens: 65_536,
-        overriddenBy: ["ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"],
+        overrides: Overrides.claudeCode, rootVariables: [],
         files: { target in
             let folder = target.variable("CLAUDE_CONFIG_DIR") ?? "\(target.home)/.claude"
-            return [
+            let existing = ExistingSettings("\(folder)/settings.json")
+            // The file's variables replace the shell's.
+            let emptied = Overrides.claudeVariables.filter {
+                (existing.json("env", $0)?.scalarText ?? target.variable($0))?.isEmpty == false
+            }
+            let roots = target.rootsFile.map { [Setting("NODE_EXTRA_CA_CERTS", .text($0))] } ?? []
+            var file =
                 ClientFile(
-                    "\(folder)/settings.json", .json,
+                    existing.path, .json,
                     [
                         "model": .text(target.model),
                         // Use a command instead of the key, because this file is often shared.
@@ -120,18 +151,20 @@ extension Client {
                             "CLAUDE_CODE_MAX_OUTPUT_TOKENS": .text("\(target.maxOutputTokens)"),
                             "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
                         ],
-                    ])
-            ]
+                    ]
+                ).adding(emptied.map { Setting($0, "") } + roots, to: "env")
+            if !emptied.isEmpty { file.note = "it turns off what would take precedence: \(emptied.joined(separator: ", "))" }
+            return [file]
         },
         readsVariable: false, start: { _ in "claude" })
 
     private static let codex = Client(
         name: "codex", api: .responses, needsTools: true, minContextTokens: 32_768,
+        overrides: Overrides.codex,
         files: { target in
-            let folder = target.variable("CODEX_HOME") ?? "\(target.home)/.codex"
-            return [
+            [
                 ClientFile(
-                    "\(folder)/config.toml", .toml,
+                    target.codexFile, .toml,
                     [
                         "model": .text(target.model), "model_provider": "meshnode",
                         "model_context_window": .integer(target.context),
@@ -148,9 +181,16 @@ extension Client {
 
     private static let crush = Client(
         name: "crush", api: .chat, needsTools: true, minContextTokens: 32_768,
+        overrides: Overrides.crush,
         files: { target in
             let folder = target.variable("CRUSH_GLOBAL_CONFIG") ?? "\(target.configHome)/crush"
             let selected: SettingValue = ["model": .text(target.model), "provider": "meshnode"]
+            let dataHome =
+                target.variable("XDG_DATA_HOME").flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "\(target.home)/.local/share"
+            // The client keeps the models that its user has picked here, and prefers them.
+            let picked = ClientFile(
+                "\(target.variable("CRUSH_GLOBAL_DATA") ?? "\(dataHome)/crush")/crush.json", .json,
+                ["models": ["large": selected, "small": selected]])
             return [
                 ClientFile(
                     "\(folder)/crush.json", .json,
@@ -171,19 +211,18 @@ extension Client {
                         ],
                         "models": ["large": selected, "small": selected],
                     ])
-            ]
+            ] + (FileText.exists(picked.path) ? [picked] : [])
         },
         start: { _ in "crush" })
 
     private static let opencode = Client(
         name: "opencode", api: .chat, needsTools: true, minContextTokens: 32_768,
+        overrides: Overrides.opencode, rootVariables: ["NODE_EXTRA_CA_CERTS"],
         files: { target in
             let name = "meshnode/\(target.model)"
-            let file = "\(target.configHome)/opencode/opencode.json"
-            // If both files exist, the client uses the `.jsonc` one.
             return [
                 ClientFile(
-                    access("\(file)c", F_OK) == 0 ? "\(file)c" : file, .json,
+                    target.opencodeFile, .json,
                     [
                         "provider": [
                             "meshnode": [
@@ -193,6 +232,10 @@ extension Client {
                                     target.model: [
                                         "name": .text(target.model), "tool_call": .boolean(true),
                                         "attachment": .boolean(target.acceptsImages),
+                                        "modalities": [
+                                            "input": .texts(["text"] + (target.acceptsImages ? ["image"] : [])),
+                                            "output": .texts(["text"]),
+                                        ],
                                         "limit": [
                                             "context": .integer(target.context), "output": .integer(target.maxOutputTokens),
                                         ],
@@ -207,16 +250,19 @@ extension Client {
         start: { _ in "opencode" })
 
     private static let aider = Client(
-        name: "aider", api: .chat, minContextTokens: 8192,
+        name: "aider", api: .chat, minContextTokens: 8192, overrides: Overrides.aider,
         files: { target in
             // LiteLLM's provider for self-hosted servers. With "openai/" it would send OPENAI_API_KEY to the node.
             let name = "hosted_vllm/\(target.model)"
             let variables = "\(target.configHome)/meshnode/aider.env"
+            let existing = ExistingSettings("\(target.home)/.aider.conf.yml")
+            // These write commit messages and edits, and default to the main model.
+            let helpers = ["weak-model", "editor-model"].filter { existing.line($0) != nil }.map { Setting($0, .text(name)) }
             return [
                 ClientFile(
                     variables, .variables,
                     ["HOSTED_VLLM_API_BASE": .text(target.api), "HOSTED_VLLM_API_KEY": .text("${\(keyVariable)}")]),
-                ClientFile("\(target.home)/.aider.conf.yml", .yaml, ["model": .text(name), "env-file": .text(variables)]),
+                ClientFile(existing.path, .yaml, ["model": .text(name), "env-file": .text(variables)]).adding(helpers),
                 ClientFile(
                     "\(target.home)/.aider.model.metadata.json", .json,
                     [
@@ -253,7 +299,7 @@ extension Client {
         readsVariable: false, start: { "llm -m \(shellQuoted("meshnode/\($0.model)"))" })
 
     private static let openWebUI = Client(
-        name: "open-webui", api: .chat,
+        name: "open-webui", api: .chat, overrides: Overrides.openWebUI, rootVariables: [],
         files: { target in
             [
                 ClientFile(
@@ -265,8 +311,15 @@ extension Client {
             ]
         },
         readsVariable: false,
-        start: {
-            "docker run --env-file \(shellQuoted("\($0.configHome)/meshnode/open-webui.env")) … ghcr.io/open-webui/open-webui"
+        start: { target in
+            let network = WebAddress(target.node)?.isLoopback == true ? " --network host" : ""
+            let roots = target.rootsFile.map {
+                " -v \(shellQuoted("\($0):/roots.pem:ro")) -e SSL_CERT_FILE=/roots.pem -e REQUESTS_CA_BUNDLE=/roots.pem"
+            }
+            return
+                "docker run\(network)\(roots ?? "") --env-file \(shellQuoted("\(target.configHome)/meshnode/open-webui.env")) … "
+                + "ghcr.io/open-webui/open-webui\nit reads that file only at its first start; if it has run before: "
+                + Overrides.openWebUIAdvice(target)
         })
 
     // MARK: Libraries

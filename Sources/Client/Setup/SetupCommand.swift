@@ -23,6 +23,8 @@ package enum SetupCommand {
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
             variable: { Environment.value($0) }, home: home, keyFile: keys.path)
+        let authority = user.node.hasPrefix("https:") ? Environment.value("MESHNODE_CA") : nil
+        if authority != nil { target.rootsFile = "\(files.directory)/roots.pem" }
         for warning in client.warnings(target) { Output.note(warning) }
         if invocation.flag(.show) { return show(client, target) }
 
@@ -47,6 +49,7 @@ package enum SetupCommand {
         let node = try NodeClient(node: user.node, token: key, timeoutSeconds: ToolCallProbe.timeoutSeconds)
         let (didCallTool, site) = try ToolCallProbe(api: client.api, model: name).send(to: node)
         if didCallTool { target.capabilities.append("tools") }
+        if let authority, let roots = target.rootsFile { try ClientRoots.write(authority: authority, to: roots) }
         let mergeFailure = try write(client.files(target), redacted: client.files(with: target, key: nil))
         if let code = client.code { Output.write(code(target)) }
 
@@ -61,6 +64,13 @@ package enum SetupCommand {
             Output.write("\(name)\(place) answers; it called no tool when asked to\n")
         }
         if let mergeFailure { throw mergeFailure }
+        let overrides = client.overrides(target)
+        guard overrides.isEmpty else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(client.name) would still use another service; to change that:\n  "
+                    + overrides.joined(separator: "\n  "))
+        }
         Output.write(client.advice(target))
     }
 
@@ -95,6 +105,7 @@ package enum SetupCommand {
                 }
                 try text.replace(with: merged, isSecret: file.containsKey)
                 Output.write("wrote \(text.path)\(text.bytes.isEmpty ? "" : "; backup: \(text.backup)")\n")
+                if let note = file.note { Output.note(note) }
             } catch { throw CommandFailure(exitCode: 1, message: error.message) }
         }
         return mergeFailure
@@ -130,15 +141,16 @@ extension Client {
         if needsTools, !target.capabilities.contains("tools") {
             warnings.append("no site reports that \(target.model) can call tools, and \(name) needs them")
         }
-        for variable in overriddenBy where target.variable(variable) != nil {
-            warnings.append("\(variable) is set here, and \(name) prefers it to this configuration: unset it")
-        }
         return warnings
     }
 
     fileprivate func advice(_ target: ClientTarget) -> String {
-        guard code == nil else { return "run it in a shell that has read the key: . \(shellQuoted(target.keyFile))\n" }
-        let start = start(target)
+        let roots = rootVariables.compactMap { name in target.rootsFile.map { "\(name)=\(shellQuoted($0)) " } }.joined()
+        guard code == nil else {
+            return
+                "run it in a shell that has read the key: . \(shellQuoted(target.keyFile))\(roots.isEmpty ? "" : "; \(roots)python …")\n"
+        }
+        let start = roots + start(target)
         return readsVariable
             ? "start it in a shell that has read the key (put the first half into ~/.profile): . \(shellQuoted(target.keyFile)); \(start)\n"
             : "start it: \(start)\n"

@@ -7,8 +7,10 @@ package struct AccessConfiguration: Equatable, Sendable {
     /// Applies to this site's models.
     package var site: AccessRule?
     package var roles = RoleRules()
-    /// The user domains that each entry site may vouch for, where narrower than its admission allows.
+    /// The user domains that each entry site may vouch for, where narrower than its admission allows, and the issuers whose subjects it may assert.
     package var vouching: [String: [String]] = [:]
+    /// By domain, or `*` for all others: the OpenID issuers that speak for it.
+    package var providers: [String: [String]] = [:]
 
     /// Assigns a logged-in user the highest role whose rule admits them. Without a `user` rule, everyone who can log in is a user; without a rule
     /// for another role, nobody has it.
@@ -23,6 +25,26 @@ extension NodeConfiguration {
     /// The rules for every request that reaches this node.
     package var entryRules: [NamedRule] {
         [access.federation.map { NamedRule(name: "the federation \(federation)", rule: $0) }].compactMap { $0 }
+    }
+}
+
+extension NodeConfiguration {
+    /// Warnings about rules that admit more than they seem to.
+    var accessWarnings: [String] {
+        let rules = [
+            ("access.federation", access.federation), ("access.site", access.site), ("access.roles.user", access.roles.user),
+        ]
+        return (rules + policies.map { ($0.name, $0.rule) }).compactMap { place, rule in
+            guard let rule, !rule.identityProviders.isEmpty, access.providers[Vouching.any] == nil,
+                let name = rule.users.first(where: { name in
+                    name.contains("@") && !name.contains("/")
+                        && access.providers[name.split(separator: "@").last?.lowercased() ?? ""] == nil
+                })
+            else { return nil }
+            return
+                "\(place): identityProviders does not apply to those in users, so \(name) may come from any OpenID provider that a site "
+                + "uses for that domain. List the domain in access.providers"
+        }
     }
 }
 
@@ -47,7 +69,22 @@ extension AccessConfiguration: ConfigurationSection {
             // An empty list is allowed: that site may then vouch for no user.
             for site in sites {
                 table.written(if: true).list(site, &vouching[site, default: []], atMost: Vouching.maxDomains) {
-                    $0.domainOrAny()
+                    $0.domainOrIssuer()
+                }
+                if let listed = vouching[site], !listed.isEmpty, listed.allSatisfy(UserIdentity.isOpenID) {
+                    table.reading?[site].fail(
+                        "has only issuers, so the site could vouch for nobody; allowed: also domains, or \"*\"")
+                }
+            }
+        }
+        table.written(if: !providers.isEmpty).object("providers") { table in
+            let domains = table.keys(providers.keys.sorted(), atMost: Vouching.maxDomains, "domains") {
+                $0 == Vouching.any || Names.isFederation($0)
+                    ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: a domain in lower case, or \"*\""
+            }
+            for domain in domains {
+                table.written(if: true).list(domain, &providers[domain, default: []], atMost: 16) {
+                    $0.string(length: 1...Names.maxIssuerBytes, allowed: "an issuer's URL", where: Names.isIssuer)
                 }
             }
         }
@@ -92,6 +129,13 @@ extension AccessRule: ConfigurationSection {
 extension ConfigurationCursor {
     /// An identity provider's domain, lowercased, or `*` for all.
     package func domainOrAny() -> String { holds(Vouching.any) ? Vouching.any : domain() }
+
+    fileprivate func domainOrIssuer() -> String {
+        let text = string(length: 1...253, allowed: "a domain such as anl.gov, \"*\", or an issuer's URL") {
+            $0 == Vouching.any || Names.isFederation($0.lowercased()) || Names.isIssuer($0)
+        }
+        return UserIdentity.isOpenID(text) ? text : text.lowercased()
+    }
 
     /// An identity provider's domain, lowercased.
     package func domain() -> String {

@@ -348,6 +348,7 @@ extension SiteBatches {
 
     private static func quotaRequest(_ batch: SiteBatch, from entry: NodeID, at storingNode: NodeID) -> QuotaRequest {
         var user = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
+        if user.isOpenID { user.domain = user.username.split(separator: "@").last.map(String.init) }
         user.provesSubject = entry == storingNode
         return QuotaRequest(
             user: RequestUser(user, project: batch.project), project: batch.project, model: batch.model,

@@ -12,7 +12,8 @@ public struct AccessRule: Sendable, Hashable {
     public var groups: [String]
     /// Globus authentication policies (UUIDs) and assurance values (URLs) that must hold, all of them.
     public var policies: [String]
-    /// Individual subjects or user names. A static token is `static:NAME` or `NAME`; another site's is `static:NAME@SITE`.
+    /// Individual subjects, `DOMAIN:ISSUER#SUBJECT`, or user names in any letter case. A static token is `static:NAME` or `NAME`; another site's
+    /// is `static:NAME@SITE`.
     public var users: [String]
     /// Maximum time since the login at the identity provider; nil for no limit.
     public var authenticatedWithinSeconds: UInt64?
@@ -117,8 +118,18 @@ extension AccessRule {
     }
 
     private func names(_ user: UserIdentity) -> Bool {
-        // A person's name must not match a static token's, which is recognized by its subject prefix.
-        users.contains(user.username) || user.provesSubject && users.contains(user.subject)
+        users.contains { entry in
+            if user.provesSubject, entry == user.subject { return true }
+            if user.isStatic { return entry == user.username }
+            // Such an entry is never a name, or a site could assert a name that spells another user's subject.
+            if entry.utf8.contains(UInt8(ascii: "/")) { return user.isOpenID && entry == user.subjectInDomain }
+            return user.provesName && Self.isSameName(entry, user.username)
+        }
+    }
+
+    private static func isSameName(_ one: String, _ other: String) -> Bool {
+        func folded(_ byte: UInt8) -> UInt8 { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 : byte }
+        return one.utf8.elementsEqual(other.utf8) { folded($0) == folded($1) }
     }
 
     /// The first identity list that the user does not satisfy.

@@ -53,7 +53,7 @@ public struct DataPolicy: Sendable, Hashable {
         if self == .none, requested.isEmpty { return .none }
         func applies(_ rule: AccessRule) -> Bool {
             guard let user else { return true }
-            return rule.isEmpty || rule.refusal(of: user, rule: "", nowSeconds: nowSeconds) == nil
+            return rule.isEmpty || rule.refusal(of: user.asClaimed, rule: "", nowSeconds: nowSeconds) == nil
         }
         var restrictions = DataRestrictions.none
         for name in requested + assumed.filter({ applies($0.users) }).map(\.dataClass)

@@ -1,8 +1,8 @@
 /// A user's identity, as established by the entry node and forwarded to other sites.
-public struct UserIdentity: Codable, Sendable, Hashable {
+public struct UserIdentity: Sendable, Hashable {
     /// A stable id: the Globus identity's UUID, `ISSUER#SUBJECT` for an OpenID provider's user, or `static:NAME` for a static token.
     public var subject: String
-    /// The human-readable name, such as `alice@anl.gov`.
+    /// The human-readable name, such as `alice@anl.gov`; the `person` if the name does not count.
     public var username: String
     /// UUID or issuer URL of the identity provider where the user logged in; nil for static tokens.
     public var identityProvider: String?
@@ -16,12 +16,14 @@ public struct UserIdentity: Codable, Sendable, Hashable {
     public var authenticatedAt: UInt64?
     /// A program's own identity (client credentials), not a person.
     public var isServiceAccount: Bool
-    /// False if the identity comes from a site that may vouch only for certain domains. Such a site could claim any subject, so rules match on
-    /// the user name alone. Never sent.
+    /// False if the site that asserted the identity could have written any subject. Never sent.
     public var provesSubject = true
+    /// Set if the user's provider does not speak for the domain of the name that it gave. Rules then see neither that name nor a domain.
+    private var unproven: Name?
 
-    private enum CodingKeys: String, CodingKey {
-        case subject, username, identityProvider, domain, groups, policies, authenticatedAt, isServiceAccount
+    private struct Name: Hashable {
+        let name: String
+        let domain: String
     }
 
     public init(
@@ -47,11 +49,39 @@ public struct UserIdentity: Codable, Sendable, Hashable {
     /// Whether the user logged in at an OpenID provider other than Globus.
     public var isOpenID: Bool { Self.isOpenID(subject) }
 
+    /// The URL of the user's OpenID provider.
+    public var issuer: String? { isOpenID ? String(subject.prefix { $0 != "#" }) : nil }
+
+    /// Whether rules may go by the name and the domain.
+    public var provesName: Bool { unproven == nil }
+    /// The name and the domain as the provider gave them.
+    public var claimedName: String { unproven?.name ?? username }
+    public var claimedDomain: String? { unproven?.domain ?? domain }
+
+    /// `DOMAIN:SUBJECT`, which only a site that may vouch for that domain can assert.
+    public var subjectInDomain: String { claimedDomain.map { "\($0):\(subject)" } ?? subject }
+    /// Identifies the user across changes of name, and cannot be forged by another domain's site.
+    public var person: String { provesSubject ? subject : subjectInDomain }
+
+    /// Takes the name and the domain out of the sight of rules.
+    public mutating func discountName() {
+        guard let claimedDomain else { return }
+        unproven = Name(name: claimedName, domain: claimedDomain)
+        (username, domain) = (person, nil)
+    }
+
+    /// The user as if the name counted, for rules that only restrict.
+    public var asClaimed: UserIdentity {
+        var user = self
+        (user.username, user.domain, user.unproven) = (claimedName, claimedDomain, nil)
+        return user
+    }
+
     /// Whether a subject, group, provider or policy is an OpenID provider's: those are URLs, and Globus' are UUIDs.
     public static func isOpenID(_ name: String) -> Bool { name.hasPrefix("https://") || name.hasPrefix("http://") }
 
     /// The user's name in audit entries. It includes an OpenID subject, because the provider may later reassign the name.
-    public var auditName: String { isOpenID ? "\(username) (\(subject))" : username }
+    public var auditName: String { isOpenID ? "\(claimedName) (\(subject))" : username }
 
     /// The static token's name in the configuration.
     public var staticName: String { String(subject.dropFirst(Self.staticPrefix.count)) }
@@ -89,129 +119,34 @@ extension UserIdentity {
     }
 }
 
-/// Which user identities one site's nodes may assert to another's: the identity provider domains that the federation's operator admitted the site
-/// for, narrowed to those that the serving site accepts from it.
-///
-/// Invariant: an attacker with all keys of the entry site gains at the serving site only what users of these domains may do there. Identity
-/// attributes that are not tied to a domain are therefore not trusted from a site that is limited to certain domains.
-public struct Vouching: Sendable, Hashable {
-    /// The site that asserts the identity.
-    public var site: String
-    /// Whether this is also the serving site, whose own static tokens keep their names.
-    public var isOwn: Bool
-    /// The domains in the site's admission, `*` for any. If nil, the site has no admission and may vouch for nobody.
-    public var admitted: [String]?
-    /// The admitted domains that the serving site accepts; nil accepts all.
-    public var narrowed: [String]?
-
-    /// The wildcard that matches every domain.
-    public static let any = "*"
-    /// The domain of service accounts.
-    public static let serviceAccountDomain = "clients.auth.globus.org"
-    /// Maximum domains that a serving site may list per entry site, and maximum sites that it may list.
-    public static let maxDomains = 256
-    public static let maxSites = 256
-
-    public init(site: String, isOwn: Bool = false, admitted: [String]?, narrowed: [String]? = nil) {
-        self.site = site
-        self.isOwn = isOwn
-        self.admitted = admitted
-        self.narrowed = narrowed
+/// The encoded name is always the provider's, so that release 7408211 and earlier, which ignore `provesName`, treat the user as they always have.
+extension UserIdentity: Codable {
+    private struct Encoded: Codable {
+        var subject: String
+        var username: String
+        var identityProvider: String?
+        var domain: String?
+        var groups: [String]
+        var policies: [String]
+        var authenticatedAt: UInt64?
+        var isServiceAccount: Bool
+        var provesName: Bool?
     }
 
-    /// Whether the site may vouch for any user. Its subjects and identity providers are then trusted too.
-    private var isUnrestricted: Bool {
-        admitted?.contains(Self.any) == true && narrowed?.contains(Self.any) != false
+    public init(from decoder: any Decoder) throws {
+        let user = try Encoded(from: decoder)
+        self.init(
+            subject: user.subject, username: user.username, identityProvider: user.identityProvider, domain: user.domain,
+            groups: user.groups, policies: user.policies, authenticatedAt: user.authenticatedAt,
+            isServiceAccount: user.isServiceAccount)
+        if user.provesName == false { discountName() }
     }
 
-    /// Why the site may not vouch for a user; nil if it may.
-    public func refusal(of user: UserIdentity) -> VouchingRefusal? {
-        guard let admitted else { return VouchingRefusal(site: site, reason: .notAdmitted) }
-        // A static token is qualified by its site, so it cannot impersonate another site's users.
-        if user.isStatic { return nil }
-        guard let domain = user.domain else { return nil }
-        guard Self.isName(user.username, of: domain) else {
-            return VouchingRefusal(site: site, reason: .foreignName(domain: domain))
-        }
-        guard Self.contains(admitted, domain) else { return VouchingRefusal(site: site, reason: .domain(domain)) }
-        guard Self.contains(narrowed ?? [Self.any], domain) else {
-            return VouchingRefusal(site: site, reason: .narrowed(domain))
-        }
-        return nil
-    }
-
-    /// Whether a user name is `NAME@domain`, with `domain` in lower case. Runs on every request and does not allocate.
-    private static func isName(_ name: String, of domain: String) -> Bool {
-        let nameBytes = name.utf8.count - domain.utf8.count - 1
-        guard nameBytes > 0 else { return false }
-        var rest = name.utf8.dropFirst(nameBytes).makeIterator()
-        guard rest.next() == UInt8(ascii: "@") else { return false }
-        for byte in domain.utf8 {
-            guard let next = rest.next() else { return false }
-            let isCapital = (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(next)
-            guard (isCapital ? next | 0x20 : next) == byte else { return false }
-        }
-        return true
-    }
-
-    private static func contains(_ domains: [String], _ domain: String) -> Bool {
-        domains.contains(domain) || domains.contains(any)
-    }
-
-    /// The identity that the serving site's rules evaluate. Call it only if `refusal` returned nil.
-    public func seen(_ user: UserIdentity) -> UserIdentity {
-        if user.isStatic {
-            if isOwn { return UserIdentity(staticToken: user.staticName) }
-            return UserIdentity(staticToken: "\(user.staticName)@\(site)")
-        }
-        guard let domain = user.domain else {
-            // Neither a static token nor a domain user: may use what is open to everyone, but matches no rule.
-            let name = "unknown:\(user.username)@\(site)"
-            return UserIdentity(subject: name, username: name)
-        }
-        var effective = user
-        effective.isServiceAccount = domain == Self.serviceAccountDomain && user.username == "\(user.subject)@\(domain)"
-        if !isUnrestricted {
-            // A node could forge these attributes alongside one of its own domains.
-            effective.provesSubject = effective.isServiceAccount
-            effective.identityProvider = nil
-        }
-        return effective
-    }
-}
-
-/// Why a site may not vouch for a user.
-public struct VouchingRefusal: Error, Sendable, Hashable, CustomStringConvertible {
-    public enum Reason: Sendable, Hashable {
-        /// The federation's operator did not admit the site.
-        case notAdmitted
-        /// The domain is not in the site's admission.
-        case domain(String)
-        /// The serving site does not accept the domain from that site.
-        case narrowed(String)
-        /// The user name does not belong to the asserted domain.
-        case foreignName(domain: String)
-    }
-
-    public var site: String
-    public var reason: Reason
-
-    public init(site: String, reason: Reason) {
-        self.site = site
-        self.reason = reason
-    }
-
-    public var description: String {
-        switch reason {
-        case .notAdmitted:
-            "site \(site) has no admission to vouch for its users; ask the federation's operator to admit it"
-        case .domain(let domain):
-            "site \(site) may not vouch for users of \(domain): that domain is not in its admission; "
-                + "the federation's operator can admit it, or use a node of a site that may"
-        case .narrowed(let domain):
-            "this site does not let site \(site) vouch for users of \(domain) (see its access.vouching); "
-                + "use a node of this site or of a site that may vouch for them"
-        case .foreignName(let domain): "site \(site) sent a user name outside the domain \(domain)"
-        }
+    public func encode(to encoder: any Encoder) throws {
+        try Encoded(
+            subject: subject, username: claimedName, identityProvider: identityProvider, domain: claimedDomain,
+            groups: groups, policies: policies, authenticatedAt: authenticatedAt, isServiceAccount: isServiceAccount,
+            provesName: provesName ? nil : false
+        ).encode(to: encoder)
     }
 }

@@ -120,6 +120,10 @@ public struct Catalog: Codable, Sendable, Equatable {
     public var models: [Variant]
     /// The domains that each entry site may vouch for at this node. Unlisted sites are limited only by their admission; nil if none is listed.
     public var vouching: [String: [String]]?
+    /// `VouchingTerms.providers`; nil if empty.
+    public var providers: [String: [String]]?
+    /// The OpenID issuers whose users log in at this node, each with its domains; nil: none.
+    public var issuers: [String: [String]]?
     /// By linked federation, the ids of the models that this node offers to it; nil: none.
     public var linked: [String: [String]]?
     /// Set if this is only the part of the node's catalog that fits into a record: the SHA-256 of the whole, which the node serves on request.
@@ -129,6 +133,14 @@ public struct Catalog: Codable, Sendable, Equatable {
         self.models = models
         self.vouching = vouching
         self.linked = linked
+    }
+
+    public var terms: VouchingTerms {
+        get { VouchingTerms(sites: vouching ?? [:], providers: providers ?? [:]) }
+        set {
+            vouching = newValue.sites.isEmpty ? nil : newValue.sites
+            providers = newValue.providers.isEmpty ? nil : newValue.providers
+        }
     }
 }
 
@@ -196,6 +208,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var retirement: Retirement?
     /// For a LoRA adapter, the model whose rules and slots it shares.
     public var parent: String?
+    /// Whose requests share prompts in its server's cache.
+    public var promptCache = PromptCacheScope.all
 
     public init(
         id: String, aliases: [String] = [], state: ModelState, backend: String, repository: Fact<String> = .unknown,
@@ -283,7 +297,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache
     }
 
     /// Decodes a peer's variant. `access` may be absent.
@@ -335,6 +349,7 @@ extension Variant {
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
+        promptCache = try container.decodeIfPresent(String.self, forKey: .promptCache).flatMap(PromptCacheScope.init) ?? .all
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
         guard retirement?.isValid ?? true else {
             throw DecodingError.dataCorruptedError(
@@ -381,6 +396,7 @@ extension Variant {
         try container.encodeIfPresent(path, forKey: .path)
         try container.encodeIfPresent(retirement, forKey: .retirement)
         try container.encodeIfPresent(parent, forKey: .parent)
+        if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
 }

@@ -1,9 +1,9 @@
 import Trust
 
-/// Caches token results, tracks Globus Auth outages and decides how to handle each caller. Pure: time is passed in.
+/// Caches token results, tracks the provider's outages and decides how to handle each caller. Pure: time is passed in.
 struct IntrospectionMachine: Sendable {
     struct AcceptedEntry: Sendable {
-        var identity: GlobusIdentity
+        var identity: LoginIdentity
         /// Monotonic nanoseconds.
         var refreshAt: UInt64
         var freshUntil: UInt64
@@ -13,7 +13,7 @@ struct IntrospectionMachine: Sendable {
     }
 
     struct RejectedEntry: Sendable {
-        var refusal: GlobusRefusal
+        var refusal: TokenRefusal
         var until: UInt64
     }
 
@@ -42,9 +42,9 @@ struct IntrospectionMachine: Sendable {
 
     /// Fraction of an entry's lifetime after which it is refreshed in the background.
     static let refreshFraction = 0.8
-    /// How long queries for unknown tokens pause after Globus was unreachable, in seconds.
+    /// How long queries for unknown tokens pause after the provider was unreachable, in seconds.
     static let outageSeconds: UInt64 = 2
-    /// Upper limit on the `Retry-After` from Globus, in seconds.
+    /// Upper limit on the `Retry-After` from the provider, in seconds.
     static let maxOutageSeconds: UInt64 = 10
     /// Consecutive server errors that count as an outage. A single error may be specific to one token.
     static let failuresForOutage = 3
@@ -103,7 +103,7 @@ struct IntrospectionMachine: Sendable {
 
     /// - Returns: The result for the waiting callers.
     mutating func onResult(
-        _ digest: SHA256Digest, _ outcome: Result<GlobusIdentity, GlobusRefusal>, now: UInt64, wall: UInt64
+        _ digest: SHA256Digest, _ outcome: Result<LoginIdentity, TokenRefusal>, now: UInt64, wall: UInt64
     ) -> Introspection {
         endQuery(digest)
         consecutiveFailures = 0
@@ -111,7 +111,7 @@ struct IntrospectionMachine: Sendable {
         switch outcome {
         case .success(let identity):
             rejected.remove(digest)
-            // Expired by the local clock although Globus reports it active: accept it now, but do not cache it.
+            // Expired by the local clock although the provider reports it active: accept it now, but do not cache it.
             let remainingSeconds = identity.expiresAt > wall ? identity.expiresAt - wall : 0
             guard remainingSeconds > 0 else {
                 accepted.remove(digest)
@@ -132,8 +132,8 @@ struct IntrospectionMachine: Sendable {
         }
     }
 
-    /// Handles a slow response from Globus Auth: a known user is served from the cache, as in an outage.
-    mutating func onSlowResponse(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> GlobusIdentity? {
+    /// Handles a slow response from the provider: a known user is served from the cache, as in an outage.
+    mutating func onSlowResponse(_ digest: SHA256Digest, now: UInt64, wall: UInt64) -> LoginIdentity? {
         guard inFlight.contains(digest), let entry = accepted.find(digest), entry.identity.expiresAt > wall,
             entry.staleUntil > now
         else { return nil }
@@ -142,7 +142,7 @@ struct IntrospectionMachine: Sendable {
     }
 
     /// Handles a failed query: known users are served from the cache, others must retry later.
-    mutating func onFailure(_ digest: SHA256Digest, _ error: GlobusError, now: UInt64, wall: UInt64) -> Introspection {
+    mutating func onFailure(_ digest: SHA256Digest, _ error: ServiceError, now: UInt64, wall: UInt64) -> Introspection {
         endQuery(digest)
         consecutiveFailures += 1
         if settings.pausesInOutage,
@@ -172,7 +172,7 @@ struct IntrospectionMachine: Sendable {
 }
 
 /// A fixed-capacity table. When it is full, a new entry evicts one that was not used recently (the clock algorithm).
-struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
+package struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     private struct Slot: Sendable {
         var key: Key
         var value: Value
@@ -184,11 +184,11 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     private var slots: [Slot] = []
     private var evictionCursor = 0
 
-    init(capacity: Int) { self.capacity = max(1, capacity) }
+    package init(capacity: Int) { self.capacity = max(1, capacity) }
 
     var count: Int { slots.count }
 
-    mutating func find(_ key: Key) -> Value? {
+    package mutating func find(_ key: Key) -> Value? {
         guard let index = slotIndices[key] else { return nil }
         slots[index].wasUsed = true
         return slots[index].value
@@ -199,7 +199,7 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
         change(&slots[index].value)
     }
 
-    mutating func put(_ key: Key, _ value: Value) {
+    package mutating func put(_ key: Key, _ value: Value) {
         if let index = slotIndices[key] {
             slots[index].value = value
         } else if slots.count < capacity {
@@ -217,7 +217,7 @@ struct BoundedTable<Key: Hashable & Sendable, Value: Sendable>: Sendable {
         }
     }
 
-    mutating func remove(_ key: Key) {
+    package mutating func remove(_ key: Key) {
         guard let index = slotIndices.removeValue(forKey: key) else { return }
         let last = slots.count - 1
         if index != last {

@@ -11,11 +11,17 @@ public struct ClaimRules: Sendable, Equatable {
     public var domains: [String] = []
     /// The domains of the other issuers.
     public var reservedDomains: [String] = []
-    /// The value that `aud` must contain. If nil, the token must have been issued to or for one of `clients`.
+    /// The value that `aud` must contain. If nil, the token must have been issued to one of the clients.
     public var audience: String?
+    /// The node's own clients.
     public var clients: [String] = []
+    /// If not empty, the token must have been issued to one of these or of `clients`, whatever its audience.
+    public var allowedClients: [String] = []
+    public var requiredScope: String?
     /// The claim with the user name. If nil: the eduPerson principal name, or else a verified e-mail address.
     public var usernameClaim: String?
+    /// Whether the names of `usernameClaim` lack the domain. If nil, those without an `@` do.
+    public var appendsDomain: Bool?
     public var groupClaims = ["eduperson_entitlement", "entitlements", "groups", "isMemberOf"]
     /// Separator for providers that join the values of a claim into one string.
     public var separator: String?
@@ -35,47 +41,67 @@ public struct ClaimRules: Sendable, Equatable {
     }
 
     /// Checks issuer, time and audience of a token's claims, or of an introspection response.
-    func refusal(of claims: WireValue, nowSeconds: UInt64) -> GlobusRefusal? {
+    ///
+    /// - Parameter isIntrospected: whether the provider has answered this node's client. Some name no audience then.
+    func refusal(of claims: WireValue, isIntrospected: Bool = false, nowSeconds: UInt64) -> TokenRefusal? {
         guard claims["iss"]?.text ?? issuer == issuer else {
-            return GlobusRefusal(.audience, "the token was not issued by \(issuer)")
+            return TokenRefusal(.audience, "the token was not issued by \(issuer)")
         }
         if let end = claims["exp"], (end.count ?? 0) + Self.skewSeconds <= nowSeconds {
-            return GlobusRefusal(.expired, "the token of \(issuer) has expired: get a new one with meshnode token")
+            return TokenRefusal(.expired, "the token of \(issuer) has expired: get a new one with meshnode token")
         }
         if ["nbf", "iat"].contains(where: { claims[$0]?.count ?? 0 > nowSeconds + Self.skewSeconds }) {
-            return GlobusRefusal(.inactive, "the token is not valid yet: the clock of \(issuer) or of this node is wrong")
+            return TokenRefusal(.inactive, "the token is not valid yet: the clock of \(issuer) or of this node is wrong")
         }
         guard claims["cnf"] == nil else {
-            return GlobusRefusal(.malformed, "the token is bound to a key; this node accepts bearer tokens only")
+            return TokenRefusal(.malformed, "the token is bound to a key; this node accepts bearer tokens only")
         }
-        let wanted = audience.map { [$0] } ?? clients
-        let named = (audience == nil ? ["aud", "client_id", "azp"] : ["aud"]).flatMap { claims[$0]?.texts ?? [] }
-        guard !named.contains(where: wanted.contains) else { return nil }
-        return GlobusRefusal(
-            .audience,
-            "the token of \(issuer) is meant for another service; this node is \(wanted.joined(separator: " or "))")
+        let audiences = claims["aud"]?.texts ?? []
+        if let audience, !audiences.contains(audience), !(isIntrospected && audiences.isEmpty && isForKnownClient(claims)) {
+            return TokenRefusal(.audience, "the token of \(issuer) is meant for another service; this node is \(audience)")
+        }
+        if audience == nil || !allowedClients.isEmpty, !isForKnownClient(claims) {
+            let known = (clients + allowedClients).joined(separator: " or ")
+            return TokenRefusal(
+                .audience,
+                "the token of \(issuer) is meant for another service; this node accepts those of the client \(known)")
+        }
+        let scopes = ["scope", "scp"].flatMap { claims[$0]?.texts ?? [] }.joined(separator: " ").split(separator: " ")
+        guard let requiredScope, !scopes.contains(requiredScope[...]) else { return nil }
+        return TokenRefusal(
+            .scope, "the token of \(issuer) lacks the scope \(requiredScope): log in again with meshnode login --force")
+    }
+
+    /// Whether a token was issued to one of the clients. Its audience tells only if it names no client: some providers let any client ask for any.
+    private func isForKnownClient(_ claims: WireValue) -> Bool {
+        let known = clients + allowedClients
+        let named = ["azp", "client_id", "appid", "cid"].compactMap { claims[$0]?.text }
+        return named.isEmpty
+            ? (claims["aud"]?.texts ?? []).contains(where: known.contains) : named.allSatisfy(known.contains)
     }
 
     /// - Parameters:
     ///   - token: claims that passed `refusal`.
     ///   - userinfo: more claims about the user, which take precedence.
-    func identity(_ token: WireValue, userinfo: WireValue?) -> Result<GlobusIdentity, GlobusRefusal> {
+    func identity(_ token: WireValue, userinfo: WireValue?) -> Result<LoginIdentity, TokenRefusal> {
         guard let subject = (token["sub"] ?? userinfo?["sub"])?.text, !subject.isEmpty,
             userinfo == nil || userinfo?["sub"]?.text == subject
         else {
-            return .failure(GlobusRefusal(.identity, "\(issuer) names no subject for this token, or two different ones"))
+            return .failure(TokenRefusal(.identity, "\(issuer) names no subject for this token, or two different ones"))
         }
         let sources = [userinfo, token].compactMap(\.self)
-        return username(sources).map { name, domain in
+        return username(sources).map { name, domain, provesName in
             let groups = groupClaims.flatMap { values($0, sources) }.map { "\(issuer)#\($0)" }
             // Only URLs: a UUID would pass for a Globus authentication policy.
             let assurance = ["eduperson_assurance", "eduPersonAssurance", "acr"].flatMap { values($0, sources) }
                 .filter { $0.hasPrefix("https://") }
-            return GlobusIdentity(
+            var identity = LoginIdentity(
                 subject: qualified(subject), username: name, identityProvider: issuer, domain: domain,
                 groups: Self.bounded(groups, Self.maxGroups), policies: Self.bounded(assurance, Self.maxAssuranceValues),
                 authenticatedAt: Self.claim("auth_time", sources.reversed())?.count.flatMap { $0 > 0 ? $0 : nil },
                 expiresAt: token["exp"]?.count ?? WireValue.maxCount)
+            identity.provesName = provesName
+            return identity
         }
     }
 
@@ -86,18 +112,20 @@ public struct ClaimRules: Sendable, Equatable {
         return "\(issuer)##\(Digest.hex(Digest.sha256(Array(subject.utf8))))"
     }
 
-    private func username(_ sources: [WireValue]) -> Result<(String, String), GlobusRefusal> {
+    private func username(_ sources: [WireValue]) -> Result<(name: String, domain: String, isProven: Bool), TokenRefusal> {
         let verified = sources.filter { [.bool(true), .string("true")].contains($0["email_verified"]) }
-        var found =
-            Self.claim("eduperson_principal_name", sources) ?? Self.claim("eppn", sources) ?? Self.claim("email", verified)
-        if let usernameClaim { found = Self.claim(usernameClaim, sources) }
+        let principal = Self.principalClaims.lazy.compactMap { Self.claim($0, sources) }.first
+        var (found, isPrincipal) = (principal ?? Self.claim("email", verified), principal != nil)
+        if let usernameClaim {
+            (found, isPrincipal) = (Self.claim(usernameClaim, sources), Self.principalClaims.contains(usernameClaim))
+        }
         guard var name = found?.texts.first else {
             let wanted = usernameClaim ?? "eduperson_principal_name, eppn or verified email"
             return .failure(
-                GlobusRefusal(
+                TokenRefusal(
                     .identity, "\(issuer) sent no \(wanted) for you: ask this node's operator to check usernameClaim"))
         }
-        if usernameClaim != nil, !name.contains("@"), domains.count == 1, domains != ["*"] { name += "@\(domains[0])" }
+        if mayAppendDomain, appendsDomain ?? !name.contains("@") { name += "@\(domains[0])" }
         let parts = name.split(separator: "@", omittingEmptySubsequences: false)
         let domain = parts.last?.lowercased() ?? ""
         // Rules and blocks match both subjects and names, and site batches build paths from names, so `:` and `/` are not allowed.
@@ -106,14 +134,26 @@ public struct ClaimRules: Sendable, Equatable {
         }
         guard parts.count == 2, isPlain, name.utf8.count <= Self.maxTextBytes, parts[0].contains(where: { $0 != "." }),
             isVisibleASCII(domain, atMost: 253)
-        else { return .failure(GlobusRefusal(.identity, "\(issuer) sent a user name that is not of the form NAME@DOMAIN")) }
+        else {
+            return .failure(
+                TokenRefusal(
+                    .identity,
+                    "\(issuer) sent a user name that is not of the form \(appendsDomain == true ? "NAME, without an @" : "NAME@DOMAIN")"
+                ))
+        }
         // A domain without a dot could be confused with a site, as in the name of that site's static token.
         let isUnreserved = domain.contains(".") && !reservedDomains.contains(domain) && !Self.isGlobusDomain(domain: domain)
         guard domains.contains("*") && isUnreserved || domain != "*" && domains.contains(domain) else {
-            return .failure(GlobusRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
+            return .failure(TokenRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
         }
-        return .success(("\(parts[0])@\(domain)", domain))
+        return .success(("\(parts[0])@\(domain)", domain, isPrincipal || domains.contains(domain)))
     }
+
+    /// Only a user's institution issues these names, and federations check their domains.
+    public static let principalClaims = ["eduperson_principal_name", "eppn"]
+
+    /// Whether a name without a domain can be given one.
+    public var mayAppendDomain: Bool { usernameClaim != nil && domains.count == 1 && domains != ["*"] }
 
     /// A claim by its name, or by a path such as `realm_access.roles`.
     private static func claim(_ name: String, _ sources: [WireValue]) -> WireValue? {

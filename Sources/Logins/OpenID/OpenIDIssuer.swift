@@ -7,7 +7,7 @@ public struct OpenIDIssuer: Sendable {
     public struct Settings: Sendable {
         public var rules: ClaimRules
         /// The node's confidential client; without it there is no introspection.
-        public var client: GlobusClient?
+        public var client: ConfidentialClient?
         /// Whether the userinfo endpoint is also queried for JWTs.
         public var queriesUserinfo = false
         /// How long keys and results are cached, normally and at most during an outage, in seconds.
@@ -22,7 +22,7 @@ public struct OpenIDIssuer: Sendable {
     private let signed: TokenIntrospector
     private let opaque: TokenIntrospector
 
-    public init(_ settings: Settings, web: WebClient, clock: GlobusClock = .system) {
+    public init(_ settings: Settings, web: WebClient, clock: ServiceClock = .system) {
         let check = TokenCheck(settings, OpenIDService(issuer: settings.rules.issuer, web: web), clock)
         self.check = check
         var cache = TokenCacheSettings()
@@ -30,11 +30,11 @@ public struct OpenIDIssuer: Sendable {
         cache.maxTokenBytes = OpenIDService.maxTokenBytes
         var policy = RetryPolicy()
         policy.maxRetries = 0
-        opaque = TokenIntrospector(cache, clock: clock, policy: policy) { (token, _) throws(GlobusError) in
+        opaque = TokenIntrospector(cache, clock: clock, policy: policy) { (token, _) throws(ServiceError) in
             try await check.introspect(token)
         }
         cache.pausesInOutage = false
-        signed = TokenIntrospector(cache, clock: clock, policy: policy) { (token, _) throws(GlobusError) in
+        signed = TokenIntrospector(cache, clock: clock, policy: policy) { (token, _) throws(ServiceError) in
             try await check.verify(token)
         }
     }
@@ -51,43 +51,47 @@ public struct OpenIDIssuer: Sendable {
     }
 
     /// A login through the node's own client.
-    public func login() async throws(GlobusError) -> OpenIDLogin {
-        guard let client = check.settings.client else { throw GlobusError(.configuration, "\(url) has no clientId here") }
+    public func login() async throws(ServiceError) -> OpenIDLogin {
+        guard let client = check.settings.client else { throw ServiceError(.configuration, "\(url) has no clientId here") }
         return OpenIDLogin(check.service, try await check.metadata.current(), clientID: client.clientID, client)
     }
 }
 
 /// Checks one token, without caching the result.
 private struct TokenCheck: Sendable {
-    typealias Outcome = Result<GlobusIdentity, GlobusRefusal>
+    typealias Outcome = Result<LoginIdentity, TokenRefusal>
 
     let settings: OpenIDIssuer.Settings
     let service: OpenIDService
     let metadata: PublishedDocument<OpenIDMetadata>
     private let keys: PublishedDocument<[SigningKey]>
-    private let clock: GlobusClock
+    private let clock: ServiceClock
 
-    init(_ settings: OpenIDIssuer.Settings, _ service: OpenIDService, _ clock: GlobusClock) {
+    init(_ settings: OpenIDIssuer.Settings, _ service: OpenIDService, _ clock: ServiceClock) {
         (self.settings, self.service, self.clock) = (settings, service, clock)
         let (fresh, stale) = (settings.cacheSeconds, settings.staleSeconds)
-        metadata = PublishedDocument(freshSeconds: fresh, staleSeconds: stale, clock: clock) { () throws(GlobusError) in
+        metadata = PublishedDocument(freshSeconds: fresh, staleSeconds: stale, clock: clock) { () throws(ServiceError) in
             try await service.discover()
         }
-        keys = PublishedDocument(freshSeconds: fresh, staleSeconds: stale, clock: clock) { () throws(GlobusError) in
+        keys = PublishedDocument(freshSeconds: fresh, staleSeconds: stale, clock: clock) { () throws(ServiceError) in
             // New keys may come with a new algorithm.
             let metadata = try await service.discover()
-            guard let set = try await service.get(try metadata.url(.keys))["keys"]?.items else {
-                throw GlobusError(.protocolViolation, "\(service.issuer) returned an invalid response: no key set")
+            guard
+                let set = try await service.get(
+                    try metadata.url(.keys), accepting: "application/jwk-set+json, application/json")["keys"]?.items
+            else {
+                throw ServiceError(.protocolViolation, "\(service.issuer) returned an invalid response: no key set")
             }
             return SigningKey.all(in: set, announced: metadata.algorithms)
         }
     }
 
-    func verify(_ text: String) async throws(GlobusError) -> Outcome {
+    func verify(_ text: String) async throws(ServiceError) -> Outcome {
         guard let token = WebToken(Array(text.utf8)), token.algorithm != nil else {
-            return .failure(GlobusRefusal(.malformed, "the token is not signed with RS256, PS256 or ES256"))
+            return .failure(TokenRefusal(.malformed, "the token is not signed with RS256, PS256 or ES256"))
         }
-        guard token.isAccessToken, token.issuer != nil, token.claims["exp"] != nil else {
+        guard token.isAccessToken, token.issuer != nil, token.claims["exp"] != nil
+        else {
             return .failure(Self.notAnAccessToken)
         }
         if let refusal = settings.rules.refusal(of: token.claims, nowSeconds: clock.wallSeconds()) {
@@ -95,48 +99,50 @@ private struct TokenCheck: Sendable {
         }
         if !token.isSigned(byAnyOf: try await keys.current()), !token.isSigned(byAnyOf: try await keys.latest()) {
             return .failure(
-                GlobusRefusal(.inactive, "the token is not signed with a key and algorithm that \(service.issuer) publishes")
+                TokenRefusal(.inactive, "the token is not signed with a key and algorithm that \(service.issuer) publishes")
             )
         }
         guard settings.queriesUserinfo else { return settings.rules.identity(token.claims, userinfo: nil) }
         return try await identity(token.claims, withUserinfoFor: text)
     }
 
-    func introspect(_ token: String) async throws(GlobusError) -> Outcome {
+    func introspect(_ token: String) async throws(ServiceError) -> Outcome {
         let metadata = try await metadata.current()
         let form = [("token", token), ("token_type_hint", "access_token")]
         let reply = try service.json(await service.post(try metadata.url(.introspection), form, as: settings.client))
         guard let isActive = reply["active"]?.truth else {
-            throw GlobusError(.protocolViolation, "\(service.issuer) returned an invalid response: `active` is missing")
+            throw ServiceError(.protocolViolation, "\(service.issuer) returned an invalid response: `active` is missing")
         }
         guard isActive else { return .failure(inactive) }
         let accessTypes = ["bearer", "access_token", "urn:ietf:params:oauth:token-type:access_token"]
         guard accessTypes.contains(reply["token_type"]?.text?.lowercased() ?? "bearer") else {
             return .failure(Self.notAnAccessToken)
         }
-        if let refusal = settings.rules.refusal(of: reply, nowSeconds: clock.wallSeconds()) { return .failure(refusal) }
+        if let refusal = settings.rules.refusal(of: reply, isIntrospected: true, nowSeconds: clock.wallSeconds()) {
+            return .failure(refusal)
+        }
         guard metadata.has(.userinfo) else { return settings.rules.identity(reply, userinfo: nil) }
         return try await identity(reply, withUserinfoFor: token)
     }
 
-    private func identity(_ claims: WireValue, withUserinfoFor token: String) async throws(GlobusError) -> Outcome {
+    private func identity(_ claims: WireValue, withUserinfoFor token: String) async throws(ServiceError) -> Outcome {
         let url = try await metadata.current().url(.userinfo)
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             return settings.rules.identity(claims, userinfo: try await service.get(url, token: token))
         } catch {
             switch error.code {
             case .unauthorized: return .failure(inactive)
-            case .forbidden: return .failure(GlobusRefusal(.identity, "the token lacks the scope openid: log in again"))
+            case .forbidden: return .failure(TokenRefusal(.identity, "the token lacks the scope openid: log in again"))
             default: throw error
             }
         }
     }
 
-    private var inactive: GlobusRefusal {
-        GlobusRefusal(.inactive, "the token has expired, was revoked, or is unknown to \(service.issuer)")
+    private var inactive: TokenRefusal {
+        TokenRefusal(.inactive, "the token has expired, was revoked, or is unknown to \(service.issuer)")
     }
 
-    private static let notAnAccessToken = GlobusRefusal(
+    private static let notAnAccessToken = TokenRefusal(
         .malformed, "this is not an access token with an expiry; ID tokens and refresh tokens are not accepted")
 }
 
@@ -171,14 +177,26 @@ public struct WebToken: Sendable {
 
     /// Whether this is an access token. Providers sign ID, refresh and logout tokens with the same keys.
     var isAccessToken: Bool {
-        switch header["typ"]?.text?.lowercased() ?? "jwt" {
-        case "at+jwt", "application/at+jwt": true
-        case "jwt":
-            ["at_hash", "c_hash", "events"].allSatisfy { claims[$0] == nil }
-                && claims["typ"]?.text?.lowercased() ?? "bearer" == "bearer"
-                && (claims["nonce"] == nil || claims["scope"] != nil || claims["scp"] != nil)
-        default: false
+        let type = header["typ"]?.text?.lowercased() ?? "jwt"
+        guard type == "jwt" else { return ["at+jwt", "application/at+jwt"].contains(type) }
+        guard claims["c_hash"] == nil, claims["events"] == nil, claims["typ"]?.text?.lowercased() ?? "bearer" == "bearer"
+        else { return false }
+        // Dex makes its access tokens as ID tokens. authentik copies the nonce into them, and adds `uid`.
+        return isFromDex
+            || claims["at_hash"] == nil
+                && (claims["nonce"] == nil || ["scope", "scp", "uid"].contains { claims[$0] != nil })
+    }
+
+    /// Dex's subject is a protocol buffer of two strings, a user and a connector, in base64url.
+    private var isFromDex: Bool {
+        guard var rest = claims["sub"]?.text.flatMap({ try? Base64.decodeURL($0)[...] }) else { return false }
+        for tag: UInt8 in [0x0A, 0x12] {
+            guard rest.popFirst() == tag, let low = rest.popFirst() else { return false }
+            let length = Int(low & 0x7F) | (low < 0x80 ? 0 : Int(rest.popFirst() ?? 0) << 7)
+            guard rest.count >= length else { return false }
+            rest.removeFirst(length)
         }
+        return rest.isEmpty
     }
 
     /// Keys that the token itself carries or points to are ignored.

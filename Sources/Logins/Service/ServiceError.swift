@@ -1,8 +1,8 @@
 import Base
 import Transport
 
-/// Why a call to Globus failed. Contains no secret and no token.
-public struct GlobusError: Error, Sendable, Equatable, CustomStringConvertible {
+/// Why a call to an identity provider or to Globus failed. Contains no secret and no token.
+public struct ServiceError: Error, Sendable, Equatable, CustomStringConvertible {
     public enum Code: Sendable, Equatable {
         /// The connection failed or broke; the outcome is unknown.
         case unreachable
@@ -50,8 +50,8 @@ public struct GlobusError: Error, Sendable, Equatable, CustomStringConvertible {
     }
 }
 
-extension GlobusError {
-    init(_ error: WebError, _ service: String) {
+extension ServiceError {
+    package init(_ error: WebError, _ service: String) {
         self.init(.unreachable, "\(service): \(error.message)")
     }
 

@@ -4,6 +4,7 @@ import Client
 import Configuration
 import Federation
 import Globus
+import Logins
 import Transport
 import Usage
 

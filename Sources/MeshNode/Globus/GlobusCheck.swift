@@ -5,6 +5,7 @@ import Client
 import Configuration
 import Globus
 import Host
+import Logins
 import Transport
 
 /// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a
@@ -109,10 +110,10 @@ extension GlobusCheck {
     func scope(_ login: GlobusConfiguration) async throws(CheckFailure) -> String {
         let secret = SecretSource(file: login.secretFile, environment: login.secretEnvironment)
         let registration = ClientRegistration(
-            client: GlobusClient(clientID: login.clientID, secret: secret.read), services: login.reach.services,
+            client: ConfidentialClient(clientID: login.clientID, secret: secret.read), services: login.reach.services,
             web: WebClient(login.reach.webSettings(try? site.configuration.proxy?.httpProxy())))
         let found: ClientRegistration.Scope?
-        do throws(GlobusError) { found = try await registration.scope(named: login.requiredScope) } catch {
+        do throws(ServiceError) { found = try await registration.scope(named: login.requiredScope) } catch {
             throw CheckFailure(error.message, advice: "check clientId and the secret of authentication.globus")
         }
         let advice = "run: meshnode globus setup --client-id \(login.clientID) --secret-file \(login.secretFile ?? "FILE")"
@@ -126,7 +127,7 @@ extension GlobusCheck {
     }
 
     func token() async throws(CheckFailure) -> String {
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             _ = try await site.token.token()
             return "Globus Auth knows this client and its secret; endpoints see the identity \(identity)"
         } catch {

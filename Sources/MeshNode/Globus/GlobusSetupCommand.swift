@@ -5,6 +5,7 @@ import FoundationEssentials
 import Glibc
 import Globus
 import Host
+import Logins
 import Trust
 
 /// `meshnode globus setup`: registers what Globus Auth's API allows, writes the endpoints' templates, and prints the remaining steps.
@@ -25,7 +26,7 @@ enum GlobusSetupCommand {
         )
         try orFail { try SecretFile.makeDirectory(folder) }
         let registration = ClientRegistration(
-            client: GlobusClient(clientID: client, secret: SecretSource(file: secret, environment: nil).read),
+            client: ConfidentialClient(clientID: client, secret: SecretSource(file: secret, environment: nil).read),
             services: GlobusServices(everythingAt: address.origin), web: BlockingHTTP.client(for: auth))
         let native = try register(
             registration, native: invocation.text(Options.nativeClientID), storedIn: "\(folder)/native-client-of-\(client)")
@@ -55,14 +56,14 @@ enum GlobusSetupCommand {
         throws(CommandFailure) -> String
     {
         let created: String
-        do throws(GlobusError) {
-            let isNew = try Blocking.run { () async throws(GlobusError) in try await registration.ensureScope() }
+        do throws(ServiceError) {
+            let isNew = try Blocking.run { () async throws(ServiceError) in try await registration.ensureScope() }
             Output.write("\(isNew ? "set up" : "found") the scope \(registration.defaultScope), with Globus Groups\n")
             if let existing = native ?? (try? PublicFile.read(path)).map({ String(decoding: $0.prefix(36), as: UTF8.self) })
             {
                 return existing
             }
-            created = try Blocking.run { () async throws(GlobusError) in try await registration.createNativeClient() }
+            created = try Blocking.run { () async throws(ServiceError) in try await registration.createNativeClient() }
         } catch {
             let advice = error.code == .unauthorized ? "; check --client-id and --secret-file" : ""
             throw CommandFailure(exitCode: 1, message: error.message + advice)

@@ -68,7 +68,8 @@ struct NodeParts {
                 generationStore: generations, memory: memory, links: links, audit: environment.audit, log: log,
                 makeDirect: { [globus = local.globus] in globus?.direct($1, $2, of: $0.site) },
                 vouches: { [ledger = trust.ledger] in ledger.admission(of: $0)?.domains },
-                narrowing: configuration.access.vouching, linkedFederations: configuration.links.map(\.link),
+                terms: configuration.vouchingTerms, issuers: configuration.issuerDomains,
+                linkedFederations: configuration.links.map(\.link),
                 withholdsModels: expectsOthers),
             loop: environment.workers[0].loop)
         let api = Self.api(environment, router, ports, access, recorder, expectsOthers: expectsOthers)
@@ -91,7 +92,8 @@ struct NodeParts {
             blocks: access.blocks.blocks, policies: configuration.routing,
             quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
             log: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
-            tracer: recorder.tracer(configuration.tracing), seed: UInt64.random(in: 0 ... .max))
+            tracer: recorder.tracer(configuration.tracing),
+            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), seed: UInt64.random(in: 0 ... .max))
     }
 
     private static func api(
@@ -141,7 +143,7 @@ struct NodeParts {
             vouches: { node in
                 guard let other = node.federation else { return ledger.admission(of: node.site)?.domains }
                 return linked.first { $0.federation == other }?.vouches
-            }, narrowing: configuration.access.vouching, counters: router.counters
+            }, terms: configuration.vouchingTerms, names: router.blocks.names, counters: router.counters
         ) {
             gate.certificate(of: $0, keyID: $1)
         }

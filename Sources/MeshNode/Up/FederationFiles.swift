@@ -158,6 +158,7 @@ struct FederationFiles {
             (created.aliases, created.description, created.retirement) = (model.aliases, model.description, model.retirement)
             (created.policy, created.access, created.data) = (model.policy, model.access, model.data)
             (created.admission, created.start, created.adapters) = (model.admission, model.start, model.adapters)
+            created.promptCache = model.promptCache
             return created
         }
         var configuration = NodeConfiguration.initial

@@ -157,7 +157,8 @@ extension Topology.Model {
                     }
                 },
                 retirement: SettingsTable.read(Retirement?.none, from: fields) { Retirement.visit(&$0, $1) },
-                adapters: fields["adapters"].optional { $0.adapterPattern() })
+                adapters: fields["adapters"].optional { $0.adapterPattern() },
+                promptCache: fields["promptCache"].enumeration(PromptCacheScope.self, default: .user))
         }
     }
 }

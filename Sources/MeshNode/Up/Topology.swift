@@ -103,6 +103,7 @@ struct Topology: Equatable, Sendable {
         var start: Starter.Settings?
         var retirement: Retirement?
         var adapters: String?
+        var promptCache = PromptCacheScope.user
 
         /// The data path to its backend.
         var path: DataPath? {

@@ -31,7 +31,9 @@ package actor MeshShell {
         let makeDirect: @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?
         /// Returns the user domains that a site may vouch for by its admission.
         package let vouches: @Sendable (String) -> [String]?
-        let narrowing: [String: [String]]
+        let terms: VouchingTerms
+        /// The domains of the OpenID issuers whose users log in here.
+        let issuers: [String: [String]]
         let linkedFederations: [LinkedFederation]
         /// Whether to offer no models to other nodes until `offerModels` is called.
         let withholdsModels: Bool
@@ -40,7 +42,7 @@ package actor MeshShell {
             machine: GossipMachine, authority: RecordSigner, router: Router, local: [LocalModel], identity: Identity,
             generationStore: GenerationStore, memory: KnownPeerWriter?, links: MeshLinks, audit: AuditLog, log: Logger,
             makeDirect: @escaping @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?,
-            vouches: @escaping @Sendable (String) -> [String]?, narrowing: [String: [String]],
+            vouches: @escaping @Sendable (String) -> [String]?, terms: VouchingTerms, issuers: [String: [String]],
             linkedFederations: [LinkedFederation], withholdsModels: Bool
         ) {
             self.machine = machine
@@ -55,7 +57,8 @@ package actor MeshShell {
             self.log = log
             self.makeDirect = makeDirect
             self.vouches = vouches
-            self.narrowing = narrowing
+            self.terms = terms
+            self.issuers = issuers
             self.linkedFederations = linkedFederations
             self.withholdsModels = withholdsModels
         }
@@ -73,7 +76,8 @@ package actor MeshShell {
     var lateExchanges: [ExchangeID: String] = [:]
     package let audit: AuditLog
     package let vouches: @Sendable (String) -> [String]?
-    let narrowing: [String: [String]]
+    private let terms: VouchingTerms
+    private let issuers: [String: [String]]
     let linkedFederations: [LinkedFederation]
 
     package lazy var pool = ConnectionPool(loop: loop)
@@ -118,7 +122,7 @@ package actor MeshShell {
         gossipLog = GossipLog(me: parts.machine.me, log: parts.log)
         vouches = parts.vouches
         withholdsModels = parts.withholdsModels
-        narrowing = parts.narrowing
+        (terms, issuers) = (parts.terms, parts.issuers)
         linkedFederations = parts.linkedFederations
         upstreams = PeerUpstreams(parts.links)
         self.loop = loop
@@ -220,7 +224,8 @@ extension MeshShell {
         let seconds = wallSeconds
         let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
         let offered = linkedFederations.offered(of: models)
-        var catalog = Catalog(models: models, vouching: narrowing.isEmpty ? nil : narrowing, linked: offered)
+        var catalog = Catalog(models: models, linked: offered)
+        (catalog.terms, catalog.issuers) = (terms, issuers.isEmpty ? nil : issuers)
         ownCatalog = catalog
         for index in models.indices where withholdsModels {
             catalog.models[index].state = .unknown

@@ -14,11 +14,12 @@ struct WholeCatalog: Codable, Equatable {
     static let maxBytes = 4 << 20
 
     private var groups: [Group] = []
-    private var vouching: [String: [String]]?
-    private var linked: [String: [String]]?
+    /// The catalog without its models.
+    private var rest: Catalog
 
     init(_ catalog: Catalog) {
-        (vouching, linked) = (catalog.vouching, catalog.linked)
+        rest = catalog
+        rest.models = []
         for var variant in catalog.models {
             let id = variant.id
             variant.id = groups.last?.variant.id ?? id
@@ -36,7 +37,8 @@ struct WholeCatalog: Codable, Equatable {
         guard Self.digest(of: bytes) == digest, let whole = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
             whole.groups.reduce(0, { $0 + 1 + $1.otherIDs.count }) <= Catalog.maxModels
         else { return nil }
-        let models = whole.groups.flatMap { group in
+        var catalog = whole.rest
+        catalog.models = whole.groups.flatMap { group in
             [group.variant]
                 + group.otherIDs.map { id in
                     var variant = group.variant
@@ -44,7 +46,7 @@ struct WholeCatalog: Codable, Equatable {
                     return variant
                 }
         }
-        return Catalog(models: models, vouching: whole.vouching, linked: whole.linked)
+        return catalog
     }
 
     static func digest(of bytes: [UInt8]) -> String { Digest.hex(Digest.sha256(bytes)) }
@@ -67,7 +69,8 @@ struct CatalogPublication {
     /// - Parameter recordBytes: the maximum size of a signed record.
     init(_ catalog: Catalog, recordBytes: Int) {
         let room = Self.contentBytes(inRecordOf: recordBytes)
-        var part = Catalog(models: [], vouching: catalog.vouching, linked: catalog.linked)
+        var part = catalog
+        part.models = []
         if Self.count(of: catalog.models, within: room - Self.encoded(part).count) == catalog.models.count {
             (record, whole, omitted) = (catalog, nil, [])
             return

@@ -179,6 +179,7 @@ extension InferenceRequest {
     private func replaceBody(_ body: ScannedBody) {
         attempt.form.generatedBody = body.generated
         attempt.form.modelRange = body.model
+        attempt.form.saltRange = body.salt
         attempt.form.splices = []
         if attempt.form.usageSplice != nil { attempt.form.usageSplice = body.usageSplice }
     }
@@ -188,6 +189,7 @@ extension InferenceRequest {
 private struct ScannedBody {
     let generated: GeneratedBody
     let model: Range<Int>
+    let salt: Range<Int>?
     let usageSplice: BodySplice?
 
     init(_ text: consuming TextBuffer, _ reservation: Reservation) throws(RoutingFailure) {
@@ -196,6 +198,7 @@ private struct ScannedBody {
             throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
         }
         self.model = model
+        salt = scan.cacheSalt
         usageSplice = InferenceRequest.usageSplice(scan, generated.bytes)
     }
 }

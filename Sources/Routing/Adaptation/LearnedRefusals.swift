@@ -39,6 +39,7 @@ extension LocalModel {
         guard case .server(let server) = backend, server.gateway == nil, server.nativeRoutes.contains(route) else {
             return false
         }
+        if route == .messages, messagesRouteDropsSalt { return false }
         // Without a tool parser, vLLM answers a response's tool call as text. With chat completions it says what is missing.
         if root["tools"]?.items?.isEmpty == false, variant.lacks.contains("tools") { return false }
         return route.translatable.map { NativeSchema.accepts(root, $0) } ?? true

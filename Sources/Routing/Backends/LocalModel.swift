@@ -146,6 +146,7 @@ public final class LocalModel: Sendable {
                 if next.dtype.value == nil { next.dtype = variant.dtype }
                 if next.repository.value == nil { next.repository = variant.repository }
             }
+            if !takesSalt(next) { next.promptCache = .all }
             guard next != variant else { return false }
             current = ServedVariant(next)
             return true

@@ -25,6 +25,8 @@ package struct TaskOrder {
     /// The client's JSON, with the server's name for the model.
     package let body: String
     package let isStream: Bool
+    /// Whether the node has given the body a `cache_salt`.
+    package var hasSalt = false
     package let requestID: String
     package let trace: TraceContext?
     /// How much longer the client waits.

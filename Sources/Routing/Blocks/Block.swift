@@ -94,10 +94,12 @@ public final class BlockSet: Sendable {
     private let keys: [String: Block]
     private let models: [String: Block]
     private let isolations: [Block]
+    private let names: UserNames?
 
     /// - Parameter blocks: if several have the same kind and subject, the last one wins.
-    public init(_ blocks: [Block]) {
+    public init(_ blocks: [Block], names: UserNames? = nil) {
         all = blocks
+        self.names = names
         func table(_ kind: BlockKind, _ name: (String) -> String = { $0 }) -> [String: Block] {
             Dictionary(blocks.filter { $0.kind == kind }.map { (name($0.subject), $0) }) { $1 }
         }
@@ -117,10 +119,11 @@ public final class BlockSet: Sendable {
         return Self.activeBlock(peers[node.siteName], nowSeconds) ?? Self.activeBlock(peers["\(node)"], nowSeconds)
     }
 
+    /// The block on a subject, or on any name that it has had.
     public func user(_ identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
         guard !users.isEmpty, let identity else { return nil }
-        return Self.activeBlock(users[identity.subject.lowercased()], nowSeconds)
-            ?? Self.activeBlock(users[identity.username.lowercased()], nowSeconds)
+        let known = [identity.subject, identity.subjectInDomain, identity.claimedName] + (names?.names(of: identity) ?? [])
+        return known.lazy.compactMap { Self.activeBlock(self.users[$0.lowercased()], nowSeconds) }.first
     }
 
     /// The block on an API key, or on the static token behind a local identity. Blocking a static token also blocks its keys.
@@ -187,7 +190,9 @@ public final class Blocks: Sendable {
     private let isSet = Atomic<Bool>(false)
     private let blockSet = Locked<BlockSet?>(nil)
 
-    public init() {}
+    public let names: UserNames
+
+    public init(names: UserNames = UserNames()) { self.names = names }
 
     /// Nil if nothing is blocked.
     public var current: BlockSet? {
@@ -198,7 +203,7 @@ public final class Blocks: Sendable {
 
     /// Applies to all later lookups. In-flight requests need `Router.enforceBlocks`.
     public func set(_ blocks: [Block]) {
-        blockSet.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks) }
+        blockSet.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks, names: names) }
         isSet.store(!blocks.isEmpty, ordering: .releasing)
     }
 }

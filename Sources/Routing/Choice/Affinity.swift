@@ -11,8 +11,13 @@ public enum AffinityKey {
     static let maxBytes = 16_384
     static let plainBytes = 1_024
 
-    public static func of(_ scan: InferenceBody, _ body: UnsafeRawBufferPointer, model: String) -> UInt64 {
-        let seed = hash(model, 0x6d6f_6465_6c)
+    /// - Parameter sharers: the user or project whose requests alone share a cache; nil if all of this site's do.
+    public static func of(
+        _ scan: InferenceBody, _ body: UnsafeRawBufferPointer, model: String, sharedBy sharers: String? = nil
+    ) -> UInt64 {
+        var seed = hash(model, 0x6d6f_6465_6c)
+        if let sharers { seed = hash(sharers, seed) }
+        if let range = scan.cacheSalt { seed = hash(UnsafeRawBufferPointer(rebasing: body[range.prefix(plainBytes)]), seed) }
         if let range = scan.promptCacheKey, !range.isEmpty {
             return nonzero(hash(UnsafeRawBufferPointer(rebasing: body[range]), seed ^ 1))
         }

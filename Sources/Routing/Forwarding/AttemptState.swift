@@ -13,13 +13,18 @@ struct UpstreamForm {
     var splices: [BodySplice] = []
     /// The edit that makes a stream report its usage. Nil if the client asked for that or the request does not support it.
     var usageSplice: BodySplice?
+    /// The whole value of the client's `cache_salt`, and the salt that the server gets instead.
+    var saltRange: Range<Int>?
+    var salt: String?
     /// Transformations applied to the response, in order.
     var rewriters: [any ResponseRewriter] = []
 
     /// All edits to the body other than the model name, in order.
     var changes: [BodySplice] {
-        guard let usageSplice else { return splices }
-        return splices.isEmpty ? [usageSplice] : splices.with(usageSplice)
+        var changes = splices
+        if let usageSplice { changes = changes.isEmpty ? [usageSplice] : changes.with(usageSplice) }
+        if salt != nil, let saltSplice { changes = changes.with(saltSplice) }
+        return changes
     }
 }
 

@@ -90,6 +90,14 @@ public final class InferenceRequest {
         generated?.bytes ?? UnsafeRawBufferPointer(rebasing: inFlight.client.bytes[body])
     }
 
+    /// Notes where the body has what routing changes or records.
+    public func locate(_ scan: InferenceBody) {
+        promptRange = scan.prompt
+        parameterRanges = scan.parameters
+        form.saltRange = scan.cacheSalt
+        attempt.form.saltRange = scan.cacheSalt
+    }
+
     /// Replaces the client's body and sets the transformations of the response.
     public func replace(body: GeneratedBody?, rewriters: [any ResponseRewriter]) {
         form.generatedBody = body

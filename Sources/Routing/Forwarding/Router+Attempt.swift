@@ -76,6 +76,9 @@ extension Router {
     @inline(never)
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
         request.attempt.model = model
+        if case let scope = model.served.variant.promptCache, scope != .all {
+            request.attempt.form.salt = cacheSalt(of: request, in: scope)
+        }
         request.attempt.parameters = parameters(of: request)
         request.attempt.isPreemptible = request.priority == .batch && !queues
         request.earlyHead?.didGetSlot()

@@ -55,7 +55,8 @@ extension Router {
             defer { withExtendedLifetime(work) {} }
             let order = TaskOrder(
                 path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
-                isStream: request.isStream, requestID: request.requestID, trace: trace, deadlineSeconds: deadlineSeconds)
+                isStream: request.isStream, hasSalt: request.attempt.form.salt != nil, requestID: request.requestID,
+                trace: trace, deadlineSeconds: deadlineSeconds)
             return (try backend.submit(order, holding: backend.outlivesClients ? slot : nil), payload)
         }
     }

@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import Synchronization
 import Transport
+import Trust
 
 /// Selects a candidate for each request and forwards the request to it.
 public final class Router: Sendable {
@@ -23,6 +24,8 @@ public final class Router: Sendable {
     let log: @Sendable (String) -> Void
     /// Whether records of local runs are signed on request.
     let signsRecords: Bool
+    /// The key of cache salts.
+    let cacheSecret: [UInt8]
     /// Nil if tracing is off.
     let tracer: Tracer?
     let startEstimates = StartEstimates()
@@ -46,9 +49,11 @@ public final class Router: Sendable {
         receipts: ReceiptRing = ReceiptRing(), directUses: DirectUses = DirectUses(), asserter: IdentityAsserter? = nil,
         blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(), quotas: QuotaRules? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in },
-        signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil, seed: UInt64
+        signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
+        cacheSecret: [UInt8] = Random.bytes(32), seed: UInt64
     ) {
         self.tracer = tracer
+        self.cacheSecret = cacheSecret
         self.journal = journal
         self.signsRecords = signsRecords
         self.directUses = directUses

@@ -176,7 +176,7 @@ public enum IdentityLimits {
 
     /// Whether an identity is within these limits.
     static func allow(_ user: UserIdentity) -> Bool {
-        let texts = [user.subject, user.username, user.identityProvider ?? "", user.domain ?? ""]
+        let texts = [user.subject, user.claimedName, user.identityProvider ?? "", user.claimedDomain ?? ""]
         return !user.subject.isEmpty && user.groups.count <= groups && user.policies.count <= policies
             && texts.allSatisfy { $0.utf8.count <= textBytes } && user.groups.allSatisfy { $0.utf8.count <= textBytes }
             && user.policies.allSatisfy { $0.utf8.count <= textBytes }

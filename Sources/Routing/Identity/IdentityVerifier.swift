@@ -16,11 +16,13 @@ public final class IdentityVerifier: Sendable {
         let vouching: Vouching
         let userResult: Result<RequestUser, VouchingRefusal>
 
-        init(peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: UserIdentity, project: String?, vouching: Vouching)
-        {
+        init(
+            peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: UserIdentity, project: String?, vouching: Vouching,
+            userResult: Result<RequestUser, VouchingRefusal>
+        ) {
             (self.peer, self.issuedAt, self.expiresAt) = (peer, issuedAt, expiresAt)
             (self.asserted, self.project, self.vouching) = (asserted, project, vouching)
-            userResult = IdentityVerifier.resolveUser(asserted, project, vouching)
+            self.userResult = userResult
         }
     }
 
@@ -30,7 +32,8 @@ public final class IdentityVerifier: Sendable {
     private let site: String
     private let federation: String
     private let vouches: @Sendable (NodeID) -> [String]?
-    private let narrowing: [String: [String]]
+    private let terms: VouchingTerms
+    private let names: UserNames
     private let certificate: @Sendable (NodeID, String) -> Certificate?
     private let cache = Locked<[SHA256Digest: VerifiedAssertion]>([:])
     private let counters: RoutingCounters
@@ -39,19 +42,21 @@ public final class IdentityVerifier: Sendable {
     ///   - site: this node's site. Assertions for any other are rejected.
     ///   - vouches: returns the user domains that a node may vouch for, from its site's admission or the link with its federation. Nil means
     ///     none.
-    ///   - narrowing: this site's further restriction of those domains, by site.
+    ///   - terms: this site's further restrictions.
     ///   - counters: counts the signatures that are checked.
     ///   - certificate: returns a node's certificate with the given hexadecimal thumbprint, or nil if it is unknown or not currently valid. A
     ///     node may have several, because assertions signed before a renewal stay valid.
     public init(
         site: String, federation: String, vouches: @escaping @Sendable (_ entry: NodeID) -> [String]?,
-        narrowing: [String: [String]] = [:], counters: RoutingCounters = RoutingCounters(),
+        terms: VouchingTerms = VouchingTerms(), names: UserNames = UserNames(),
+        counters: RoutingCounters = RoutingCounters(),
         certificate: @escaping @Sendable (NodeID, String) -> Certificate?
     ) {
         self.site = site
         self.federation = federation
         self.vouches = vouches
-        self.narrowing = narrowing
+        self.terms = terms
+        self.names = names
         self.counters = counters
         self.certificate = certificate
     }
@@ -63,7 +68,7 @@ public final class IdentityVerifier: Sendable {
         _ token: UnsafeRawBufferPointer, from peer: NodeID, nowSeconds: UInt64
     ) throws(IdentityRefusal) -> RequestUser {
         let vouching = Vouching(
-            site: peer.siteName, isOwn: peer.siteName == site, admitted: vouches(peer), narrowed: narrowing[peer.siteName])
+            site: peer.siteName, isOwn: peer.siteName == site, admitted: vouches(peer), terms: terms)
         guard token.count <= IdentityLimits.tokenBytes else { throw .tooLarge }
         let digest = Digest.sha256(token)
         if let known = cache.withLock({ $0[digest] }) {
@@ -73,7 +78,8 @@ public final class IdentityVerifier: Sendable {
             // The site's vouching rights have changed since the last evaluation.
             let reevaluated = VerifiedAssertion(
                 peer: peer, issuedAt: known.issuedAt, expiresAt: known.expiresAt, asserted: known.asserted,
-                project: known.project, vouching: vouching)
+                project: known.project, vouching: vouching,
+                userResult: resolveUser(known.asserted, known.project, vouching, nowSeconds: nowSeconds))
             cache.withLock { if $0[digest] != nil { $0[digest] = reevaluated } }
             return try Self.user(reevaluated.userResult)
         }
@@ -87,7 +93,7 @@ public final class IdentityVerifier: Sendable {
         try Self.checkTime(issuedAt: claims.iat, expiresAt: claims.exp, nowSeconds)
         let verified = VerifiedAssertion(
             peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
-            vouching: vouching)
+            vouching: vouching, userResult: resolveUser(claims.user, claims.project, vouching, nowSeconds: nowSeconds))
         cache.withLock {
             if $0.count >= Self.maxCachedAssertions {
                 $0 = $0.filter { nowSeconds <= $0.value.expiresAt + IdentityLimits.leewaySeconds }
@@ -98,11 +104,12 @@ public final class IdentityVerifier: Sendable {
         return try Self.user(verified.userResult)
     }
 
-    private static func resolveUser(
-        _ asserted: UserIdentity, _ project: String?, _ vouching: Vouching
+    private func resolveUser(
+        _ asserted: UserIdentity, _ project: String?, _ vouching: Vouching, nowSeconds: UInt64
     ) -> Result<RequestUser, VouchingRefusal> {
         if let refusal = vouching.refusal(of: asserted) { return .failure(refusal) }
-        return .success(RequestUser(vouching.seen(asserted), project: project))
+        let user = names.register(vouching.seen(asserted), from: vouching.site, nowSeconds: nowSeconds)
+        return .success(RequestUser(user, project: project))
     }
 
     private static func user(_ userResult: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {

@@ -193,8 +193,7 @@ extension MeshPort {
         request.form.modelRange = named
         request.attempt.form.modelRange = named
         request.outputLimit = scan.outputLimit
-        request.promptRange = scan.prompt
-        request.parameterRanges = scan.parameters
+        request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.

@@ -127,10 +127,10 @@ public struct QuotaRequest: Sendable {
 
 extension QuotaRequest {
     /// The name under which a user is counted. A site that may vouch only for some domains could assert any subject and use up another user's
-    /// share, so the username is used then. All unidentified users of a site count as one.
+    /// share, so the username is used then, or an OpenID subject with its domain. All unidentified users of a site count as one.
     var userName: String {
         guard let user = user?.identity else { return "unknown of \(peer ?? "")" }
-        return user.provesSubject ? user.subject : user.username
+        return user.provesSubject || user.isOpenID ? user.person : user.username
     }
 }
 

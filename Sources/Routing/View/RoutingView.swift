@@ -24,6 +24,8 @@ public final class ModelRoutes: Sendable {
     public let isRetiring: Bool
     /// The model of which this is an adapter at every site, if any.
     public let parent: String?
+    /// The narrowest of its variants.
+    private let promptCache: PromptCacheScope
 
     public init(
         id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
@@ -38,6 +40,17 @@ public final class ModelRoutes: Sendable {
         let parent = candidates.first?.variant.parent
         self.parent = candidates.allSatisfy { $0.variant.parent == parent } ? parent : nil
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
+        promptCache =
+            PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
+    }
+
+    /// Whose requests share cached prompts with a request of this site; nil for all of them.
+    public func cacheSharers(user: String?, project: String?) -> String? {
+        switch promptCache {
+        case .user: user
+        case .project: project ?? user
+        case .site, .all: nil
+        }
     }
 }
 
@@ -149,7 +162,7 @@ public struct RoutingViewBuilder {
                 links.append(MeshLink(node: node.id, upstream: upstream))
             }
             let vouching = Vouching(
-                site: me.site, isOwn: node.id.site == me.site, admitted: admitted, narrowed: catalog.vouching?[me.site])
+                site: me.site, isOwn: node.id.site == me.site, admitted: admitted, terms: catalog.terms)
             for variant in catalog.models {
                 let load = load(node.id, variant.parent ?? variant.id)
                 if let seconds = node.roundTripSeconds { load.setRoundTrip(seconds: seconds) }

@@ -57,7 +57,8 @@ public struct AccountRow: Sendable, Equatable, Codable {
 
     /// The lowercased domain of the user name; empty if there is none.
     public var institution: String {
-        guard let at = user.lastIndex(of: "@") else { return "" }
+        // A user whose name does not count goes by a subject, which is a URL.
+        guard !user.utf8.contains(UInt8(ascii: "/")), let at = user.lastIndex(of: "@") else { return "" }
         return user[user.index(after: at)...].lowercased()
     }
 }

@@ -30,6 +30,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var isFlexible = false
     public internal(set) var user: Range<Int>?
     public internal(set) var promptCacheKey: Range<Int>?
+    /// The whole value of `cache_salt`, even if it is null.
+    public internal(set) var cacheSalt: Range<Int>?
     /// The whole value of `prompt`, `messages` or `input`, whichever comes last.
     public internal(set) var prompt: Range<Int>?
     /// The offset where the first user message in `messages` or `input` ends; 0 if there is none.
@@ -66,7 +68,7 @@ extension InferenceBody {
     public enum Field: UInt8, CaseIterable, Sendable {
         case model, stream, streamOptions, maxTokens, maxCompletionTokens, maxOutputTokens, choices, tools, functions
         case responseFormat, text, logprobs, user, promptCacheKey, prompt, promptEmbeddings, messages, input, serviceTier
-        case outputConfig, truncatePromptTokens, truncation
+        case outputConfig, truncatePromptTokens, truncation, cacheSalt
 
         public var name: StaticString {
             switch self {
@@ -92,6 +94,7 @@ extension InferenceBody {
             case .outputConfig: "output_config"
             case .truncatePromptTokens: "truncate_prompt_tokens"
             case .truncation: "truncation"
+            case .cacheSalt: "cache_salt"
             }
         }
     }
@@ -133,6 +136,7 @@ extension InferenceBody {
                     body.firstTurnEnd = walker.userMessageEnd
                     walker.sawUser = false
                     walker.userMessageEnd = 0
+                case .cacheSalt: body.cacheSalt = value
                 case .streamOptions where kind == .null: body.nullStreamOptions = value
                 default: if kind != .null { try body.record(field, kind, value, walker, bytes) }
                 }
@@ -183,7 +187,9 @@ extension InferenceBody {
         case 6: return walker.isWord(key, "stream") ? .stream : walker.isWord(key, "prompt") ? .prompt : nil
         case 8: return walker.isWord(key, "messages") ? .messages : walker.isWord(key, "logprobs") ? .logprobs : nil
         case 9: return walker.isWord(key, "functions") ? .functions : nil
-        case 10: return walker.isWord(key, "max_tokens") ? .maxTokens : walker.isWord(key, "truncation") ? .truncation : nil
+        case 10:
+            if walker.isWord(key, "max_tokens") { return .maxTokens }
+            return walker.isWord(key, "truncation") ? .truncation : walker.isWord(key, "cache_salt") ? .cacheSalt : nil
         case 12: return walker.isWord(key, "service_tier") ? .serviceTier : nil
         case 13:
             if walker.isWord(key, "prompt_embeds") { return .promptEmbeddings }
@@ -276,7 +282,7 @@ extension InferenceBody {
             truncatedPromptTokens = walker.isWord(value, "-1") ? 0 : try count(field, kind, value, walker, minimum: 0)
         case .truncation: if kind == .string, walker.isWord(inside, "auto") { truncatedPromptTokens = 0 }
         case .promptCacheKey: if kind == .string { promptCacheKey = inside }
-        case .prompt, .promptEmbeddings, .messages, .input: break
+        case .prompt, .promptEmbeddings, .messages, .input, .cacheSalt: break
         }
     }
 

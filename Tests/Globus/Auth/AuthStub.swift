@@ -4,6 +4,7 @@ import Synchronization
 import Transport
 
 @testable import Globus
+@testable import Logins
 
 /// A stand-in for Globus Auth and Groups on a real socket; the test supplies its responses.
 final class AuthStub: HTTPHandler {
@@ -73,8 +74,8 @@ final class AuthClock: Sendable {
 
     func advance(_ seconds: Double) { now.add(UInt64(seconds * 1e9), ordering: .sequentiallyConsistent) }
 
-    var clock: GlobusClock {
-        GlobusClock(
+    var clock: ServiceClock {
+        ServiceClock(
             monotonic: { self.now.load(ordering: .sequentiallyConsistent) },
             wallSeconds: {
                 Self.start + (self.now.load(ordering: .sequentiallyConsistent) - 1_000_000_000_000) / 1_000_000_000
@@ -100,7 +101,7 @@ struct GoldenExchange: Decodable, Sendable {
 
     static func of(_ prefix: String) throws -> GoldenExchange {
         guard let found = all.first(where: { $0.body.hasPrefix(prefix) }) else {
-            throw GlobusError(.configuration, "no golden exchange \(prefix)")
+            throw ServiceError(.configuration, "no golden exchange \(prefix)")
         }
         return found
     }
@@ -109,8 +110,8 @@ struct GoldenExchange: Decodable, Sendable {
 let gatewayID = "11111111-1111-4111-8111-111111111111"
 let examplePolicy = "99999999-9999-4999-8999-999999999999"
 
-func gateway(_ secret: String = "gateway-secret") -> GlobusClient {
-    GlobusClient(clientID: gatewayID) { () throws(GlobusError) in secret }
+func gateway(_ secret: String = "gateway-secret") -> ConfidentialClient {
+    ConfidentialClient(clientID: gatewayID) { () throws(ServiceError) in secret }
 }
 
 /// A valid introspection response with the given members replaced; nil removes a member.

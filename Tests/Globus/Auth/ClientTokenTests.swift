@@ -3,6 +3,7 @@ import Testing
 import Transport
 
 @testable import Globus
+@testable import Logins
 
 private func tokenResponse(_ token: String, lifetime: Int = 172_800, server: String = "s") -> AuthStub.Response {
     AuthStub.Response(
@@ -12,7 +13,7 @@ private func tokenResponse(_ token: String, lifetime: Int = 172_800, server: Str
 private func makeToken(_ stub: AuthStub, _ time: AuthClock) -> ClientToken {
     ClientToken(
         client: gateway(), scope: "x", resourceServer: "s", services: stub.services, web: WebClient(), clock: time.clock,
-        jitter: GlobusJitter(seed: 3))
+        jitter: RetryJitter(seed: 3))
 }
 
 @Suite struct ClientTokenTests {
@@ -59,12 +60,12 @@ private func makeToken(_ stub: AuthStub, _ time: AuthClock) -> ClientToken {
         #expect(try await token.token() == "T1")
         stub.setHandler { _ in AuthStub.Response(status: 503, body: "", retryAfter: "3600") }
         time.advance(1000)
-        let error = await #expect(throws: GlobusError.self) { try await token.token() }
+        let error = await #expect(throws: ServiceError.self) { try await token.token() }
         #expect(error?.code == .unavailable)
         // The failure is cached for a second.
         let requests = stub.count
         #expect(requests == 7)
-        await #expect(throws: GlobusError.self) { try await token.token() }
+        await #expect(throws: ServiceError.self) { try await token.token() }
         #expect(stub.count == requests)
     }
 
@@ -93,7 +94,7 @@ private func makeToken(_ stub: AuthStub, _ time: AuthClock) -> ClientToken {
         defer { stub.stop() }
         #expect(try await makeToken(stub, AuthClock()).token() == "S")
         stub.setHandler { _ in tokenResponse("A", server: "a") }
-        let error = await #expect(throws: GlobusError.self) { try await makeToken(stub, AuthClock()).token() }
+        let error = await #expect(throws: ServiceError.self) { try await makeToken(stub, AuthClock()).token() }
         #expect(error?.message == "Globus Auth returned no token for s")
     }
 }

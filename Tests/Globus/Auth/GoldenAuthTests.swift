@@ -2,6 +2,7 @@ import Testing
 import Transport
 
 @testable import Globus
+@testable import Logins
 
 /// Compares our requests with those recorded from the SDK.
 @Suite struct GoldenAuthTests {
@@ -43,12 +44,13 @@ import Transport
         let golden = try GoldenExchange.of("grant_type=client_credentials&scope=https")
         let stub = try await AuthStub { _ in AuthStub.Response(status: golden.status, body: golden.answer) }
         defer { stub.stop() }
-        let client = GlobusClient(clientID: "22222222-2222-4222-8222-222222222222") { () throws(GlobusError) in "node-secret"
+        let client = ConfidentialClient(clientID: "22222222-2222-4222-8222-222222222222") { () throws(ServiceError) in
+            "node-secret"
         }
         let token = ClientToken(
             client: client, scope: "\(ClientToken.computeScope) \(ClientToken.computeScope)",
             resourceServer: ClientToken.computeServer, services: stub.services, web: WebClient(),
-            jitter: GlobusJitter(seed: 1))
+            jitter: RetryJitter(seed: 1))
         #expect(try await token.token() == "Agf8c07c3d4c43ee801bc8fdd655f6b9f007918b60552ab3dc")
         match(stub.requests.first, golden)
     }
@@ -59,8 +61,8 @@ import Transport
         defer { stub.stop() }
         let token = ClientToken(
             client: gateway("wrong"), scope: "openid", resourceServer: "auth.globus.org", services: stub.services,
-            web: WebClient(), clock: AuthClock().clock, jitter: GlobusJitter(seed: 1))
-        let error = await #expect(throws: GlobusError.self) { try await token.token() }
+            web: WebClient(), clock: AuthClock().clock, jitter: RetryJitter(seed: 1))
+        let error = await #expect(throws: ServiceError.self) { try await token.token() }
         match(stub.requests.first, golden)
         #expect(error?.code == .unauthorized && error?.message.contains("secretFile") == true)
         #expect(error?.message.contains("wrong") == false)

@@ -4,6 +4,7 @@ import Transport
 import Trust
 
 @testable import Globus
+@testable import Logins
 
 func key(_ text: String) -> SHA256Digest { Array(text.utf8).withUnsafeBytes { Trust.Digest.sha256($0) } }
 

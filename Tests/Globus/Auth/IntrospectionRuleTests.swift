@@ -2,13 +2,14 @@ import Base
 import Testing
 
 @testable import Globus
+@testable import Logins
 
 /// The identity that is derived from an introspection response.
 @Suite struct IntrospectionRuleTests {
     private func evaluate(
         _ changes: [String: String?], wall: UInt64 = AuthClock.start,
         _ edit: (inout IntrospectionSettings) -> Void = { _ in }
-    ) throws -> Result<GlobusIdentity, GlobusRefusal> {
+    ) throws -> Result<LoginIdentity, TokenRefusal> {
         var settings = IntrospectionSettings(client: gateway())
         edit(&settings)
         let value = try #require(WireValue.parseClaims(Array(introspection(changes).utf8)))
@@ -17,7 +18,7 @@ import Testing
 
     @Test(
         arguments: [
-            (["active": "false"], GlobusRefusal.Reason.inactive),
+            (["active": "false"], TokenRefusal.Reason.inactive),
             (["scope": #""openid email""#], .scope),
             (["scope": nil], .scope),
             (["aud": #"["another"]"#], .audience),
@@ -27,8 +28,8 @@ import Testing
             (["username": nil, "session_info": nil], .identity),
             (["username": #""<script>""#, "session_info": nil], .identity),
             (["username": #""a b""#, "session_info": "{}"], .identity),
-        ] as [([String: String?], GlobusRefusal.Reason)])
-    func refusals(_ changes: [String: String?], _ reason: GlobusRefusal.Reason) throws {
+        ] as [([String: String?], TokenRefusal.Reason)])
+    func refusals(_ changes: [String: String?], _ reason: TokenRefusal.Reason) throws {
         let outcome = try evaluate(changes)
         guard case .failure(let refusal) = outcome else { return #expect(Bool(false), "\(outcome)") }
         #expect(refusal.reason == reason)
@@ -83,7 +84,7 @@ import Testing
         #expect(
             try !evaluate(["sub": #""c2""#, "username": #""c1@clients.auth.globus.org""#, "session_info": nil]).get()
                 .isServiceAccount)
-        #expect(throws: GlobusRefusal.self) { try evaluate(changes) { $0.policies = ["p"] }.get() }
+        #expect(throws: TokenRefusal.self) { try evaluate(changes) { $0.policies = ["p"] }.get() }
         let exempt = try evaluate(changes) {
             $0.policies = ["p"]
             $0.policiesForServiceAccounts = false
@@ -92,7 +93,7 @@ import Testing
     }
 
     @Test func responseWithoutActiveIsInvalid() throws {
-        #expect(throws: GlobusError.self) { try evaluate(["active": nil]) }
-        #expect(throws: GlobusError.self) { try evaluate(["active": #""true""#]) }
+        #expect(throws: ServiceError.self) { try evaluate(["active": nil]) }
+        #expect(throws: ServiceError.self) { try evaluate(["active": #""true""#]) }
     }
 }

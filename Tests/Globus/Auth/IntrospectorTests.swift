@@ -4,6 +4,7 @@ import Transport
 import Trust
 
 @testable import Globus
+@testable import Logins
 
 private struct Fixture {
     let stub: AuthStub
@@ -18,7 +19,7 @@ private struct Fixture {
         var settings = IntrospectionSettings(client: gateway())
         edit(&settings)
         introspector = TokenIntrospector(
-            settings: settings, services: stub.services, web: WebClient(), clock: time.clock, jitter: GlobusJitter(seed: 7))
+            settings: settings, services: stub.services, web: WebClient(), clock: time.clock, jitter: RetryJitter(seed: 7))
     }
 
     /// `user`, the refusal's reason, or `unavailable SECONDS`.
@@ -202,12 +203,12 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Response { AuthSt
         var machine = IntrospectionMachine(settings.cache)
         let known = key("known")
         #expect(machine.onToken(known, now: 0, wall: 0) == .query)
-        let identity = GlobusIdentity(subject: "a", username: "a", expiresAt: 1000)
+        let identity = LoginIdentity(subject: "a", username: "a", expiresAt: 1000)
         _ = machine.onResult(known, .success(identity), now: 0, wall: 0)
         for number in 0..<50_000 {
             let garbage = key("garbage \(number)")
             guard machine.onToken(garbage, now: 0, wall: 0) == .query else { continue }
-            _ = machine.onResult(garbage, .failure(GlobusRefusal(.inactive, "")), now: 0, wall: 0)
+            _ = machine.onResult(garbage, .failure(TokenRefusal(.inactive, "")), now: 0, wall: 0)
         }
         #expect(machine.rejected.count == 1000 && machine.accepted.count == 1 && machine.inFlight.isEmpty)
         #expect(machine.onToken(known, now: 0, wall: 0) == .respond(.active(identity)))
@@ -220,7 +221,7 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Response { AuthSt
         func present(_ text: String, _ client: String?, now: UInt64 = 0) -> IntrospectionMachine.Step {
             machine.onToken(key(text), from: client, now: now, wall: 0)
         }
-        let identity = GlobusIdentity(subject: "s", username: "u@x", expiresAt: 10_000)
+        let identity = LoginIdentity(subject: "s", username: "u@x", expiresAt: 10_000)
         #expect(present("known", "flood") == .query)
         _ = machine.onResult(key("known"), .success(identity), now: 0, wall: 0)
         for number in 0..<8 { #expect(present("garbage \(number)", "flood") == .query) }
@@ -235,13 +236,13 @@ private func inactive(_ request: AuthStub.Request) -> AuthStub.Response { AuthSt
         #expect(present("new", "elsewhere") == .query)
         #expect(present("own", nil) == .query)
         // Each finished query frees one slot, whatever its outcome.
-        _ = machine.onResult(key("garbage 0"), .failure(GlobusRefusal(.inactive, "")), now: 0, wall: 0)
+        _ = machine.onResult(key("garbage 0"), .failure(TokenRefusal(.inactive, "")), now: 0, wall: 0)
         #expect(present("garbage 8", "flood") == .query)
         #expect(present("garbage 9", "flood") == refused)
-        _ = machine.onFailure(key("garbage 1"), GlobusError(.unavailable, ""), now: 0, wall: 0)
+        _ = machine.onFailure(key("garbage 1"), ServiceError(.unavailable, ""), now: 0, wall: 0)
         #expect(present("garbage 9", "flood") == .query)
         for number in 2..<10 {
-            _ = machine.onResult(key("garbage \(number)"), .failure(GlobusRefusal(.inactive, "")), now: 0, wall: 0)
+            _ = machine.onResult(key("garbage \(number)"), .failure(TokenRefusal(.inactive, "")), now: 0, wall: 0)
         }
         #expect(machine.queriesByClient == ["elsewhere": 1])
     }

@@ -2,6 +2,7 @@ import Testing
 import Transport
 
 @testable import Globus
+@testable import Logins
 
 @Suite struct LoginTests {
     /// RFC 7636 appendix B.
@@ -52,7 +53,7 @@ import Transport
             client: gateway("sEcReT"), scopes: ["s"], redirectURI: "https://n/login", services: stub.services,
             web: WebClient())
         #expect(!login.authorizationURL(state: "s", challenge: "c").contains("sEcReT"))
-        let error = await #expect(throws: GlobusError.self) { try await login.exchange(code: "c", verifier: "v") }
+        let error = await #expect(throws: ServiceError.self) { try await login.exchange(code: "c", verifier: "v") }
         #expect(error?.name == "invalid_grant" && error?.message.contains("sEcReT") == false)
         #expect(stub.requests.first?.body.contains("client_id") == false)
         #expect(stub.requests.first?.authorization?.hasPrefix("Basic ") == true)

@@ -2,6 +2,7 @@ import Base
 import Transport
 
 @testable import Globus
+@testable import Logins
 
 /// A Compute service on loopback whose responses the test scripts.
 final class StubCompute: Sendable {
@@ -77,7 +78,7 @@ final class StubCompute: Sendable {
 /// Tokens that are numbered: dropping one brings the next.
 final class NumberedTokens: TokenSource {
     private let number = Locked(1)
-    func token() async throws(GlobusError) -> String { "token-\(number.withLock { $0 })" }
+    func token() async throws(ServiceError) -> String { "token-\(number.withLock { $0 })" }
     func drop(_ token: String) {
         number.withLock { number in if token == "token-\(number)" { number += 1 } }
     }

@@ -5,6 +5,7 @@ package enum SettingValue: Equatable, Sendable {
     case text(String)
     case integer(Int)
     case boolean(Bool)
+    case texts([String])
     case object([Setting])
     /// A list of objects. Each is identified by its first setting: it is merged into the item with the same value, or appended.
     case items([[Setting]])
@@ -15,6 +16,7 @@ package enum SettingValue: Equatable, Sendable {
         case .text(let text): Quoting.json(text)
         case .integer(let number): "\(number)"
         case .boolean(let flag): "\(flag)"
+        case .texts(let texts): "[" + texts.map { Quoting.json($0) }.joined(separator: ", ") + "]"
         case .object(let settings):
             "{" + settings.map { "\(Quoting.json($0.key)): \($0.value.inline)" }.joined(separator: ", ") + "}"
         case .items(let items): "[" + items.map { SettingValue.object($0).inline }.joined(separator: ", ") + "]"

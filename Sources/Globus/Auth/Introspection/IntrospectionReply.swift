@@ -1,4 +1,5 @@
 import Base
+import Logins
 
 /// The fields of an introspection response that affect the decision; all are optional except `active`.
 struct IntrospectionReply: Sendable {
@@ -31,9 +32,9 @@ struct IntrospectionReply: Sendable {
     static let maxEntries = 1024
 
     /// - Throws: If the response has no `active` field.
-    init(_ value: WireValue) throws(GlobusError) {
+    init(_ value: WireValue) throws(ServiceError) {
         guard let active = value["active"]?.truth else {
-            throw GlobusError(.protocolViolation, "Globus Auth did not report whether the token is active")
+            throw ServiceError(.protocolViolation, "Globus Auth did not report whether the token is active")
         }
         isActive = active
         scope = (value["scope"]?.text ?? "").split(separator: " ").map(String.init)
@@ -59,37 +60,37 @@ struct IntrospectionReply: Sendable {
 
 extension IntrospectionReply {
     /// The token's identity, without groups, or the reason to reject the token.
-    func identity(_ settings: IntrospectionSettings, nowSeconds: UInt64) -> Result<GlobusIdentity, GlobusRefusal> {
+    func identity(_ settings: IntrospectionSettings, nowSeconds: UInt64) -> Result<LoginIdentity, TokenRefusal> {
         guard isActive else {
-            return .failure(GlobusRefusal(.inactive, "the Globus token is expired, revoked or unknown: log in again"))
+            return .failure(TokenRefusal(.inactive, "the Globus token is expired, revoked or unknown: log in again"))
         }
         let ownAudiences = [settings.client.clientID] + settings.audiences
         guard audience.isEmpty || ownAudiences.contains(where: { audience.contains($0) }) else {
-            return .failure(GlobusRefusal(.audience, "the Globus token is for another service"))
+            return .failure(TokenRefusal(.audience, "the Globus token is for another service"))
         }
         guard scope.contains(settings.scope) else {
-            return .failure(GlobusRefusal(.scope, "the Globus token lacks the scope \(settings.scope): log in with it"))
+            return .failure(TokenRefusal(.scope, "the Globus token lacks the scope \(settings.scope): log in with it"))
         }
         let expiry = expiresAt ?? 0
         guard expiry + settings.skewSeconds > nowSeconds else {
-            return .failure(GlobusRefusal(.expired, "the Globus token has expired: log in again"))
+            return .failure(TokenRefusal(.expired, "the Globus token has expired: log in again"))
         }
         guard let chosen = sessionIdentity(settings.preferredDomains), Self.isSafeName(chosen.subject),
             Self.isSafeName(chosen.username)
         else {
-            return .failure(GlobusRefusal(.identity, "Globus Auth returned no valid identity for the token"))
+            return .failure(TokenRefusal(.identity, "Globus Auth returned no valid identity for the token"))
         }
         let isServiceAccount = chosen.username == "\(chosen.subject)@\(Self.serviceAccountDomain)"
         let satisfied = settings.policies.filter { policies[$0] == true }
         guard satisfied.count == settings.policies.count || (isServiceAccount && !settings.policiesForServiceAccounts) else {
             return .failure(
-                GlobusRefusal(
+                TokenRefusal(
                     .policy,
                     "an authentication policy of this service is not met: log out of Globus, and log in again with an identity provider that it allows"
                 ))
         }
         return .success(
-            GlobusIdentity(
+            LoginIdentity(
                 subject: chosen.subject, username: chosen.username, identityProvider: chosen.provider,
                 domain: Self.domain(chosen.username), policies: satisfied.sorted(), authenticatedAt: chosen.time,
                 isServiceAccount: isServiceAccount, expiresAt: expiry, scope: scope, clientID: clientID))
@@ -136,92 +137,4 @@ extension IntrospectionReply {
         !text.isEmpty && text.utf8.count <= maxNameBytes
             && text.unicodeScalars.allSatisfy { $0.value > 32 && $0.value != 127 && $0 != "<" && $0 != ">" }
     }
-}
-
-/// The identity behind a token, as reported by Globus Auth and Globus Groups.
-public struct GlobusIdentity: Sendable, Equatable {
-    /// UUID of the identity.
-    public var subject: String
-    /// Human-readable name, such as `alice@anl.gov`.
-    public var username: String
-    /// UUID of the identity provider where the user logged in.
-    public var identityProvider: String?
-    /// The part of `username` after the `@`, in lower case.
-    public var domain: String?
-    /// UUIDs of groups in which a membership is active; sorted.
-    public var groups: [String]
-    /// Policies that were evaluated and are satisfied; sorted.
-    public var policies: [String]
-    /// Login time in seconds since 1970; nil without a live session.
-    public var authenticatedAt: UInt64?
-    /// Whether the token was obtained with client credentials, that is, by a program.
-    public var isServiceAccount: Bool
-    /// Expiry of the token, in seconds since 1970.
-    public var expiresAt: UInt64
-    public var scope: [String]
-    /// The application that the token was issued to.
-    public var clientID: String?
-
-    public init(
-        subject: String, username: String, identityProvider: String? = nil, domain: String? = nil, groups: [String] = [],
-        policies: [String] = [], authenticatedAt: UInt64? = nil, isServiceAccount: Bool = false, expiresAt: UInt64,
-        scope: [String] = [], clientID: String? = nil
-    ) {
-        self.subject = subject
-        self.username = username
-        self.identityProvider = identityProvider
-        self.domain = domain
-        self.groups = groups
-        self.policies = policies
-        self.authenticatedAt = authenticatedAt
-        self.isServiceAccount = isServiceAccount
-        self.expiresAt = expiresAt
-        self.scope = scope
-        self.clientID = clientID
-    }
-}
-
-/// Why a token is rejected, with a message for its user.
-public struct GlobusRefusal: Error, Sendable, Equatable {
-    public enum Reason: Sendable, Equatable {
-        /// Not a Globus token.
-        case malformed
-        /// Expired, revoked, unknown.
-        case inactive
-        case expired
-        /// Issued for another service.
-        case audience
-        /// Lacks the scope of this service.
-        case scope
-        /// A policy is not satisfied, or was not evaluated.
-        case policy
-        /// No usable identity name.
-        case identity
-        /// The user has not consented to reading their groups.
-        case consent
-    }
-
-    public let reason: Reason
-    public let message: String
-
-    public init(_ reason: Reason, _ message: String) {
-        self.reason = reason
-        self.message = message
-    }
-
-    /// The HTTP status: 401 if a new token is needed, 403 if this user is denied with this login.
-    public var status: Int {
-        switch reason {
-        case .malformed, .inactive, .expired, .audience: 401
-        case .scope, .policy, .identity, .consent: 403
-        }
-    }
-}
-
-/// The result of checking a token.
-public enum Introspection: Sendable, Equatable {
-    case active(GlobusIdentity)
-    case refused(GlobusRefusal)
-    /// The token could not be checked because Globus is unavailable (503).
-    case unavailable(retryAfterSeconds: Int, String)
 }

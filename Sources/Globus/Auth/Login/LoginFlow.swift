@@ -1,3 +1,4 @@
+import Logins
 import Transport
 import Trust
 
@@ -40,39 +41,28 @@ struct LoginFlow: Sendable {
         return "\(service.services.auth)/v2/oauth2/authorize?\(FormBody.encode(query))"
     }
 
-    func exchange(code: String, verifier: String) async throws(GlobusError) -> [GlobusToken] {
+    func exchange(code: String, verifier: String) async throws(ServiceError) -> [IssuedToken] {
         try await tokens([
             ("grant_type", "authorization_code"), ("code", code), ("redirect_uri", redirectURI), ("code_verifier", verifier),
         ])
     }
 
-    func refresh(_ refreshToken: String) async throws(GlobusError) -> [GlobusToken] {
+    func refresh(_ refreshToken: String) async throws(ServiceError) -> [IssuedToken] {
         try await tokens([("grant_type", "refresh_token"), ("refresh_token", refreshToken)])
     }
 
-    func revoke(_ token: String) async throws(GlobusError) {
+    func revoke(_ token: String) async throws(ServiceError) {
         _ = try await service.post("/v2/oauth2/token/revoke", clientFields + [("token", token)], credentials)
     }
 
-    private func tokens(_ form: [(String, String)]) async throws(GlobusError) -> [GlobusToken] {
-        let tokens = GlobusToken.all(try await service.post("/v2/oauth2/token", clientFields + form, credentials))
-        guard !tokens.isEmpty else { throw GlobusError(.protocolViolation, "Globus Auth returned no token") }
+    private func tokens(_ form: [(String, String)]) async throws(ServiceError) -> [IssuedToken] {
+        let tokens = IssuedToken.all(try await service.post("/v2/oauth2/token", clientFields + form, credentials))
+        guard !tokens.isEmpty else { throw ServiceError(.protocolViolation, "Globus Auth returned no token") }
         return tokens
     }
 
     private var clientFields: [(String, String)] {
         if case .publicClient = credentials { [("client_id", clientID)] } else { [] }
-    }
-}
-
-/// The PKCE code verifier and code challenge.
-public enum LoginChallenge {
-    /// A random verifier of 43 characters.
-    public static func verifier() -> String { Trust.Random.token() }
-
-    /// `S256`: base64url of the SHA-256 of the verifier.
-    public static func challenge(_ verifier: String) -> String {
-        Base64.encodeURL(Trust.Digest.sha256(Array(verifier.utf8)))
     }
 }
 
@@ -94,15 +84,15 @@ public struct NativeLogin: Sendable {
     }
 
     /// The tokens of all resource servers whose scopes were granted.
-    public func exchange(code: String, verifier: String) async throws(GlobusError) -> [GlobusToken] {
+    public func exchange(code: String, verifier: String) async throws(ServiceError) -> [IssuedToken] {
         try await flow.exchange(code: code, verifier: verifier)
     }
 
-    public func refresh(_ refreshToken: String) async throws(GlobusError) -> [GlobusToken] {
+    public func refresh(_ refreshToken: String) async throws(ServiceError) -> [IssuedToken] {
         try await flow.refresh(refreshToken)
     }
 
-    public func revoke(_ token: String) async throws(GlobusError) { try await flow.revoke(token) }
+    public func revoke(_ token: String) async throws(ServiceError) { try await flow.revoke(token) }
 }
 
 /// A login through the node's own web page: a confidential client.
@@ -110,7 +100,8 @@ public struct WebLogin: Sendable {
     private let flow: LoginFlow
 
     /// - Parameter redirectURI: The registered page that the browser returns to.
-    public init(client: GlobusClient, scopes: [String], redirectURI: String, services: GlobusServices, web: WebClient) {
+    public init(client: ConfidentialClient, scopes: [String], redirectURI: String, services: GlobusServices, web: WebClient)
+    {
         flow = LoginFlow(
             service: AuthService(services: services, web: web), clientID: client.clientID,
             credentials: .confidential(client), redirectURI: redirectURI, scopes: scopes)
@@ -121,9 +112,9 @@ public struct WebLogin: Sendable {
     }
 
     /// The tokens of all resource servers whose scopes were granted; pick by `resourceServer`.
-    public func exchange(code: String, verifier: String) async throws(GlobusError) -> [GlobusToken] {
+    public func exchange(code: String, verifier: String) async throws(ServiceError) -> [IssuedToken] {
         try await flow.exchange(code: code, verifier: verifier)
     }
 
-    public func revoke(_ token: String) async throws(GlobusError) { try await flow.revoke(token) }
+    public func revoke(_ token: String) async throws(ServiceError) { try await flow.revoke(token) }
 }

@@ -1,4 +1,5 @@
 import Base
+import Logins
 import Transport
 
 /// What a confidential client registers at Globus Auth for itself: its scope, and a public client for logins.
@@ -18,10 +19,10 @@ public struct ClientRegistration: Sendable {
         public var readsGroups: Bool { dependencies.contains { $0.id == ClientRegistration.groupsScopeID } }
     }
 
-    private let client: GlobusClient
+    private let client: ConfidentialClient
     private let service: AuthService
 
-    public init(client: GlobusClient, services: GlobusServices, web: WebClient) {
+    public init(client: ConfidentialClient, services: GlobusServices, web: WebClient) {
         self.client = client
         service = AuthService(services: services, web: web)
     }
@@ -30,9 +31,9 @@ public struct ClientRegistration: Sendable {
     public var defaultScope: String { "https://auth.globus.org/scopes/\(client.clientID)/action_all" }
 
     /// Looks up a scope; nil if it does not exist.
-    public func scope(named name: String) async throws(GlobusError) -> Scope? {
+    public func scope(named name: String) async throws(ServiceError) -> Scope? {
         let response: WireValue
-        do throws(GlobusError) {
+        do throws(ServiceError) {
             response = try await service.manage(
                 "GET", "/v2/api/scopes?" + FormBody.encode([("scope_strings", name)]), as: client)
         } catch {
@@ -53,7 +54,7 @@ public struct ClientRegistration: Sendable {
     /// Creates the default scope with Globus Groups as its dependency, or adds that dependency to it.
     ///
     /// - Returns: false if there was nothing to do.
-    public func ensureScope() async throws(GlobusError) -> Bool {
+    public func ensureScope() async throws(ServiceError) -> Bool {
         let existing = try await scope(named: defaultScope)
         if existing?.readsGroups == true { return false }
         let list = ((existing?.dependencies ?? []) + [Dependency(id: Self.groupsScopeID)]).map {
@@ -73,7 +74,7 @@ public struct ClientRegistration: Sendable {
     }
 
     /// Registers a public client for `meshnode login`; each call makes a new one.
-    public func createNativeClient() async throws(GlobusError) -> String {
+    public func createNativeClient() async throws(ServiceError) -> String {
         let body =
             #"{"client":{"name":"MeshNode login","public_client":true,"#
             + #""redirect_uris":["https://auth.globus.org/v2/web/auth-code","http://localhost"]}}"#
@@ -81,9 +82,9 @@ public struct ClientRegistration: Sendable {
             try await service.manage("POST", "/v2/api/clients", body: body, as: client)["client"]?["id"])
     }
 
-    private static func identifier(_ value: WireValue?) throws(GlobusError) -> String {
+    private static func identifier(_ value: WireValue?) throws(ServiceError) -> String {
         guard let text = value?.text, isIdentifier(text) else {
-            throw GlobusError(.protocolViolation, "Globus Auth returned an invalid response: an id is missing")
+            throw ServiceError(.protocolViolation, "Globus Auth returned an invalid response: an id is missing")
         }
         return text
     }

@@ -1,55 +1,16 @@
 import Base
+import Logins
 import Transport
-
-/// A token issued by Globus Auth. Its description contains no secret.
-public struct GlobusToken: Sendable, Equatable, CustomStringConvertible, CustomDebugStringConvertible {
-    public var accessToken: String
-    public var refreshToken: String?
-    /// Granted scopes, separated by spaces.
-    public var scope: String
-    /// Which service it is for: `funcx_service`, `groups.api.globus.org`, a client's UUID.
-    public var resourceServer: String
-    /// Lifetime in seconds from the time of issue.
-    public var expiresInSeconds: UInt64
-
-    public var description: String { "token for \(resourceServer)" }
-    public var debugDescription: String { description }
-
-    init?(_ value: WireValue, atMost bytes: Int = TokenLimits.maxTokenBytes) {
-        guard let token = value["access_token"]?.text, !token.isEmpty, token.utf8.allSatisfy({ (33...126).contains($0) }),
-            token.utf8.count <= bytes
-        else { return nil }
-        accessToken = token
-        refreshToken = value["refresh_token"]?.text
-        scope = value["scope"]?.text ?? ""
-        resourceServer = value["resource_server"]?.text ?? ""
-        // Assume a short lifetime if none is given: renewing too early is harmless.
-        expiresInSeconds = min(value["expires_in"]?.count ?? 300, TokenLimits.maxLifetimeSeconds)
-    }
-
-    /// All tokens of a response: an object with `other_tokens`, or a list of dependent tokens.
-    static func all(_ response: WireValue) -> [GlobusToken] {
-        let values = response.items ?? [response] + (response["other_tokens"]?.items ?? [])
-        return values.compactMap { GlobusToken($0) }
-    }
-}
-
-enum TokenLimits {
-    /// Maximum size of a token, in bytes.
-    static let maxTokenBytes = 8192
-    /// Upper limit on a token's lifetime, in seconds.
-    static let maxLifetimeSeconds: UInt64 = 366 * 86_400
-}
 
 /// The node's own token, obtained with its client credentials. It is renewed in the background before it expires, one request
 /// at a time. The old token stays in use until then, even while renewal fails.
 public final class ClientToken: Sendable {
-    private let client: GlobusClient
+    private let client: ConfidentialClient
     private let scope: String
     private let resourceServer: String
     private let service: AuthService
-    private let clock: GlobusClock
-    private let jitter: GlobusJitter
+    private let clock: ServiceClock
+    private let jitter: RetryJitter
     private let policy: RetryPolicy
     private let state = Locked(State())
 
@@ -63,10 +24,10 @@ public final class ClientToken: Sendable {
     private struct State {
         var cached: CachedToken?
         var isFetching = false
-        var waiting: [UnsafeContinuation<Result<String, GlobusError>, Never>] = []
+        var waiting: [UnsafeContinuation<Result<String, ServiceError>, Never>] = []
         /// After a failure, no request is made before this time, in monotonic nanoseconds.
         var backoffUntil: UInt64 = 0
-        var failure: GlobusError?
+        var failure: ServiceError?
     }
 
     /// A token is renewed a tenth of its lifetime before it expires, clamped to this range of seconds.
@@ -78,8 +39,8 @@ public final class ClientToken: Sendable {
     ///   - scope: One or more scopes of the same resource server, separated by spaces.
     ///   - resourceServer: The service that the token is for: `funcx_service` for Globus Compute.
     public init(
-        client: GlobusClient, scope: String, resourceServer: String, services: GlobusServices, web: WebClient,
-        clock: GlobusClock = .system, jitter: GlobusJitter, policy: RetryPolicy = RetryPolicy()
+        client: ConfidentialClient, scope: String, resourceServer: String, services: GlobusServices, web: WebClient,
+        clock: ServiceClock = .system, jitter: RetryJitter, policy: RetryPolicy = RetryPolicy()
     ) {
         self.client = client
         self.scope = scope
@@ -95,7 +56,7 @@ public final class ClientToken: Sendable {
     public static let computeServer = "funcx_service"
 
     /// Returns the cached token, or fetches one if there is none or it has expired.
-    public func token() async throws(GlobusError) -> String {
+    public func token() async throws(ServiceError) -> String {
         let now = clock.monotonic()
         let (cached, renews) = state.withLock { state -> (String?, Bool) in
             guard let cached = state.cached, cached.expiresAt > now else { return (nil, false) }
@@ -113,8 +74,8 @@ public final class ClientToken: Sendable {
         state.withLock { if $0.cached?.token == token { $0.cached = nil } }
     }
 
-    private func wait(_ continuation: UnsafeContinuation<Result<String, GlobusError>, Never>, _ now: UInt64) {
-        enum Step { case resume(Result<String, GlobusError>), fetch, wait }
+    private func wait(_ continuation: UnsafeContinuation<Result<String, ServiceError>, Never>, _ now: UInt64) {
+        enum Step { case resume(Result<String, ServiceError>), fetch, wait }
         let step = state.withLock { state -> Step in
             if let cached = state.cached, cached.expiresAt > now { return .resume(.success(cached.token)) }
             if let failure = state.failure, state.backoffUntil > now, !state.isFetching { return .resume(.failure(failure)) }
@@ -132,12 +93,12 @@ public final class ClientToken: Sendable {
 
     private func fetch() async {
         let requestedAt = clock.monotonic()
-        let outcome: Result<GlobusToken, GlobusError>
-        do throws(GlobusError) {
+        let outcome: Result<IssuedToken, ServiceError>
+        do throws(ServiceError) {
             outcome = .success(
-                try await policy.run(clock, jitter) { () async throws(GlobusError) in try await self.request() })
+                try await policy.run(clock, jitter) { () async throws(ServiceError) in try await self.request() })
         } catch { outcome = .failure(error) }
-        let waiting = state.withLock { state -> [UnsafeContinuation<Result<String, GlobusError>, Never>] in
+        let waiting = state.withLock { state -> [UnsafeContinuation<Result<String, ServiceError>, Never>] in
             state.isFetching = false
             switch outcome {
             case .success(let token):
@@ -159,11 +120,11 @@ public final class ClientToken: Sendable {
         for continuation in waiting { continuation.resume(returning: outcome.map(\.accessToken)) }
     }
 
-    private func request() async throws(GlobusError) -> GlobusToken {
+    private func request() async throws(ServiceError) -> IssuedToken {
         let response = try await service.post(
             "/v2/oauth2/token", [("grant_type", "client_credentials"), ("scope", scope)], .confidential(client))
-        guard let token = GlobusToken.all(response).first(where: { $0.resourceServer == resourceServer }) else {
-            throw GlobusError(.badRequest, "Globus Auth returned no token for \(resourceServer)")
+        guard let token = IssuedToken.all(response).first(where: { $0.resourceServer == resourceServer }) else {
+            throw ServiceError(.badRequest, "Globus Auth returned no token for \(resourceServer)")
         }
         return token
     }

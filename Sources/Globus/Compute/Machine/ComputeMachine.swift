@@ -1,3 +1,5 @@
+import Logins
+
 /// Decides when each Globus Compute task of one client id is submitted, polled and abandoned. It is a value without its own clock, network or
 /// randomness: each handler receives an event and its time (monotonic nanoseconds) and returns the directives to execute, in order.
 ///

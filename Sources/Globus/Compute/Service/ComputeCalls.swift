@@ -1,4 +1,5 @@
 import Base
+import Logins
 import Transport
 
 /// Calls the Compute web API with the node's token. Rate limiting and retries are handled elsewhere.
@@ -14,7 +15,7 @@ struct ComputeCalls: Sendable {
     ) async throws(CallFailure) -> [UInt8] {
         // 1. The token.
         let bearer: String
-        do throws(GlobusError) { bearer = try await token.token() } catch {
+        do throws(ServiceError) { bearer = try await token.token() } catch {
             throw CallFailure(
                 kind: .noToken(isRefused: !error.isTransient), message: truncated(error.message),
                 retryAfterSeconds: error.retryAfterSeconds.map(Double.init))
@@ -74,7 +75,7 @@ func truncated(_ text: String, to limit: Int = 500) -> String {
 
 /// Provides the token for calls to Globus Compute.
 public protocol TokenSource: Sendable {
-    func token() async throws(GlobusError) -> String
+    func token() async throws(ServiceError) -> String
     /// Discards a token that the service rejected, so that the next `token` call returns a new one.
     func drop(_ token: String)
 }

@@ -37,11 +37,12 @@ public enum FIRSTPayload {
     ///   - port: The inference server's port on the compute node.
     ///   - model: The site's name for the model, which replaces the client's; nil leaves it unchanged.
     ///   - stream: nil for a non-streamed response; `stream` is then false regardless of the client's value.
+    ///   - hasSalt: Whether the body's `cache_salt` is the node's.
     /// - Throws: `.reservedField`, naming the member; `.malformed` if the body is not a JSON object or has a duplicate member.
     public static func arguments(
-        body: [UInt8], endpoint: String, port: Int, model: String? = nil, stream: Stream? = nil
+        body: [UInt8], endpoint: String, port: Int, model: String? = nil, stream: Stream? = nil, hasSalt: Bool = false
     ) throws(WireError) -> String {
-        var members = MemberList(bytes: body)
+        var members = MemberList(bytes: body, hasSalt: hasSalt)
         do throws(JSONSyntaxError) {
             try read(body, into: &members)
         } catch {
@@ -82,17 +83,20 @@ public enum FIRSTPayload {
     /// The client's top-level members as ranges of the body.
     private struct MemberList: JSONFieldVisitor {
         let bytes: [UInt8]
+        let hasSalt: Bool
         private(set) var reserved: String?
         private(set) var duplicate: String?
         private var members: [(name: String, key: Range<Int>, value: Range<Int>)] = []
         private var names: Set<[UInt8]> = []
 
-        init(bytes: [UInt8]) { self.bytes = bytes }
+        init(bytes: [UInt8], hasSalt: Bool) { (self.bytes, self.hasSalt) = (bytes, hasSalt) }
 
         mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
             // Compare decoded names, so that escapes cannot hide a reserved one.
             let name = bytes.withUnsafeBytes { JSONScanner.text($0, in: key) }
-            if reserved == nil, FIRSTPayload.reservedNames.contains(name) { reserved = name }
+            if reserved == nil, !(hasSalt && name == "cache_salt"), FIRSTPayload.reservedNames.contains(name) {
+                reserved = name
+            }
             if !names.insert(Array(name.utf8)).inserted, duplicate == nil { duplicate = name }
             members.append((name, key, value))
         }

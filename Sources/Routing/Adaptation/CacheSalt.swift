@@ -1,0 +1,55 @@
+import Base
+import Gossip
+import Transport
+import Trust
+
+/// Keeps prompts in a server's prefix cache private, by `cache_salt`: requests share cached prompts only if their salts are equal.
+extension LocalModel {
+    /// Whether requests for a variant may be given a salt. A server that does not know the field ignores it; a gateway may reject it.
+    func takesSalt(_ variant: Variant) -> Bool {
+        if case .server(let server) = backend, server.gateway != nil { return false }
+        guard let engine = variant.engine.value?.lowercased() else {
+            if case .tasks = backend { return true } else { return false }
+        }
+        return engine == "vllm" || engine == "sglang"
+    }
+
+    /// Whether the server's own Messages route would ignore the salt, which vLLM added to it late.
+    var messagesRouteDropsSalt: Bool {
+        let variant = variant
+        guard variant.promptCache != .all else { return false }
+        let version = (variant.engineVersion.value ?? "").split(separator: ".").prefix(2).compactMap { Int($0) }
+        return variant.engine.value?.lowercased() != "vllm" || version.lexicographicallyPrecedes([0, 32])
+    }
+}
+
+extension Router {
+    /// The salt of a request for a model whose cache has this scope. A client's own salt divides its share further.
+    @inline(never)
+    func cacheSalt(of request: InferenceRequest, in scope: PromptCacheScope) -> String {
+        let site = request.inFlight.peer?.siteName ?? me.site
+        let sharers: String
+        switch (scope, request.project) {
+        case (.site, _): sharers = "site \(site)"
+        case (.project, let project?): sharers = "project \(project) \(site)"
+        default: sharers = "user " + (request.inFlight.user?.identity.subjectInDomain ?? "unknown of \(site)")
+        }
+        var message = Array("\(sharers.utf8.count) \(sharers)".utf8)
+        if let range = request.form.saltRange, case let own = UnsafeRawBufferPointer(rebasing: request.receivedBytes[range]),
+            !own.elementsEqual("null".utf8)
+        {
+            message += Digest.sha256(own).bytes
+        }
+        return Digest.hex(Digest.hmac(message, key: cacheSecret))
+    }
+}
+
+extension UpstreamForm {
+    /// The edit that gives the body its salt.
+    var saltSplice: BodySplice? {
+        guard let salt, !route.isForm, !route.countsOnly else { return nil }
+        if let saltRange { return BodySplice(saltRange, Array("\"\(salt)\"".utf8)) }
+        // In place of the quote after the model's name, where no other edit begins.
+        return BodySplice(modelRange.upperBound..<modelRange.upperBound + 1, Array(#"","cache_salt":"\#(salt)""#.utf8))
+    }
+}

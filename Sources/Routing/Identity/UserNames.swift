@@ -1,0 +1,120 @@
+import Base
+import Gossip
+
+/// The names under which this node has seen each person.
+///
+/// A provider may give two accounts names that are the same to a node, or pass a name on to another account. So a name stays with the first account
+/// of its issuer that used it here. And a block of a name applies to all who have had it.
+public final class UserNames: Sendable {
+    public struct Entry: Sendable, Equatable {
+        /// `UserIdentity.person`.
+        public let person: String
+        public let subject: String
+        /// As the provider first spelled it.
+        public let name: String
+        /// Whether no other account of the issuer may have the name.
+        public let isExclusive: Bool
+        /// The user's entry site.
+        public let site: String
+        /// When it was last used, in days since 1970.
+        public var day: Int
+
+        public init(person: String, subject: String, name: String, isExclusive: Bool, site: String, day: Int) {
+            (self.person, self.subject, self.name) = (person, subject, name)
+            (self.isExclusive, self.site, self.day) = (isExclusive, site, day)
+        }
+
+        fileprivate var ownerKey: String { "\(subject.prefix { $0 != "#" }) \(name.lowercased())" }
+    }
+
+    private struct State {
+        var byPerson: [String: [Entry]] = [:]
+        /// The subject that has each exclusive name.
+        var owners: [String: String] = [:]
+        var countsBySite: [String: Int] = [:]
+
+        mutating func add(_ entry: Entry) {
+            byPerson[entry.person, default: []].append(entry)
+            if entry.isExclusive { owners[entry.ownerKey] = entry.subject }
+            countsBySite[entry.site, default: 0] += 1
+        }
+    }
+
+    /// Beyond these limits, an OpenID user's new name does not count.
+    static let maxNamesPerPerson = 32
+    private let maxNamesPerSite: Int
+
+    private let state = Locked(State())
+    private let save: @Sendable (Entry) -> Void
+
+    /// - Parameter save: called for a new entry, and when an entry is first used on a day.
+    public init(
+        _ entries: [Entry] = [], maxNamesPerSite: Int = 100_000, save: @escaping @Sendable (Entry) -> Void = { _ in }
+    ) {
+        self.maxNamesPerSite = maxNamesPerSite
+        self.save = save
+        state.withLock { state in for entry in entries { state.add(entry) } }
+    }
+
+    public var entries: [Entry] { state.withLock { $0.byPerson }.values.flatMap(\.self) }
+
+    /// Records a user's name.
+    ///
+    /// - Returns: the user, with the name as it was first spelled. A name that is another account's does not count.
+    public func register(_ user: UserIdentity, from site: String, nowSeconds: UInt64) -> UserIdentity {
+        guard user.claimedDomain != nil else { return user }
+        let seen = Entry(
+            person: user.person, subject: user.subject, name: user.claimedName,
+            isExclusive: user.isOpenID && user.provesName,
+            site: site, day: Int(nowSeconds / 86_400))
+        var user = user
+        guard let (entry, hasChanged) = state.withLock({ record(seen, in: &$0) }) else {
+            guard seen.isExclusive else { return user }
+            user.discountName()
+            return register(user, from: site, nowSeconds: nowSeconds)
+        }
+        if hasChanged { save(entry) }
+        if entry.isExclusive { user.username = entry.name }
+        return user
+    }
+
+    /// Nil if the name is taken, or there is no room for it.
+    private func record(_ seen: Entry, in state: inout State) -> (Entry, hasChanged: Bool)? {
+        let known = state.byPerson[seen.person] ?? []
+        if let index = known.firstIndex(where: {
+            $0.isExclusive == seen.isExclusive && ($0.name == seen.name || $0.name.lowercased() == seen.name.lowercased())
+        }) {
+            var entry = known[index]
+            guard entry.day < seen.day else { return (entry, hasChanged: false) }
+            entry.day = seen.day
+            state.byPerson[seen.person]?[index] = entry
+            return (entry, hasChanged: true)
+        }
+        if seen.isExclusive, state.owners[seen.ownerKey] ?? seen.subject != seen.subject { return nil }
+        guard known.count < Self.maxNamesPerPerson, state.countsBySite[seen.site, default: 0] < maxNamesPerSite else {
+            return nil
+        }
+        state.add(seen)
+        return (seen, hasChanged: true)
+    }
+
+    /// All names that a user has had here.
+    func names(of user: UserIdentity) -> [String] {
+        let people = [user.subject, user.subjectInDomain]
+        return state.withLock { state in people.flatMap { state.byPerson[$0] ?? [] } }.map(\.name)
+    }
+
+    /// Forgets entries, which frees their names.
+    ///
+    /// - Returns: those entries.
+    public func forget(where isForgotten: (Entry) -> Bool) -> [Entry] {
+        state.withLock { state in
+            let all = state.byPerson.values.flatMap(\.self)
+            let forgotten = all.filter(isForgotten)
+            guard !forgotten.isEmpty else { return [] }
+            state = State()
+            for entry in all where !isForgotten(entry) { state.add(entry) }
+            return forgotten
+        }
+    }
+}
