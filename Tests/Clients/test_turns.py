@@ -3,17 +3,22 @@
 The model is a script behind a strict server: it has the client read a file, and repeats what the client read.
 """
 
+import asyncio
 import collections
+import contextlib
 import json
 import os
 import pathlib
 import re
 import secrets
+import ssl
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator
 
 import pytest
+from certificates import Authority
 from harness import PROGRAM, Mesh, write_topology
 from processes import wait_for
 from prometheus_client.parser import text_string_to_metric_families
@@ -67,6 +72,14 @@ COMMANDS = {
               "--no-git", "--no-pretty", "--message", QUESTION, "note.txt"],
     "llm": ["llm/bin/llm", "-m", f"meshnode/{MODEL}", "--functions", READ_NOTE, QUESTION],
 }
+#: What a user has left from another provider.
+EARLIER = {
+    ".claude/settings.json": {"env": {"ANTHROPIC_AUTH_TOKEN": "of-another-gateway", "CLAUDE_CODE_USE_VERTEX": "1"}},
+    ".local/share/crush/crush.json": {
+        "providers": {"other": {"type": "openai-compat", "base_url": "http://127.0.0.1:1/v1", "api_key": "k",
+                                "models": [{"id": "x"}]}},
+        "models": {size: {"provider": "other", "model": "x"} for size in ("large", "small")}},
+}
 
 
 def writes(body: dict) -> list[dict]:
@@ -105,25 +118,57 @@ def answers(mesh: Mesh) -> collections.Counter:
         ("chat", "responses", "messages", "countTokens")})
 
 
+@pytest.fixture(scope="module")
+def private(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, pathlib.Path]]:
+    """The entry node behind TLS of a private authority: its URL, and the authority's certificate."""
+    authority = Authority("web", tmp_path_factory.mktemp("web"))
+    identity = authority.issue("alpha", "a1", identities=[], address="127.0.0.1")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(identity.certificate_file, identity.key_file)
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(65536):
+                writer.write(data)
+
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        answers, requests = await asyncio.open_connection("127.0.0.1", int(mesh.node("alpha").api.rpartition(":")[2]))
+        await asyncio.gather(copy(reader, requests), copy(answers, writer))
+
+    loop = asyncio.new_event_loop()
+    listener = loop.run_until_complete(asyncio.start_server(relay, "127.0.0.1", ssl=context))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    yield f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}", authority.file
+    loop.call_soon_threadsafe(listener.close)
+
+
+@pytest.mark.parametrize("is_new", [True, False], ids=["new", "used before, private authority"])
 @pytest.mark.parametrize("client", [*COMMANDS, *PROGRAMS])
-def test_a_turn_with_a_tool(client: str, mesh: Mesh, server: StrictServer, installed: pathlib.Path,
-                            tmp_path: pathlib.Path, record_property: Callable[[str, object], None]):
+def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathlib.Path], mesh: Mesh,
+                            server: StrictServer, installed: pathlib.Path, tmp_path: pathlib.Path,
+                            record_property: Callable[[str, object], None]):
     project = tmp_path / "project"
     project.mkdir()
     note = f"note-{secrets.token_hex(8)}"
     (project / "note.txt").write_text(f"{note}\n")
 
+    shell = {} if is_new else {"MESHNODE_CA": str(private[1]), "CLAUDE_CODE_USE_BEDROCK": "1"}
+    for name, content in {} if is_new else EARLIER.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(json.dumps(content))
+
     def run(*command: object, **variables: str) -> str:
         done = subprocess.run(
             list(map(str, command)), cwd=project, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=240,
-            env={"HOME": str(tmp_path), "PATH": os.environ["PATH"], **variables})
+            env={"HOME": str(tmp_path), "PATH": os.environ["PATH"], **shell, **variables})
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
     run("git", "init")
-    setup = [PROGRAM, "setup", client, "--model", MODEL, "--node", mesh.node("alpha").api]
+    setup = [PROGRAM, "setup", client, "--model", MODEL, "--node", mesh.node("alpha").api if is_new else private[0]]
     before = answers(mesh)
-    run(*setup, MESHNODE_TOKEN=mesh.tokens["user"])
+    advice = run(*setup, MESHNODE_TOKEN=mesh.tokens["user"]).splitlines()[-1]
+    shell.update(re.findall(r"([A-Z_]+)='?([^' ]+)", advice))
     before += wait_for("the request of `setup` is counted", lambda: answers(mesh) - before, 30)
     if client in PROGRAMS:
         code = run(*setup, "--print", MESHNODE_TOKEN=mesh.tokens["user"])
