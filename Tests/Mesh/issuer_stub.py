@@ -16,6 +16,7 @@ class IssuerStub(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url, self.domain = f"http://127.0.0.1:{self.server_port}", domain
         self.keys = {"good": rsa.generate_private_key(65537, 2048), "weak": rsa.generate_private_key(65537, 1024)}
+        self.is_unity = False
         self.requests: list[str] = []
         # For each opaque token, the responses of introspection and userinfo.
         self.opaque: dict[str, tuple[dict, dict]] = {}
@@ -60,8 +61,7 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(body).encode())
 
     def do_GET(self) -> None:
-        # As Unity.
-        if self.path == "/keys" and "application/jwk-set+json" not in self.headers["Accept"]:
+        if self.server.is_unity and self.path == "/keys" and "application/jwk-set+json" not in self.headers["Accept"]:
             return self.send_error(406)
         token = self.headers.get("Authorization", "").removeprefix("Bearer ")
         self.answer(self.server.opaque[token][1] if token else self.server.documents[self.path])

@@ -184,6 +184,7 @@ def test_a_login_asks_as_its_provider_needs(tmp_path, stub, is_entra):
                 "nativeRedirect": "localhost" if is_entra else "127.0.0.1"}
     with node_with(tmp_path, stub, **settings) as (place, issuer, _), place.running():
         issuer.documents["/.well-known/openid-configuration"] |= {"cloud_instance_name": "x"} if is_entra else {}
+        issuer.is_unity = not is_entra
         query, code, said = log_in(tmp_path, place)
     assert code == 0 and "logged in" in said
     assert query.get("prompt") == (None if is_entra else "consent")

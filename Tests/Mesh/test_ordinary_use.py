@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import json
+import sqlite3
 
 import pytest
 import rawhttp
@@ -10,7 +11,9 @@ from certificates import Authority
 from harness import run
 from nodes import write_configuration
 from pair import CHAT, RESPONSES, SECONDS, TOKENS, Pair, question
+from place import Place
 from processes import wait_for
+from server_stand_in import StandIn
 from test_connect import connected
 from test_login_commands import User
 
@@ -137,6 +140,29 @@ def test_a_site_without_single_records_causes_no_disputes(tmp_path, site):
         wait_for("all is compared", lambda: all(
             pair.metric(node, "meshnode_accounts_compared_total") >= 5 for node in (pair.entry, pair.serving)), SECONDS)
         assert [pair.read(node, "/mesh/usage/disputes")["disputes"] for node in (pair.entry, pair.serving)] == [[], []]
+
+
+def test_usage_of_many_rows_is_one_answer(tmp_path, stub):
+    place, users = Place(tmp_path, stub), [f"u{number:05}" for number in range(12_000)]
+    with place.running():
+        pass
+    with contextlib.closing(sqlite3.connect(place.state / "usage.db")) as database, database:
+        database.executemany(
+            "INSERT INTO totals VALUES(strftime('%s') / 86400, 3, ?1, ?1, '', '', '', 'm', 'other/o1', 'other/o1', "
+            "1, 0, 1, 1, 0, 1)", [[user] for user in users])
+    with place.running():
+        answer = place.ask("/mesh/usage?by=user&limit=1000000").json()
+        assert len(answer["rows"]) == len(users) and not answer["more"]
+        table = run("usage", "--csv", "--node", place.api, token=place.headers("operator")["Authorization"].split()[1])
+    assert sorted(line.partition(",")[0] for line in table.stdout.splitlines()[1:]) == users
+
+
+def test_a_servers_numbers_are_bounded(tmp_path):
+    server = StandIn()
+    server.running = server.cards[0]["max_model_len"] = 2 ** 62
+    with Pair(tmp_path, server=server) as pair:
+        assert pair.entry.get("/v1/models/m").json()["context_tokens"] == 1 << 40
+        assert pair.read(pair.entry, "/mesh/health")["nodes"] and not pair.ended()
 
 
 def test_refused_connections_have_a_metric_and_a_finding(tmp_path):
