@@ -36,9 +36,9 @@ func module(
 
 /// A feature of the node. None depends on another.
 func capability(
-    _ name: String, _ dependencies: [Target.Dependency] = [], _ settings: [SwiftSetting] = optimizedInReleases
+    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []
 ) -> Target {
-    module(name, ["NodeCore"] + dependencies, settings)
+    module(name, ["NodeCore"] + dependencies, exclude: exclude, optimizedInReleases)
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
@@ -62,18 +62,21 @@ let package = Package(
             providers: [.apt(["libsqlite3-dev"]), .yum(["sqlite-devel"])]),
         .systemLibrary(name: "CLinux", path: "Sources/System/CLinux"),
         .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles", cSettings: readableByValgrind),
+        .target(name: "CJobFiles", path: "Sources/System/CJobFiles", cSettings: readableByValgrind),
 
         module("Base", [], optimized + unchecked),
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimized + unchecked),
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
+        module("Planning"),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"]),
-        module("Routing", ["Base", "Dialects", "Gossip", "Transport", "Trust", "CLinux"], optimized + unchecked),
+        module(
+            "Routing", ["Base", "Dialects", "Gossip", "Planning", "Transport", "Trust", "CLinux"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
@@ -92,13 +95,14 @@ let package = Package(
         capability("Batches"),
         capability("Federation"),
         capability("FirstAPI"),
+        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py"]),
         capability("Operations", ["Client", "Console"]),
         capability("Quotas"),
         capability("Usage", ["CCurl"]),
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage", "Lab",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Jobs", "Operations", "Quotas", "Usage", "Lab",
             ],
             swiftSettings: optimizedInReleases),
 
@@ -118,7 +122,7 @@ let package = Package(
         + [
             "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
             "Configuration",
-            "NodeCore",
+            "NodeCore", "Planning", "Jobs",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",
         ].map { tests($0) },

@@ -55,6 +55,9 @@ have_need() {
     chromium) have chromium || have chromium-browser ;;
     nginx) have nginx || [ -x /usr/sbin/nginx ] ;;
     ip | nft | rabbitmq-server) have "$1" || [ -x "/usr/sbin/$1" ] ;;
+    # A job's login shell finds only the system's Python.
+    slurm) ls /usr/bin/sbatch /usr/sbin/slurmctld /usr/sbin/slurmd /usr/sbin/munged /usr/bin/python3 >/dev/null 2>&1 ;;
+    tzdata) [ -e /usr/share/zoneinfo/America/Chicago ] ;;
     lemonldap-ng)
         have plackup && [ -d /usr/share/lemonldap-ng/portal/templates ] &&
             perl -MCrypt::OpenSSL::Bignum -MIO::String -MString::Random -e 1 2>/dev/null
@@ -94,6 +97,10 @@ package_name() { # need packager
     prometheus:zypper) echo golang-github-prometheus-prometheus ;;
     softhsm2-util:apt) echo softhsm2 libengine-pkcs11-openssl ;;
     softhsm2-util:*) echo softhsm openssl-pkcs11 ;;
+    slurm:apt) echo slurmctld slurmd slurm-client munge python3 ;;
+    slurm:dnf) echo slurm slurm-slurmctld slurm-slurmd munge ;;
+    slurm:zypper) echo slurm slurm-node munge ;;
+    tzdata:zypper) echo timezone ;;
     pgrep:apt | pgrep:zypper) echo procps ;;
     pgrep:*) echo procps-ng ;;
     # The second package of each is the lightest choice among alternative dependencies.
@@ -164,6 +171,7 @@ try_install() {
     for service in glewlwyd prometheus rabbitmq-server; do
         case " $* " in *" $service "*) $as_root systemctl disable --now "$service" >>"$log" 2>&1 || : ;; esac
     done
+    case " $* " in *" slurm "*) $as_root systemctl disable --now slurmctld slurmd munge >>"$log" 2>&1 || : ;; esac
     case " $* " in *" lemonldap-ng "*)
         for unit in handler-perl.service handler-perl.timer portal-perl.service portal-perl.timer; do
             $as_root systemctl disable --now "liblemonldap-ng-$unit" >>"$log" 2>&1 || :

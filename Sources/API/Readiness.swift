@@ -14,7 +14,7 @@ package struct Readiness: Sendable {
     package let startedAt = mesh_monotonic_ns()
 
     /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
-    var awaitsCatalogs: Bool {
+    package var awaitsCatalogs: Bool {
         guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
         let view = router.view
         return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)

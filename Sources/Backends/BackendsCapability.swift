@@ -3,6 +3,7 @@ import Base
 import CLinux
 import Configuration
 import Glibc
+import Gossip
 import Host
 import NodeCore
 import Routing
@@ -92,7 +93,7 @@ package final class BackendsCapability: Capability {
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
     package var isIdle: Bool {
         !served.current.values.contains { model in
-            if case .server = model.backend { model.gate.counts.running > 0 } else { false }
+            if case .tasks = model.backend { false } else { model.gate.counts.running > 0 }
         }
     }
 
@@ -218,6 +219,24 @@ package final class BackendsCapability: Capability {
     }
 }
 
+extension BackendsCapability: ServerHost {
+    package var jobModels: [JobModelEntry] {
+        let active = activeConfiguration.withLock { $0 }
+        let models = active.backends.byID
+        return active.configuration.models.compactMap { settings in
+            guard let job = settings.job, let model = models[settings.id], let pool = model.pool else { return nil }
+            return JobModelEntry(
+                model: model, pool: pool, backend: job, servers: settings.servers,
+                start: settings.start ?? Starter.Settings())
+        }
+    }
+
+    package func watch(_ server: InferenceServer, of model: LocalModel) -> @Sendable () -> Void {
+        let poller = poll(server, [model], on: workers.randomElement() ?? workers[0]) {}
+        return { poller.stop() }
+    }
+}
+
 /// A running node's active configuration, with its backends and health pollers.
 package struct ActiveConfiguration: Sendable {
     var configuration: NodeConfiguration
@@ -237,7 +256,13 @@ package struct ActiveConfiguration: Sendable {
 extension ModelConfiguration {
     /// Whether both run in the same way. A model's other settings can change while it serves requests.
     func hasSameBackend(as other: ModelConfiguration) -> Bool {
-        backend == other.backend && admission == other.admission && start == other.start
+        // Jobs follow their new settings one after another, in the same pool.
+        if job != nil, other.job != nil {
+            return (backend.upstreamModel, backend.slots, admission) == (
+                other.backend.upstreamModel, other.backend.slots, other.admission
+            )
+        }
+        return backend == other.backend && admission == other.admission && start == other.start
     }
 }
 
@@ -275,6 +300,19 @@ extension BackendsCapability {
                     series.add(["model": gate.id, "cause": cause.rawValue], gate.state.statistics.refused[cause] ?? 0)
                 }
             }
+        }
+        let members = models.flatMap { model in (model.pool?.members ?? []).map { (model: model, member: $0) } }
+        func perServer(_ name: String, _ help: String, _ value: (LocalModel, ServerPool.Member) -> Int) {
+            page.family(.gauge, name, help) { series in
+                for (model, member) in members {
+                    series.add(["model": model.id, "server": member.name], value(model, member))
+                }
+            }
+        }
+        perServer("meshnode_pool_server_up", "Whether a server of a model's pool answers.") { $1.state == .running ? 1 : 0 }
+        perServer("meshnode_pool_server_running", "Requests that a server of a pool runs for this node.") { $1.running }
+        perServer("meshnode_pool_server_slots", "Requests that a server of a pool may run at once.") {
+            $0.pool?.slots(of: $1) ?? 0
         }
         page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
             for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.starts) } }

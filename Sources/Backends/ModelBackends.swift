@@ -38,12 +38,11 @@ package struct ModelBackends: Sendable {
         var order: [InferenceServer] = []
         var models: [LocalModel] = []
         var globus: [GlobusModel] = []
+        func list(_ server: InferenceServer) { if !order.contains(where: { $0 === server }) { order.append(server) } }
         for model in configuration.models {
             if let existing = running?.model(like: model) {
                 models.append(existing)
-                if case .server(let server) = existing.backend, !order.contains(where: { $0 === server }) {
-                    order.append(server)
-                }
+                if model.job == nil { existing.backend.servers.forEach(list) }
                 continue
             }
             if case .globusCompute(let compute) = model.backend, let site {
@@ -53,11 +52,21 @@ package struct ModelBackends: Sendable {
                 globus.append((created, backend, compute))
                 continue
             }
-            guard let (key, make) = Self.serverFactory(model.backend, configuration, proxy, log) else { continue }
-            let server = if let known = servers[key] { known } else { try make() }
-            servers[key] = server
-            if !order.contains(where: { $0 === server }) { order.append(server) }
-            models.append(Self.model(model, .server(server), configuration))
+            var own: [InferenceServer] = []
+            for backend in model.backend.eachServer {
+                guard let (key, make) = Self.serverFactory(backend, configuration, proxy, log) else { continue }
+                let server = if let known = servers[key] { known } else { try make() }
+                servers[key] = server
+                list(server)
+                own.append(server)
+            }
+            if own.count == 1 {
+                models.append(Self.model(model, .server(own[0]), configuration))
+            } else if model.job != nil || !own.isEmpty {
+                let pool = ServerPool(slots: model.backend.slots, settings: model.gateSettings(configuration))
+                for server in own { pool.add(server, name: "\(server.upstream.target)\(server.basePath)") }
+                models.append(Self.model(model, .pool(pool), configuration))
+            }
         }
         self.servers = order
         self.models = models
@@ -123,7 +132,7 @@ package struct ModelBackends: Sendable {
                     try makeServer(url, kind: "simulated", credential: nil, caFile: nil, proxy: proxy, configuration, log)
                 }
             )
-        case .globusCompute: return nil
+        case .globusCompute, .job: return nil
         }
     }
 
@@ -132,17 +141,17 @@ package struct ModelBackends: Sendable {
         var renewed: [(TLSSource, TLSContext)] = []
         let models = byID
         for model in configuration.models {
-            guard case .server(let server) = models[model.id]?.backend, case let source = server.upstream.secured,
-                source.tls != nil,
-                !renewed.contains(where: { $0.0 === source })
-            else { continue }
-            let file: String? =
-                switch model.backend {
-                case .openAI(let server): server.caFile
-                case .first(let gateway): gateway.caFile
-                case .simulated, .globusCompute: nil
-                }
-            renewed.append((source, try TLSContext.client(caFile: file)))
+            let file: String?
+            switch model.backend {
+            case .openAI(let server): file = server.caFile
+            case .first(let gateway): file = gateway.caFile
+            case .simulated: file = nil
+            case .globusCompute, .job: continue
+            }
+            for source in models[model.id]?.backend.servers.map(\.upstream.secured) ?? []
+            where source.tls != nil && !renewed.contains(where: { $0.0 === source }) {
+                renewed.append((source, try TLSContext.client(caFile: file)))
+            }
         }
         return renewed
     }
@@ -181,30 +190,55 @@ package struct ModelBackends: Sendable {
     private static func model(
         _ model: ModelConfiguration, _ backend: Backend, _ configuration: NodeConfiguration, direct: DirectOffer? = nil
     ) -> LocalModel {
-        var upstreamModel = model.id
-        var slots: Int?
-        var measures = false
-        switch model.backend {
-        case .openAI(let server):
-            upstreamModel = server.upstreamModel ?? model.id
-            slots = server.slots
-            measures = true
-        case .globusCompute(let globus):
-            upstreamModel = globus.upstreamModel ?? model.id
-            slots = globus.slots
-        case .first(let gateway):
-            upstreamModel = gateway.upstreamModel ?? model.id
-            slots = gateway.slots
-        case .simulated: break
-        }
         var variant = model.variant(of: configuration)
         variant.direct = direct
+        let slots = model.backend.slots
+        let gate =
+            if case .pool(let pool) = backend { pool.gate } else {
+                Gate(slots: slots, settings: model.gateSettings(configuration))
+            }
         let created = LocalModel(
-            declared: variant, upstreamModel: upstreamModel, backend: backend,
-            gate: Gate(slots: slots, settings: Gate.Settings(model.admission, configuration.limits, measures: measures)),
-            declaredSlots: slots,
-            starter: model.starter)
+            declared: variant, upstreamModel: model.backend.upstreamModel ?? model.id, backend: backend, gate: gate,
+            declaredSlots: slots, starter: model.starter)
         created.offerAdapters(matching: model.adapters)
         return created
+    }
+}
+
+extension ModelConfiguration {
+    fileprivate func gateSettings(_ configuration: NodeConfiguration) -> Gate.Settings {
+        Gate.Settings(admission, configuration.limits, measures: backend.kind == .openai || backend.kind == .job)
+    }
+}
+
+extension BackendConfiguration {
+    /// The same settings once for each of its URLs.
+    fileprivate var eachServer: [BackendConfiguration] {
+        guard case .openAI(let server) = self else { return [self] }
+        return server.urls.map { url in
+            var one = server
+            (one.url, one.otherURLs) = (url, [])
+            return .openAI(one)
+        }
+    }
+
+    var upstreamModel: String? {
+        switch self {
+        case .openAI(let server): server.upstreamModel
+        case .job(let job): job.upstreamModel
+        case .globusCompute(let globus): globus.upstreamModel
+        case .first(let gateway): gateway.upstreamModel
+        case .simulated: nil
+        }
+    }
+
+    var slots: Int? {
+        switch self {
+        case .openAI(let server): server.slots
+        case .job(let job): job.slots
+        case .globusCompute(let globus): globus.slots
+        case .first(let gateway): gateway.slots
+        case .simulated: nil
+        }
     }
 }

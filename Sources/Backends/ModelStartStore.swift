@@ -53,7 +53,8 @@ final class ModelStartStore: Sendable {
             guard let one, let other else { return one == other }
             return max(one, other) - min(one, other) <= toleranceSeconds
         }
-        return near(one.startedAt, other.startedAt) && near(one.runsSince, other.runsSince) && one.day == other.day
+        return near(one.startedAt, other.startedAt) && near(one.runsSince, other.runsSince)
+            && near(one.abandonedAt, other.abandonedAt) && one.day == other.day
             && one.spent == other.spent && one.pinned == other.pinned
     }
 }

@@ -39,6 +39,9 @@ static const struct {
     {"icon.svg", TEXT {
         #embed "Page/icon.svg" suffix(, 0)
     }},
+    {"jobs.js", TEXT {
+        #embed "Page/jobs.js" suffix(, 0)
+    }},
     {"known.js", TEXT {
         #embed "Page/known.js" suffix(, 0)
     }},

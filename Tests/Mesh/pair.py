@@ -38,7 +38,8 @@ class Pair(contextlib.ExitStack):
         super().__init__()
         self.server = self.enter_context(contextlib.closing(server or StandIn()))
         self.processes, self.logs = {}, {}
-        backend = {"kind": "openai", "url": self.server.url, "upstreamModel": NAME, **(backend or {})}
+        address = {} if "urls" in (backend or {}) else {"url": self.server.url}
+        backend = {"kind": "openai", **address, "upstreamModel": NAME, **(backend or {})}
         own = {"entry": at_entry or {}, "serving": {"models": [{"id": "m", "backend": backend, **(model or {})}]}}
         listen = {site: {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"} for site in own}
         authority = Authority("tests", folder / "ca")

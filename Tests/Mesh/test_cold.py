@@ -240,7 +240,7 @@ def test_what_a_site_keeps_running_is_started_again(cold: Cold):
     os.kill(cold.pid("pinned"), signal.SIGKILL)
     wait_for("it is started again", lambda: cold.starts("pinned") == ["beta", "beta"], 20)
     wait_for("it runs again", lambda: cold.mesh.states(alpha, "pinned") == {"beta": "running"}, 20)
-    assert "pinned is pinned but not running: starting it" in cold.mesh.node_log(beta)
+    assert "pinned is kept running but has stopped: starting it" in cold.mesh.node_log(beta)
     # Nobody asks for it, and it stays.
     assert (cold.folder / "stops").read_text().count("pinned") == 0 if (cold.folder / "stops").exists() else True
 

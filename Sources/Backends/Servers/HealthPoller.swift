@@ -103,13 +103,12 @@ final class HealthPoller: Sendable {
     private func apply(_ report: ServerPoll.Report, now: UInt64) -> Bool {
         var hasChanged = false
         for model in models {
-            if model.observe(report.observation(of: model.upstreamModel)) { hasChanged = true }
-            let load = report.load(of: model.upstreamModel)
-            model.observeLoad(running: load.running ?? 0, waiting: load.waiting ?? 0)
+            let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
+            if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
             model.runMaintenance()
         }
         let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
-        server.limit.observe(counts, gates: models.map(\.gate), interval: interval, now: now)
+        server.measureLimit(counts, of: models, interval: interval, now: now)
         return hasChanged
     }
 }

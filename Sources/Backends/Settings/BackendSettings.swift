@@ -34,7 +34,8 @@ package struct BackendSettings: CapabilitySettings {
             guard let before else { return nil }
             // Access rules follow the new file; how the model runs stays unchanged.
             var next = model
-            (next.backend, next.admission, next.start) = (before.backend, before.admission, before.start)
+            (next.backend, next.admission) = (before.backend, before.admission)
+            (next.start, next.servers) = (before.start, before.servers)
             return next
         }
         return changed + old.filter { before in before.isBehindGlobus && !new.contains { $0.id == before.id } }

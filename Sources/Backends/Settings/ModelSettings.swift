@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Gossip
 import Host
+import Planning
 import Routing
 
 /// A model that a site offers: its declared properties and its backend.
@@ -21,6 +22,8 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var data = ModelDataConfiguration()
     /// How and for whom it is started on demand.
     package var start: Starter.Settings?
+    /// How many jobs it has.
+    package var servers = ServerCount()
     package var retirement: Retirement?
     /// A shell pattern for the LoRA adapters of its server that are offered with it.
     package var adapters: String?
@@ -33,16 +36,21 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var isOffered: Bool { if case .globusCompute(let globus) = backend { globus.direct != nil } else { false } }
     var isBehindGlobus: Bool { if case .globusCompute = backend { true } else { false } }
 
+    package var job: JobBackend? { if case .job(let job) = backend { job } else { nil } }
+
     /// The commands that the node runs for it, by setting.
     package var commands: [(setting: String, arguments: [String])] {
         let token: TokenCommandConfiguration? =
             switch backend {
             case .openAI(let server): server.tokenCommand
             case .first(let gateway): gateway.tokenCommand
-            case .simulated, .globusCompute: nil
+            case .simulated, .globusCompute, .job: nil
             }
-        return [("start.command", start?.command), ("start.stop", start?.stop), ("backend.tokenCommand", token?.arguments)]
-            .compactMap { setting, arguments in arguments.map { (setting, $0) } }
+        return [
+            ("start.command", start?.command), ("start.stop", start?.stop), ("backend.tokenCommand", token?.arguments),
+            ("backend.prefix", job?.prefix),
+        ]
+        .compactMap { setting, arguments in arguments.map { (setting, $0) } }
     }
 
     /// Who may use the model.
@@ -70,8 +78,9 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.text("id", &id) { $0.modelName(among: names) }
         table.list("aliases", &aliases, atMost: Self.maxAliases) { $0.modelName(among: names) }
         table.text("adapters", &adapters) { $0.adapterPattern() }
-        if adapters != nil, backend.kind != .openai {
-            table.reading?["adapters"].fail("is set, but only the backend openai lists adapters; allowed: an entry for each")
+        if adapters != nil, backend.kind != .openai, backend.kind != .job {
+            table.reading?["adapters"].fail(
+                "is set, but only the backends openai and job list adapters; allowed: an entry for each")
         }
         description.visit(table)
         table.choice("policy", &policy)
@@ -79,8 +88,10 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
-        let needsCommand = !backend.startsOnDemand
-        table.section("start", &start) { if needsCommand { Starter.Settings.checkCommand($0) } }
+        let backend = backend
+        table.section("start", &start) { Starter.Settings.check($0, for: backend.kind) }
+        table.section("servers", &servers)
+        if let fields = table.reading { ServerCount.check(fields, for: backend.kind) }
         Retirement.visit(&retirement, table)
     }
 }
@@ -278,20 +289,25 @@ extension Starter.Settings: ConfigurationSection {
         table.list("stop", &stop, atLeast: 1, atMost: 64, Self.argument)
         table.seconds("idleSeconds", &idleSeconds, in: 1...2_592_000)
         table.list("commandEnvironment", &commandEnvironment, atMost: 64) { $0.environmentVariable() }
-        guard let fields = table.reading else { return }
-        for (one, other) in [("stop", "idleSeconds"), ("idleSeconds", "stop")]
-        where fields[one].isPresent && !fields[other].isPresent {
-            fields[one].fail("is set without \(other); allowed: both or neither")
-        }
-        if fields["commandEnvironment"].isPresent, command == nil, stop == nil {
-            fields["commandEnvironment"].fail("is set without command and stop; allowed: together with one of them")
-        }
     }
 
-    /// Checks the settings of a model that can only be started by a command.
-    package static func checkCommand(_ fields: ConfigurationFields) {
-        guard !fields["command"].isPresent else { return }
-        for key in ["keep", "stop"] where fields[key].isPresent {
+    /// Checks the settings against the way in which a kind of backend starts.
+    package static func check(_ fields: ConfigurationFields, for kind: BackendKind) {
+        func has(_ key: String) -> Bool { fields[key].isPresent }
+        guard kind != .job else {
+            for key in ["command", "stop", "nodeHours", "walltimeSeconds"] where has(key) {
+                fields[key].fail("is set, but the node submits and follows this model's jobs itself; allowed: without it")
+            }
+            return
+        }
+        if has("idleSeconds"), !has("stop") { fields["idleSeconds"].fail("is set without stop; allowed: together with it") }
+        if has("stop"), !has("idleSeconds"), !has("command") {
+            fields["stop"].fail("is set without idleSeconds and command; allowed: together with one of them")
+        }
+        if has("commandEnvironment"), !has("command"), !has("stop") {
+            fields["commandEnvironment"].fail("is set without command and stop; allowed: together with one of them")
+        }
+        for key in ["keep", "stop"] where has(key) && !has("command") && !kind.startsOnDemand {
             fields[key].fail("is set without command, and nothing else starts this model; allowed: together with a command")
         }
     }
@@ -305,17 +321,21 @@ extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
     /// server must be started externally, unless a command is given.
     var starter: Starter? {
-        if backend.startsOnDemand { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
+        if backend.kind.startsOnDemand { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
         return start.flatMap { $0.command == nil ? nil : Starter($0) }
     }
 }
 
-extension BackendConfiguration {
-    /// Whether a first request makes a scheduler start the backend.
-    package var startsOnDemand: Bool {
-        switch self {
-        case .globusCompute, .first: true
-        case .openAI, .simulated: false
-        }
+extension BackendKind {
+    /// Whether a first request to the backend makes a scheduler start it.
+    var startsOnDemand: Bool { self == .globusCompute || self == .first }
+}
+
+extension ServerCount {
+    /// - Parameter fields: those of the model.
+    package static func check(_ fields: ConfigurationFields, for kind: BackendKind) {
+        guard kind != .job, fields.holds("servers") else { return }
+        fields["servers"].fail(
+            "is set, but only the backend job has a changing number of servers; for fixed ones, write backend.urls")
     }
 }

@@ -1,11 +1,14 @@
 import Configuration
 import Gossip
+import Planning
 import Routing
 
 /// The server behind a model.
 package enum BackendConfiguration: Equatable, Sendable {
     /// Any server that speaks the OpenAI API: vLLM, llama.cpp, SGLang and others.
     case openAI(OpenAIBackend)
+    /// Such servers, run as jobs of Slurm or PBS.
+    case job(JobBackend)
     /// A function on a Globus Compute endpoint, next to an inference server.
     case globusCompute(GlobusComputeBackend)
     /// A simulated server that returns synthetic text labeled as such. `url` is its base URL.
@@ -15,7 +18,7 @@ package enum BackendConfiguration: Equatable, Sendable {
 }
 
 package enum BackendKind: String, CaseIterable, Sendable {
-    case openai, simulated, globusCompute, first
+    case openai, simulated, globusCompute, first, job
 }
 
 extension BackendConfiguration {
@@ -25,6 +28,7 @@ extension BackendConfiguration {
         case .globusCompute: .globusCompute
         case .simulated: .simulated
         case .first: .first
+        case .job: .job
         }
     }
 
@@ -45,6 +49,7 @@ extension BackendConfiguration {
             case .globusCompute(var globus): globus.visit(table)
             case .simulated(let url): table.custom("url", write: .text(url)) { _ in }
             case .first(var gateway): gateway.visit(table)
+            case .job(var job): job.visit(table)
             }
         }
     }
@@ -68,9 +73,10 @@ extension BackendConfiguration {
                 case .globusCompute:
                     return globusCompute?(fields) ?? wrap(.globusCompute(GlobusComputeBackend.decode(fields)))
                 case .first: return wrap(.first(FirstBackend.decode(fields)))
+                case .job: return wrap(.job(JobBackend.decode(fields)))
                 }
             } else {
-                kind.refuse(allowed: #""openai", "globusCompute", "first", "simulated""#)
+                kind.refuse(allowed: #""openai", "globusCompute", "first", "simulated", "job""#)
             }
             // Without a kind the valid keys are unknown, so report only this error.
             fields.ignoreUnknown()
@@ -92,6 +98,8 @@ extension BackendConfiguration {
 package struct OpenAIBackend: Equatable, Sendable {
     /// The base URL, `/v1` included.
     package var url: String
+    /// The base URLs of further servers of the same model.
+    package var otherURLs: [String] = []
     /// The source of its API key, if any: a file (absolute path) or an environment variable.
     package var keyFile: String?
     package var keyEnvironment: String?
@@ -102,15 +110,20 @@ package struct OpenAIBackend: Equatable, Sendable {
     package var caFile: String?
     /// The model's name at the server, if it differs from `id`.
     package var upstreamModel: String?
-    /// Maximum concurrent requests; nil to query the server.
+    /// Maximum concurrent requests of one server; nil to query it.
     package var slots: Int?
+
+    package var urls: [String] { [url] + otherURLs }
 }
 
 extension OpenAIBackend: ConfigurationSection {
     package static var initial: Self { Self(url: "") }
 
     package mutating func visit(_ table: SettingsTable) {
-        table.text("url", &url) { $0.webAddress() }
+        var (one, several) = otherURLs.isEmpty ? (url, []) : (String?.none, urls)
+        table.text("url", &one) { $0.webAddress() }
+        table.list("urls", &several, atMost: ServerCount.limit, unique: true) { $0.webAddress() }
+        (url, otherURLs) = (one ?? several.first ?? "http://localhost", Array(several.dropFirst()))
         table.file("keyFile", &keyFile)
         table.text("keyEnvironment", &keyEnvironment) { $0.environmentVariable() }
         table.file("tokenFile", &tokenFile)
@@ -119,6 +132,8 @@ extension OpenAIBackend: ConfigurationSection {
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         guard let fields = table.reading else { return }
+        if one == nil, several.isEmpty { _ = fields["url"].webAddress() }
+        fields.allowOne(of: ["url", "urls"])
         fields.allowOne(of: ["keyFile", "keyEnvironment", "tokenFile", "tokenCommand"])
         Self.checkCertificateFile(fields, url: url)
     }

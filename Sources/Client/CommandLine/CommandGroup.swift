@@ -56,7 +56,9 @@ struct CommandGroup {
             title: "Run a node",
             rows: [
                 Row([.serve, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
-                Row([.globusSetup, .globusRegister, .globusCheck], "serve models through Globus Compute"),
+                Row(
+                    [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
+                    "serve models as jobs, or through Globus Compute"),
                 Row([.drain, .undrain, .pin], "take it out of service, or keep a model running"),
                 Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
                 Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),

@@ -25,7 +25,11 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationInvites = "federation invites"
     case federationJoin = "federation join"
     case federationSign = "federation sign"
-    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, purge
+    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, jobs
+    case jobsLog = "jobs log"
+    case jobsCancel = "jobs cancel"
+    case jobsAttach = "jobs attach"
+    case purge
     case logLevel = "log-level"
     case backup, restore
     case auditList = "audit list"
@@ -87,6 +91,7 @@ extension CommandSpecification {
 
     static let batchInput = PositionalSpecification(name: "FILE", summary: "the requests (JSONL); - for standard input")
     package static let batch = PositionalSpecification(name: "ID", summary: "the batch's id, as batch submit printed it")
+    static let job = PositionalSpecification(name: "JOB", summary: "a job's id or name, as the jobs command lists it")
     static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
     package static let client = PositionalSpecification(
         name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
@@ -350,6 +355,20 @@ extension CommandSpecification {
             name: .pin, summary: "keep one of a node's models running",
             discussion: "The model is started if necessary and never released. Persists across restarts. \(needsOperator)",
             positionals: [model], options: [.off] + clientOptions),
+        CommandSpecification(
+            name: .jobs, summary: "list the scheduler jobs of a node's models",
+            discussion: "Shows why each job runs or has ended; see docs/jobs.md. \(needsToken)", options: clientOptions),
+        CommandSpecification(
+            name: .jobsLog, summary: "show the end of a job's log", discussion: needsOperator, positionals: [job],
+            options: clientOptions),
+        CommandSpecification(
+            name: .jobsCancel, summary: "end a job after its last request",
+            discussion: "Another job takes its place if one is needed. \(needsOperator)", positionals: [job],
+            options: clientOptions),
+        CommandSpecification(
+            name: .jobsAttach, summary: "write a script that attaches a server by hand",
+            discussion: "The script runs on any machine that reaches the node's mesh port. \(needsOperator)",
+            positionals: [model], options: [.attachScript] + clientOptions),
         CommandSpecification(
             name: .purge, summary: "delete a user's receipts, records and keys from a node",
             discussion: "Affects one node. The audit log is kept and records the purge; see docs/data.md. \(needsOperator)",

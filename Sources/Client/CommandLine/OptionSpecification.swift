@@ -165,6 +165,8 @@ extension OptionSpecification {
         name: "--for", value: .text, placeholder: "TIME", summary: "how long: 90s, 30m, 2h, 7d (default: until lifted)")
     package static let withdrawn = OptionSpecification(
         name: "--withdraw", value: .text, placeholder: "ID", summary: "withdraw this invitation")
+    static let attachScript = OptionSpecification(
+        name: "--out", value: .text, placeholder: "FILE", summary: "where to write the script", fallback: "attach.sh")
     package static let off = OptionSpecification(name: "--off", value: .flag, summary: "turn it off")
     package static let limit = OptionSpecification(
         name: "--limit", value: .integer(1...1000), placeholder: "N", summary: "maximum number of entries", fallback: "100")

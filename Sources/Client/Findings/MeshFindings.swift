@@ -334,7 +334,9 @@ extension MeshFindings {
             level: isSerious ? .fail : .warn, name: "request",
             what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
                 + "with \(counted(slots, "slot")): \(total.reason ?? "no reason is known")",
-            advice: "add slots if it is full; else: meshnode receipts --outcome failed"
+            advice: total.reason?.contains("asked to start it") == true
+                ? "ask that site's operator; meshnode jobs and the log there say more"
+                : "add slots if it is full; else: meshnode receipts --outcome failed"
         ).about(model: total.model, since: total.sinceText, alert: isSerious ? .requestsFail : nil).affecting(total)
     }
 

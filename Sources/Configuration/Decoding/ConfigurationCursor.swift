@@ -88,6 +88,14 @@ extension ConfigurationCursor {
         return text
     }
 
+    /// A text that may have several lines.
+    package func script(length: ClosedRange<Int>, allowed: String) -> String {
+        guard case .string(let text) = value?.content, length.contains(text.utf8.count),
+            text.unicodeScalars.allSatisfy({ $0 == "\n" || $0 == "\t" || $0.properties.generalCategory != .control })
+        else { return string(length: length, allowed: allowed) }
+        return text
+    }
+
     package func boolean(default fallback: Bool) -> Bool {
         let allowed = "true or false"
         if value == nil { return left(fallback, "\(fallback)", allowed: allowed) }

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
 import { blockDialog } from "./blocks.js";
 import { DASH, count, duration } from "./format.js";
+import { jobSection } from "./jobs.js";
 import { store } from "./known.js";
 import { mark, state } from "./marks.js";
 import { bestState, models } from "./mesh.js";
@@ -81,7 +82,8 @@ export const model = {
         const [route, catalog, { receipts }] = await Promise.all([
             read(`/mesh/route?model=${encoded}`), read("/mesh/catalog"), read(`/mesh/receipts?limit=15&model=${encoded}`),
         ]);
-        return { route, catalog, receipts };
+        const hasJobs = localEntry({ catalog }, name)?.backend === "job";
+        return { route, catalog, receipts, plan: hasJobs && (await read("/mesh/jobs")).models.find(entry => entry.id === name) };
     },
     view(data, { name }) {
         const places = models(store.mesh).get(name) ?? [];
@@ -94,6 +96,7 @@ export const model = {
             data && section("Current routing", h("p", { class: "verdict" }, routeSummary(data.route)),
                 candidates(data.route.candidates, data.route.chosen && { site: data.route.chosen, node: data.route.node })),
             data && section("Sites", variants(data.catalog.models.find(entry => entry.id === name)?.sites ?? [])),
+            data?.plan && jobSection(data.plan),
             data && section("Recent requests", requestTable(data.receipts)),
         ];
     },

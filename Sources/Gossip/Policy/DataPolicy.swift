@@ -115,7 +115,7 @@ public enum DataPath: String, Codable, Sendable, CaseIterable, Comparable {
     /// Globus Compute.
     public init?(backend kind: String) {
         switch kind {
-        case "openai", "simulated": self = .onSite
+        case "openai", "simulated", "job": self = .onSite
         case "globusCompute", "first": self = .globusCloud
         default: return nil
         }

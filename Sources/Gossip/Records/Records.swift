@@ -176,7 +176,7 @@ public struct Variant: Codable, Sendable, Equatable {
     public var state: ModelState
     /// The scheduler's reason for the state, if it gave one.
     public var stateReason: String?
-    /// `openai`, `globusCompute`, `first` or `simulated`.
+    /// `openai`, `job`, `globusCompute`, `first` or `simulated`.
     public var backend: String
     public var repository: Fact<String>
     public var revision: Fact<String>

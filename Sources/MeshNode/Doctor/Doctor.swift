@@ -225,8 +225,13 @@ extension Doctor {
                         context.pool, deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
+            if case .unreachable = probe, models.allSatisfy({ $0.starter?.settings.command != nil }) {
+                add([.ok("backend", "\(models.map(\.id).listed) is stopped, and start.command starts it on demand")])
+                continue
+            }
             add(Self.evaluate(probe, server, expected: models.map(\.upstreamModel)))
         }
+        checkJobs()
         checkGlobus(log)
         if configuration.models.isEmpty {
             add([.ok("backend", "no models: this node only accepts requests and routes them to other sites")])

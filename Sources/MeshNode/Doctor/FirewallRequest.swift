@@ -138,19 +138,28 @@ struct FirewallRequest: Encodable {
 
     private mutating func addBackends(_ configuration: NodeConfiguration) {
         for model in configuration.models {
-            let url: String
             switch model.backend {
-            case .openAI(let server): url = server.url
-            case .first(let gateway): url = gateway.url
+            case .openAI(let server): for url in server.urls { addServer(url) }
+            case .first(let gateway): addServer(gateway.url)
+            case .job(let job):
+                let advertised = configuration.advertise.mesh.flatMap { HostAndPort(meshURL: $0) }
+                let address = job.nodeAddress ?? advertised
+                let row = Row(
+                    source: job.proxy ?? "compute nodes", host: address?.host ?? configuration.listen.mesh.address,
+                    port: address?.port ?? configuration.listen.mesh.port, network: "TCP, TLS 1.3",
+                    purpose: "jobs that attach their servers")
+                if !inbound.contains(row) { inbound.append(row) }
             case .simulated, .globusCompute: continue
             }
-            guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { continue }
-            let row = Row(
-                source: "this node", host: address.host, port: address.port,
-                network: address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP",
-                purpose: "inference servers")
-            if !outbound.contains(row) { outbound.append(row) }
         }
+    }
+
+    private mutating func addServer(_ url: String) {
+        guard let address = WebAddress(url), !SharedNames.isLoopback(address.host) else { return }
+        let row = Row(
+            source: "this node", host: address.host, port: address.port,
+            network: address.scheme == "https" ? "TCP, TLS 1.2 or later, HTTP" : "TCP, HTTP", purpose: "inference servers")
+        if !outbound.contains(row) { outbound.append(row) }
     }
 
     /// Adds the destinations of the audit log and traces.

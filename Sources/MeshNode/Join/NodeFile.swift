@@ -102,17 +102,25 @@ struct NodeFile {
     }
 
     private func renderGlobus(_ out: inout ConfigurationWriter) {
-        guard detected.globusClient != nil || detected.scheduler != nil else { return }
+        guard let client = detected.globusClient else { return }
         out.line()
-        if let scheduler = detected.scheduler {
-            out.comment(
-                "\(scheduler) was detected: models that run as its jobs are reached through Globus Compute (docs/globus.md)."
-            )
-        }
-        if let client = detected.globusClient {
-            out.comment("Credentials for Globus were found in the environment:")
-            out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
-        }
+        out.comment("Credentials for Globus were found in the environment (docs/globus.md):")
+        out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
+    }
+
+    private func renderJobEntry(_ scheduler: String, _ out: inout ConfigurationWriter) {
+        let options =
+            scheduler == "PBS"
+            ? #""-A", "PROJECT", "-q", "QUEUE", "-l", "select=1:ngpus=1""#
+            : #""--account=ACCOUNT", "--partition=PARTITION", "--nodes=1", "--gpus=1""#
+        let entry = """
+            \(scheduler) was found. With this entry in models, the node runs a model as its jobs (docs/jobs.md):
+            { id: "llama-8b", servers: { min: 0, max: 2 },
+              backend: { kind: "job", scheduler: "\(scheduler.lowercased())", setup: "source /path/to/vllm/bin/activate",
+                command: ["vllm", "serve", "meta-llama/Llama-3.1-8B-Instruct", "--served-model-name", "llama-8b", "--uds", "{socket}"],
+                options: [\(options)], walltimeSeconds: 14400 } },
+            """
+        for line in entry.split(separator: "\n") { out.comment(String(line)) }
     }
 
     private func renderModels(_ out: inout ConfigurationWriter) {
@@ -129,6 +137,7 @@ struct NodeFile {
             out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")
             out.comment("{ id: \"MODEL\", backend: { kind: \"openai\", url: \(Quoting.json(server.url)) } },")
         }
+        if let scheduler = detected.scheduler { renderJobEntry(scheduler, &out) }
         out.list("models", offered) { out, model in
             out.field("id", .text(model.id))
             out.object("backend") { out in

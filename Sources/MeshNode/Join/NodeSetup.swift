@@ -94,7 +94,9 @@ struct NodeSetup {
         if detected.servers.isEmpty {
             table.add(["  no inference server found", "add it under models in node.json5"])
         }
-        if let scheduler = detected.scheduler { table.add(["  found \(scheduler)", "see docs/globus.md for its jobs"]) }
+        if let scheduler = detected.scheduler {
+            table.add(["  found \(scheduler)", "node.json5 has an entry for its jobs: docs/jobs.md"])
+        }
         if detected.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
         table.add(["  mesh port", report.mesh])
         table.add(["  API", report.api])

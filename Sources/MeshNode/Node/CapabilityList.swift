@@ -6,6 +6,7 @@ import Configuration
 import Federation
 import FirstAPI
 import Host
+import Jobs
 import NodeCore
 import Operations
 import Quotas
@@ -21,6 +22,7 @@ struct CapabilityList: Sendable {
     let federation: FederationCapability
     let mesh: MeshCapability
     let backends: BackendsCapability
+    let jobs: JobsCapability
     /// In the order of starting, reloading and stopping: gossip starts first, new access rules apply before new models are served, and usage
     /// is written after the last backend has stopped.
     let all: [any Capability]
@@ -32,12 +34,14 @@ struct CapabilityList: Sendable {
         federation = try parts.federation()
         mesh = MeshCapability(node: node)
         backends = try BackendsCapability(node, parts.local, onNodeTime: parts.recorder.accounts.note)
+        jobs = JobsCapability(node, host: backends, meshURL: parts.ports.meshURL, onNodeTime: parts.recorder.accounts.note)
         all = [
             federation,
             mesh,
             AccessCapability(node, parts.access),
             QuotasCapability(node: node, service: parts.quotas),
             backends,
+            jobs,
             UsageCapability(node, parts.recorder),
             BatchesCapability(node),
             FirstCapability(node: node, siteBatches: parts.siteBatches()),

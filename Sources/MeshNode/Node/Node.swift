@@ -6,6 +6,7 @@ import Client
 import Configuration
 import Glibc
 import Host
+import Jobs
 import NodeCore
 import Routing
 import Storage
@@ -71,7 +72,8 @@ final class Node {
         ports.register(in: &registry)
         let server = APIServer(api, registry)
         let meshService = ports.openMesh(
-            parts.meshPort(list.federation, routes: registry.peerRoutes), securedBy: node.trust.serverTLS)
+            parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes),
+            securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
         ports.openAPI(server, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })

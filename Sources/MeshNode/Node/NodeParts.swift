@@ -129,7 +129,7 @@ struct NodeParts {
     }
 
     /// Builds the mesh port's handler, which serves other nodes' inference requests, gossip, and the capabilities' peer routes.
-    func meshPort(_ federation: FederationCapability, routes: [MeshRoute]) -> MeshPort {
+    func meshPort(_ federation: FederationCapability, attachments: any HTTPHandler, routes: [MeshRoute]) -> MeshPort {
         let (configuration, log, audit) = (node.environment.configuration, node.environment.log, node.environment.audit)
         let (router, mesh, trust, links, trustService) = (
             node.api.router, node.mesh, node.trust, node.links, federation.trustService
@@ -173,7 +173,7 @@ struct NodeParts {
                 )
             },
             refusals: { audit.record(.refusal, actor: "\($0)", subject: "mesh port", detail: $1) },
-            enrolment: federation.role.enrolment,
+            enrolment: federation.role.enrolment, attachments: attachments,
             recovery: { await trustService.recovery.handle($0, trustService) },
             dialBack: DialBack(securedBy: trust.clientTLS, dialPath: links.dialPath), trustRound: { gate.round })
     }

@@ -52,7 +52,7 @@ enum Preflight {
             case .first(let gateway):
                 (key, rootsFile) = (gateway.tokenFile, gateway.caFile)
                 secret(field, gateway.token?.secretFile)
-            case .simulated, .globusCompute: continue
+            case .simulated, .globusCompute, .job: continue
             }
             if let key { open(field) { try TokenFile(path: key).readNow() } }
             if let rootsFile { open(field) { try TLSContext.client(caFile: rootsFile) } }

@@ -158,7 +158,7 @@ struct FederationFiles {
             (created.aliases, created.description, created.retirement) = (model.aliases, model.description, model.retirement)
             (created.policy, created.access, created.data) = (model.policy, model.access, model.data)
             (created.admission, created.start, created.adapters) = (model.admission, model.start, model.adapters)
-            created.promptCache = model.promptCache
+            (created.promptCache, created.servers) = (model.promptCache, model.servers)
             return created
         }
         var configuration = NodeConfiguration.initial

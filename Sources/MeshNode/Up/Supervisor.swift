@@ -1,3 +1,4 @@
+import Backends
 import Base
 import CLinux
 import Client
@@ -328,7 +329,7 @@ struct ReadyCheck {
                     guard let entry else { return "\(model.id) of \(site.site)/\(node.node) is not in the catalog" }
                     // The server loads this model on the first request.
                     let isOnDemand = model.start == nil && entry.state == "stopped" && entry.startsFor?.isEmpty == false
-                    if entry.state != model.state.rawValue, !isOnDemand {
+                    if entry.state != model.state.rawValue, !isOnDemand, model.backend.kind != .job {
                         return "\(model.id) of \(site.site)/\(node.node) is \(entry.state), expected \(model.state.rawValue)"
                     }
                 }

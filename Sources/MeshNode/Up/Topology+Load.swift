@@ -6,6 +6,7 @@ import Client
 import Configuration
 import Globus
 import Gossip
+import Planning
 import Quotas
 import Routing
 import Usage
@@ -139,6 +140,7 @@ extension Topology.Model {
                 fields["backend"], { .external($0) },
                 simulated: { .simulated(SimulatedServerOptions.decode($0, contextTokens: description.contextTokens)) },
                 globusCompute: { EmulatedEndpoint.decode($0, description).map { .emulatedGlobus($0) } })
+            ServerCount.check(fields, for: backend.kind)
             return Topology.Model(
                 id: fields["id"].modelName(among: names),
                 aliases: fields["aliases"].list(atMost: ModelConfiguration.maxAliases) { $0.modelName(among: names) },
@@ -152,10 +154,11 @@ extension Topology.Model {
                 start: fields["start"].optional { cursor in
                     cursor.object { fields in
                         let start = Starter.Settings.decode(fields)
-                        if !backend.startsOnDemand { Starter.Settings.checkCommand(fields) }
+                        Starter.Settings.check(fields, for: backend.kind)
                         return start
                     }
                 },
+                servers: ServerCount.decode(fields["servers"]),
                 retirement: SettingsTable.read(Retirement?.none, from: fields) { Retirement.visit(&$0, $1) },
                 adapters: fields["adapters"].optional { $0.adapterPattern() },
                 promptCache: fields["promptCache"].enumeration(PromptCacheScope.self, default: .user))
@@ -232,11 +235,11 @@ extension SimulatedServerOptions {
 }
 
 extension Topology.Backend {
-    var startsOnDemand: Bool {
+    var kind: BackendKind {
         switch self {
-        case .external(let backend): backend.startsOnDemand
-        case .emulatedGlobus: true
-        case .simulated: false
+        case .external(let backend): backend.kind
+        case .emulatedGlobus: .globusCompute
+        case .simulated: .simulated
         }
     }
 }

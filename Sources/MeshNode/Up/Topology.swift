@@ -5,6 +5,7 @@ import Batches
 import Client
 import Configuration
 import Gossip
+import Planning
 import Routing
 import Usage
 
@@ -101,19 +102,13 @@ struct Topology: Equatable, Sendable {
         /// The data settings, including the backend's path if it differs from its kind's default.
         var data = ModelDataConfiguration.initial
         var start: Starter.Settings?
+        var servers = ServerCount()
         var retirement: Retirement?
         var adapters: String?
         var promptCache = PromptCacheScope.user
 
         /// The data path to its backend.
-        var path: DataPath? {
-            if let path = data.path { return path }
-            switch backend {
-            case .external(let backend): return DataPath(backend: backend.kind.rawValue)
-            case .simulated: return .onSite
-            case .emulatedGlobus: return .globusCloud
-            }
-        }
+        var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }
     }
 
     enum Backend: Equatable, Sendable {

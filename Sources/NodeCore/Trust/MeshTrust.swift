@@ -146,9 +146,9 @@ package final class MeshTrust: Sendable {
         settings.keyFile = files.keyFile
         settings.applicationProtocols = [applicationProtocol]
         if role == .server {
-            // A machine that is not yet a node enrolls over a separate application protocol.
-            settings.applicationProtocols.append(EnrolmentRoutes.applicationProtocol)
-            settings.openProtocols = [EnrolmentRoutes.applicationProtocol]
+            // Machines that are not yet nodes, and this node's jobs, have application protocols of their own.
+            settings.openProtocols = [EnrolmentRoutes.applicationProtocol, MeshPort.attachmentProtocol]
+            settings.applicationProtocols += settings.openProtocols
         }
         settings.requiresTLS13 = true
         return try TLSContext(settings)

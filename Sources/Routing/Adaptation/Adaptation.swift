@@ -221,7 +221,7 @@ extension Router {
         async -> Attempt
     {
         if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
-            return await callBackend(model, Slot(of: model.gate), request, fields: fields)
+            return await callBackend(model, Slot(of: model.gate), request, queues: false, fields: fields)
         }
         await request.sink.respond(
             status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,

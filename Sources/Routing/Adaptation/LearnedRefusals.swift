@@ -21,7 +21,7 @@ final class LearnedRefusals: Sendable {
 extension LocalModel {
     var traits: ServerTraits {
         let variant = variant
-        let isDirect = if case .server(let server) = backend { server.gateway == nil } else { false }
+        let isDirect = if case .server(let server) = backend { server.gateway == nil } else { pool != nil }
         let isDeclared = variant.capabilities.provenance == .declared
         var fallbacks = refused.kinds
         if variant.lacks.contains("images") || isDeclared && variant.capabilities.value?.contains("images") != true {
@@ -36,7 +36,8 @@ extension LocalModel {
     /// Whether the model's server takes a request on the route for which it was written.
     func acceptsNatively(_ root: WireValue, _ route: InferenceRoute) -> Bool {
         // Servers behind Globus Compute or a FIRST gateway cannot be probed, and all of them support chat completions.
-        guard case .server(let server) = backend, server.gateway == nil, server.nativeRoutes.contains(route) else {
+        let servers = pool?.usableServers ?? backend.servers
+        guard !servers.isEmpty, servers.allSatisfy({ $0.gateway == nil && $0.nativeRoutes.contains(route) }) else {
             return false
         }
         if route == .messages, messagesRouteDropsSalt { return false }

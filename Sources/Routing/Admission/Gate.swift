@@ -88,11 +88,18 @@ public final class Gate: Sendable {
     /// - Parameter limit: nil if the server has none.
     func setMeasuredLimit(_ limit: Int?) { change { $0.measured = limit } }
 
-    /// The requests that run and wait now, and whether any has found no free slot since the last call.
-    func takeDemand() -> (running: Int, queued: Int, wasFull: Bool) {
+    struct Demand {
+        var running = 0
+        var queued = 0
+        /// Whether a request has found no free slot.
+        var wasFull = false
+    }
+
+    /// The demand now, and whether the gate was full since the last call.
+    func takeDemand() -> Demand {
         state.withLock { state in
             defer { state.wasFull = false }
-            return (state.running, state.queue.count, state.wasFull || !state.queue.isEmpty)
+            return Demand(running: state.running, queued: state.queue.count, wasFull: state.wasFull || !state.queue.isEmpty)
         }
     }
 

@@ -99,25 +99,43 @@ package final class ServerLimit: Sendable {
     private let limit = Locked(ConcurrencyLimit())
     let estimate = Locked(QueueEstimate())
 
-    /// Applies one poll to the gates of the server's models.
+    /// Takes in one poll, and returns the limit if the server has one.
     ///
     /// - Parameters:
     ///   - reported: the server's own counts, if it reports them.
+    ///   - demands: those of its models.
     ///   - interval: nanoseconds between polls.
-    package func observe(_ reported: (running: Int, waiting: Int)?, gates: [Gate], interval: UInt64, now: UInt64) {
-        let demands = gates.map { $0.takeDemand() }
+    func observe(_ reported: (running: Int, waiting: Int)?, demands: [Gate.Demand], interval: UInt64, now: UInt64) -> Int? {
         let inFlight = demands.reduce(0) { $0 + $1.running }
         let waiting = reported?.waiting ?? estimate.withLock { $0.waiting(minimumWait: interval, now: now) }
         let sample = ConcurrencyLimit.Sample(
             running: reported?.running ?? max(inFlight - waiting, 0), waiting: waiting,
             wasReached: demands.contains { $0.wasFull }, queued: demands.reduce(0) { $0 + $1.queued })
-        let measured = limit.withLock {
+        return limit.withLock {
             $0.observe(sample)
             return $0.limit
         }
-        for gate in gates { gate.setMeasuredLimit(measured) }
     }
 
     /// Starts anew, because another server may take this one's place.
     func forget() { limit.withLock { $0 = ConcurrencyLimit() } }
+}
+
+extension InferenceServer {
+    /// Applies one poll to the concurrency limits of the server's models.
+    ///
+    /// - Parameter interval: nanoseconds between polls.
+    package func measureLimit(
+        _ reported: (running: Int, waiting: Int)?, of models: [LocalModel], interval: UInt64, now: UInt64
+    ) {
+        let demands = models.map { $0.pool?.demand(at: self) ?? $0.gate.takeDemand() }
+        let measured = limit.observe(reported, demands: demands, interval: interval, now: now)
+        for model in models {
+            if let pool = model.pool {
+                pool.setMeasuredLimit(measured, of: self)
+            } else {
+                model.gate.setMeasuredLimit(measured)
+            }
+        }
+    }
 }

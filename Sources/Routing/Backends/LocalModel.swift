@@ -7,14 +7,17 @@ import Transport
 package enum Backend: Sendable {
     /// A server that this node's event loops connect to.
     case server(InferenceServer)
+    /// Several such servers, or a changing number of them.
+    case pool(ServerPool)
     /// A function at a Globus Compute endpoint, beside a server there.
     case tasks(any TaskBackend)
 
-    /// The backend's name in catalogs: `openai`, `simulated` or `globusCompute`.
-    package var kind: String {
+    /// The servers that this node connects to, whether or not they answer.
+    package var servers: [InferenceServer] {
         switch self {
-        case .server(let server): server.kind
-        case .tasks: "globusCompute"
+        case .server(let server): [server]
+        case .pool(let pool): pool.members.map(\.server)
+        case .tasks: []
         }
     }
 }
@@ -30,6 +33,8 @@ public final class LocalModel: Sendable {
     let parent: String?
     let adapterSet = Locked(AdapterSet())
     package let backend: Backend
+    /// The backend, if it is a pool.
+    package let pool: ServerPool?
     public let gate: Gate
     /// Declared in the configuration; observation fills the rest.
     private let declaration: Locked<Variant>
@@ -63,6 +68,7 @@ public final class LocalModel: Sendable {
         self.upstreamModel = upstreamModel
         publicName = upstreamModel == declared.id ? nil : declared.id
         self.backend = backend
+        pool = if case .pool(let pool) = backend { pool } else { nil }
         self.gate = gate
         declaration = Locked(declared)
         self.declaredSlots = declaredSlots
@@ -80,9 +86,7 @@ public final class LocalModel: Sendable {
     }
 
     /// Whether the model is served by this directly connected server.
-    public func runs(on server: InferenceServer) -> Bool {
-        if case .server(let current) = backend { current === server } else { false }
-    }
+    public func runs(on server: InferenceServer) -> Bool { backend.servers.contains { $0 === server } }
 
     public var variant: Variant { served.variant }
     /// Whether the retirement date has passed. Nodes that do not support these dates still request the model.
@@ -91,7 +95,33 @@ public final class LocalModel: Sendable {
     /// `variant` as an object that records share.
     var served: ServedVariant { current.withLock { $0 } }
 
-    /// Applies an observation of the server; returns true if anything changed.
+    /// Applies a poll of one of its servers; returns true if anything changed.
+    ///
+    /// - Parameter load: the server's request counts, which include requests that bypassed this node.
+    package func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) -> Bool
+    {
+        guard let pool else {
+            serverLoad.withLock { $0 = load }
+            return observe(observation)
+        }
+        pool.observe(observation, load: load, of: server)
+        return observePool()
+    }
+
+    /// Applies the state of its pool; returns true if anything changed.
+    private func observePool() -> Bool {
+        guard let pool else { return false }
+        return pool.publishing.withLock { _ in
+            let load = pool.reportedLoad
+            serverLoad.withLock { $0 = load }
+            return observe(pool.observation)
+        }
+    }
+
+    /// Publishes a change of its pool between two polls.
+    package func poolDidChange() { if observePool() { hooks?.changed() } }
+
+    /// Applies an observation of the whole backend; returns true if anything changed.
     package func observe(_ observation: Observation) -> Bool {
         let observation = observation.bounded
         lastObservation.withLock { $0 = observation }
@@ -107,11 +137,12 @@ public final class LocalModel: Sendable {
         gate.load.learn(
             walltimeEnds: Self.walltimeEnd(in: observed.walltimeRemainingSeconds),
             tokensPerSecond: gate.speed.tokensPerSecond)
+        let supplied = pool?.supplier?.offer
         return current.withLock { current in
             let variant = current.variant
             // Read under this lock, because `declare` may run concurrently.
             var next = declaration.withLock { $0 }
-            next.start = starter?.offer
+            next.start = isAdapter ? nil : starter?.offer ?? supplied
             next.state = observed.state
             next.etaSeconds = observed.etaSeconds
             next.stateReason = observed.reason
@@ -230,37 +261,42 @@ public final class LocalModel: Sendable {
         }
     }
 
-    /// Takes the model out right after its server has denied having it, until a poll finds it again.
-    ///
-    /// - Returns: false if no poll would, because the server is not reached directly.
-    func didFindMissing() -> Bool {
-        guard case .server = backend else { return false }
-        amend {
+    /// Takes the model out right after a server has denied having it, until a poll finds it again.
+    func didFindMissing(at server: InferenceServer) {
+        amend(at: server) {
             $0.state = .stopped
             $0.reason = "its server does not have \(upstreamModel)"
         }
-        return true
     }
 
-    /// Remembers that the model's server has rejected a request for lack of a capability.
-    func didFindLacking(_ capability: Capabilities) {
-        guard case .server(let server) = backend else { return }
+    /// Takes a server out of the pool right after it could not be reached, until a poll finds it again.
+    func didLose(_ server: InferenceServer) {
+        pool?.amend(server) { $0 = Observation(state: .offline) }
+        if !isAdapter { poolDidChange() }
+    }
+
+    /// Remembers that a server has rejected a request for lack of a capability.
+    func didFindLacking(_ capability: Capabilities, at server: InferenceServer) {
         if var abilities = server.abilities(of: upstreamModel) {
             abilities.record(capability, false)
             server.learn(abilities, of: upstreamModel)
         }
-        amend { $0.abilities.record(capability, false) }
+        amend(at: server) { $0.abilities.record(capability, false) }
     }
 
-    /// Changes the last observation between two polls.
+    /// Changes a server's last observation between two polls.
+    private func amend(at server: InferenceServer, _ change: (inout Observation) -> Void) {
+        // What an adapter lacks says nothing of its parent.
+        guard let pool, !isAdapter else { return amend(change) }
+        pool.amend(server, change)
+        poolDidChange()
+    }
+
     private func amend(_ change: (inout Observation) -> Void) {
         guard var observed = lastObservation.withLock({ $0 }) else { return }
         change(&observed)
         if observe(observed) { hooks?.changed() }
     }
-
-    /// Records the server's request counts, which include requests that bypassed this node.
-    package func observeLoad(running: Int, waiting: Int) { serverLoad.withLock { $0 = (running, waiting) } }
 
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {

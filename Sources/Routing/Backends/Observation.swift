@@ -2,7 +2,7 @@ import FoundationEssentials
 import Gossip
 
 /// What one poll of a server showed of one model.
-package struct Observation: Equatable {
+package struct Observation: Sendable, Equatable {
     /// How long a model stays `failed` at least, before it is tried again.
     package static let failedRetrySeconds = 30
 
@@ -60,6 +60,12 @@ package struct Abilities: Sendable, Equatable {
     package mutating func add(_ other: Abilities) {
         record(other.has, true)
         record(other.lacks, false)
+    }
+
+    /// Keeps what is known of both.
+    mutating func restrict(to other: Abilities) {
+        has.formIntersection(other.has)
+        lacks.formIntersection(other.lacks)
     }
 }
 

@@ -19,9 +19,11 @@ package enum ProgramRun {
     package struct Limits {
         package var seconds: Double
         /// Maximum bytes of standard output. Standard error is truncated at the same size.
-        var outputBytes = 64 << 10
+        var outputBytes: Int
 
-        package init(seconds: Double = 10) { self.seconds = seconds }
+        package init(seconds: Double = 10, outputBytes: Int = 64 << 10) {
+            (self.seconds, self.outputBytes) = (seconds, outputBytes)
+        }
     }
 
     package struct Output {
@@ -33,15 +35,22 @@ package enum ProgramRun {
         package var ending: String { status > 128 ? "signal \(status - 128)" : "exit code \(status)" }
     }
 
-    /// - Parameter passing: Environment variables to pass on even though they contain secrets.
+    /// - Parameters:
+    ///   - passing: Environment variables to pass on even though they contain secrets.
+    ///   - input: The program's standard input. It is all there before the program starts, so it is complete even if this process dies.
     /// - Throws: If the program cannot be started, times out or writes too much. It is no longer running then.
-    package static func run(_ arguments: [String], passing: [String] = [], limits: Limits) throws(TokenFailure) -> Output {
+    package static func run(_ arguments: [String], passing: [String] = [], input: String = "", limits: Limits)
+        throws(TokenFailure) -> Output
+    {
         let program = arguments.first ?? ""
         guard let output = Pipe(), let errors = Pipe() else {
             throw TokenFailure("\(program) cannot be started: no pipe: \(String(cString: strerror(mesh_errno())))")
         }
+        let file = input.isEmpty ? nil : try memoryFile(input)
+        defer { if let file { close(file) } }
         let pid = try spawn(
-            arguments, ProgramEnvironment.variables(passing: passing), output: output.writing, errors: errors.writing)
+            arguments, ProgramEnvironment.variables(passing: passing), input: file, output: output.writing,
+            errors: errors.writing)
         defer { ChildReaper.release(pid) }
         output.closeWriting()
         errors.closeWriting()
@@ -60,6 +69,17 @@ package enum ProgramRun {
             }
             throw TokenFailure("\(program) \(error.description)")
         }
+    }
+
+    /// A file without a name that holds a text, positioned at its start.
+    private static func memoryFile(_ text: String) throws(TokenFailure) -> Int32 {
+        let (file, bytes) = (mesh_memfd("input"), Array(text.utf8))
+        guard file >= 0, pwrite(file, bytes, bytes.count, 0) == bytes.count else {
+            let reason = String(cString: strerror(mesh_errno()))
+            if file >= 0 { close(file) }
+            throw TokenFailure("a program's input cannot be prepared: \(reason)")
+        }
+        return file
     }
 
     /// Waits for the program to exit and returns its status in the shell's convention.
@@ -137,12 +157,13 @@ package enum ProgramRun {
     }
 
     private static func spawn(
-        _ arguments: [String], _ environment: [String: String], output: Int32, errors: Int32
+        _ arguments: [String], _ environment: [String: String], input: Int32? = nil, output: Int32, errors: Int32
     ) throws(TokenFailure) -> pid_t {
         var launch = ProgramLaunch(
             arguments, environment: environment,
             descriptors: [
-                .open(0, path: "/dev/null", flags: O_RDONLY), .duplicate(1, from: output), .duplicate(2, from: errors),
+                input.map { .duplicate(0, from: $0) } ?? .open(0, path: "/dev/null", flags: O_RDONLY),
+                .duplicate(1, from: output), .duplicate(2, from: errors),
             ])
         launch.resetsSignals = true
         let program = arguments.first ?? ""

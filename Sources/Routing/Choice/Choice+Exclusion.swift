@@ -62,6 +62,11 @@ extension Choice {
         return left < needed + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, neededSeconds: needed) : nil
     }
 
+    /// The time that a job must have left to take a request.
+    func secondsToFinish(_ needs: RequestNeeds, at load: LiveLoad.Sample) -> Double {
+        estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens)) + settings.walltimeMarginSeconds
+    }
+
     /// Whether the job outlasts a typical response. Most responses are far shorter than their limit, so such a job is better than a queue when
     /// all other candidates are full.
     func outlastsTypicalResponse(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {

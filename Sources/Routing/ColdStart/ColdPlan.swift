@@ -67,6 +67,9 @@ enum ColdPlan: Equatable {
 }
 
 extension Variant {
+    /// Whether the model's node submits the jobs of its servers itself.
+    package var runsAsJobs: Bool { backend == "job" }
+
     /// Whether the model's tasks are waiting at a Globus Compute endpoint, with no estimate of how long.
     var awaitsWorker: Bool {
         backend == "globusCompute" && state.isStartPending && stateReason != nil && (etaSeconds ?? 0) == 0

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Dialects
 import Gossip
+import Planning
 import Transport
 
 extension LocalModel {
@@ -13,18 +14,19 @@ extension LocalModel {
     func start(for site: String?, _ user: UserIdentity?, log: @escaping @Sendable (String) -> Void)
         -> Starter.StartResult
     {
-        guard let starter else { return .refused("its node cannot start it") }
+        guard starter != nil || pool?.supplier != nil, !isAdapter else { return .refused("its node cannot start it") }
         if isRetired { return .refused("it is retired") }
         if variant.state == .running { return .inProgress(seconds: 0) }
         let others = site == nil ? nil : hooks?.others
-        let admission = starter.isStarting ? nil : others?.begin(id)
+        let admission = isStarting ? nil : others?.begin(id)
         if let others, admission == .tooMany {
             return .refused(
                 "it is already starting \(others.limit) models for other sites, which is its limit"
             )
         }
-        let result = starter.requestStart(
-            from: site, user, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
+        let result =
+            starter?.requestStart(from: site, user, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
+            ?? requestServer(for: site, user)
         guard case .begin = result else {
             if case .refused = result, admission == .begun { others?.end(id) }
             return result
@@ -37,10 +39,29 @@ extension LocalModel {
         return result
     }
 
+    private var isStarting: Bool { starter?.isStarting ?? variant.state.isStartPending }
+
+    /// Asks the pool's supplier for a first server.
+    private func requestServer(for site: String?, _ user: UserIdentity?) -> Starter.StartResult {
+        guard let pool, let supplier = pool.supplier else { return .refused("its node cannot start it") }
+        if let site, let refusal = pool.refusal(of: user, from: site) { return .refused(refusal) }
+        let wasStarting = isStarting
+        defer { poolDidChange() }
+        switch supplier.requestStart(by: site == nil ? .own : .guest) {
+        case .starting(let seconds): return wasStarting ? .inProgress(seconds: seconds) : .begin(seconds: seconds)
+        case .refused(let reason): return .refused(reason)
+        }
+    }
+
     /// Pins the model so that it keeps running regardless of demand, or unpins it. This persists across restarts.
     ///
     /// - Returns: false if this node cannot start the model.
     public func pin(_ isPinned: Bool) -> Bool {
+        if let supplier = pool?.supplier, !isAdapter {
+            supplier.pin(isPinned)
+            poolDidChange()
+            return true
+        }
         guard let starter else { return false }
         starter.pin(isPinned)
         persistStartState()
@@ -64,7 +85,15 @@ extension LocalModel {
         }
         if let command = starter.settings.command {
             let secrets = starter.settings.commandEnvironment
-            Task.detached { if let reason = await Self.run(command, passing: secrets) { failed(reason) } }
+            let stop = starter.takeLeftover() ? starter.settings.stop : nil
+            Task.detached {
+                if let stop {
+                    log("\(self.id): running stop first, because its last job may still exist")
+                    // With no job left, such a command often fails.
+                    if let reason = await Self.run(stop, passing: secrets) { log("\(self.id): \(reason)") }
+                }
+                if let reason = await Self.run(command, passing: secrets) { failed(reason) }
+            }
         } else if starter === loader {
             load(failed)
         } else {
@@ -114,6 +143,7 @@ extension LocalModel {
     /// Sends a one-token request. Behind Globus Compute or a FIRST gateway, this makes the scheduler allocate a node.
     private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
         switch backend {
+        case .pool: return
         case .tasks(let tasks): tasks.warmUp(onFailure: failed)
         case .server(let server):
             let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
@@ -152,9 +182,10 @@ package struct WarmUpRequest: Sendable {
 extension LocalModel {
     /// Starts or stops the model as the site's policy requires; called after each poll.
     package func runMaintenance() {
-        guard let starter, let raw = lastState, let hooks else { return }
+        guard let hooks else { return }
+        if !isStarting { hooks.others.end(id) }
+        guard let starter, let raw = lastState else { return }
         persistStartState()
-        if !starter.isStarting { hooks.others.end(id) }
         let counts = gate.counts
         let statistics = gate.snapshot.statistics
         let poll = Starter.Poll(
@@ -163,8 +194,9 @@ extension LocalModel {
         let log = hooks.log
         switch starter.maintenanceAction(after: poll, now: mesh_monotonic_ns()) {
         case .none: return
+        case .timedOut(let reason): log("\(id) could not be started: \(reason)")
         case .start:
-            log("\(id) is pinned but not running: starting it")
+            log("\(id) is kept running but has stopped: starting it")
             startStateDidChange()
             persistStartState()
             runStart(log)

@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Dialects
 import Gossip
 import Transport
 
@@ -73,6 +74,7 @@ extension Router {
     ) async -> RoutingFailure? {
         let loop = request.loop
         var wait = ColdWait(startEstimates, model: model)
+        var hasAsked = false
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -87,7 +89,10 @@ extension Router {
             let (index, seconds): (Int, Double?)
             switch plan {
             case .none: return wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
-            case .wait(let found, let left): (index, seconds) = (found, left)
+            case .wait(let found, let left):
+                (index, seconds) = (found, left)
+                // A site gives up a queued job that nobody asks for any more.
+                if !hasAsked, candidates[found].variant.runsAsJobs { _ = await requestStart(routes, found, request) }
             case .start(let found, let left):
                 (index, seconds) = (found, left)
                 if let reason = await requestStart(routes, found, request) {
@@ -95,6 +100,7 @@ extension Router {
                     continue
                 }
             }
+            hasAsked = true
             let site = candidates[index].node.siteName
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let variant = candidates[index].variant
@@ -109,7 +115,9 @@ extension Router {
                 left = 0
             }
             if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
-                return .stillStarting(model, at: site, seconds)
+                var failure = RoutingFailure.stillStarting(model, at: site, seconds)
+                if variant.runsAsJobs, let reason = variant.stateReason { failure.message += " (\(reason))" }
+                return failure
             }
             if loop.now >= nextKeepAliveAt {
                 nextKeepAliveAt = loop.now &+ timeouts.streamKeepAlive
@@ -191,7 +199,10 @@ extension Router {
                         guard let token = assertion(of: request, for: candidate, over: stream) else { return [] }
                         return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
                     })
-                return response.status == 202 ? nil : "it answered \(response.status)"
+                guard response.status != 202 else { return nil }
+                let refusal = FirstError(
+                    status: response.status, body: response.body, otherwise: "it answered \(response.status)")
+                return String(refusal.message.prefix(300))
             } catch { return error.message }
         }
     }

@@ -55,6 +55,12 @@ public final class Starter: Sendable {
         var pinned: Bool?
         /// Whether the latest poll found that any user's request may start the model.
         var startsForAnyone = false
+        /// When a start by command was given up whose job may still be waiting; 0 if there is none.
+        var abandonedAt: UInt64 = 0
+        /// Starts in a row that have timed out. Each doubles the time for the next.
+        var timeouts = 0
+        /// Whether the last timeout has yet to be logged.
+        var isTimeoutNew = false
         var starts = 0
         var releases = 0
     }
@@ -66,6 +72,9 @@ public final class Starter: Sendable {
     static let timeoutFactor = 3.0
     /// Backoff after a failed start, in nanoseconds.
     static let failureBackoff: UInt64 = 60_000_000_000
+
+    /// How long a job that nothing can stop is assumed to be waiting still, in nanoseconds.
+    static let abandonedLifetime: UInt64 = 86_400_000_000_000
 
     /// Whether the site has configured who may start the model.
     private let isConfigured: Bool
@@ -93,6 +102,7 @@ public final class Starter: Sendable {
         state.withLock { state in
             state.pinned = isPinned
             state.autoStartBackoffUntil = 0
+            if settings.stop == nil { state.abandonedAt = 0 }
         }
     }
 
@@ -106,13 +116,17 @@ public final class Starter: Sendable {
     ///   - now: Monotonic nanoseconds.
     ///   - wallSeconds: Seconds since 1970, for the daily budget.
     func requestStart(from site: String?, _ user: UserIdentity?, now: UInt64, wallSeconds: UInt64) -> StartResult {
-        if let site, let refusal = refusal(site, user) { return .refused(refusal) }
+        if let site, !state.withLock({ $0.startsForAnyone }), let refusal = settings.refusal(of: user, from: site) {
+            return .refused(refusal)
+        }
         return state.withLock { state in
             if case .starting(let since) = state.phase {
                 return .inProgress(seconds: Self.remainingSeconds(state, since, now))
             }
             if case .stopping(let stop) = state.phase, stop.restarts { return .inProgress(seconds: state.expectedSeconds) }
-            if now < state.backoffUntil { return .refused("its last start failed: \(state.failure ?? "reason unknown")") }
+            if now < state.backoffUntil || mayStillWait(state, now) {
+                return .refused("its last start failed: \(state.failure ?? "its job may still be waiting")")
+            }
             if site != nil, let budget = settings.nodeHoursPerDay {
                 if state.day != wallSeconds / 86_400 { (state.day, state.spent) = (wallSeconds / 86_400, 0) }
                 guard state.spent + settings.nodeHours <= budget else {
@@ -139,12 +153,17 @@ public final class Starter: Sendable {
         state.runsSince = 0
     }
 
-    private func refusal(_ site: String, _ user: UserIdentity?) -> String? {
-        guard offer.isFor(site) else { return "it is not started for users of \(site)" }
-        guard settings.groups.isEmpty || !settings.groups.allSatisfy({ user?.groups.contains($0) != true }) else {
-            return "it is started only for members of certain groups"
+    /// Whether another start might double a job, because nothing can stop the last one.
+    private func mayStillWait(_ state: borrowing State, _ now: UInt64) -> Bool {
+        settings.stop == nil && state.abandonedAt != 0 && now &- min(state.abandonedAt, now) < Self.abandonedLifetime
+    }
+
+    /// Whether an earlier start's job may still exist, and has to be stopped before the next.
+    func takeLeftover() -> Bool {
+        state.withLock { state in
+            defer { state.abandonedAt = 0 }
+            return state.abandonedAt != 0
         }
-        return nil
     }
 
     private static func remainingSeconds(_ state: borrowing State, _ since: UInt64, _ now: UInt64) -> Double? {
@@ -172,12 +191,13 @@ public final class Starter: Sendable {
             switch state.phase {
             case .none:
                 if observation.state == .running {
+                    (state.abandonedAt, state.timeouts) = (0, 0)
                     adjusted.walltimeRemainingSeconds = remainingSeconds(state, adjusted, now)
                 }
                 // A model with a start command counts as stopped, not offline, while it is down.
                 if settings.command != nil, adjusted.state == .offline { adjusted.state = .stopped }
                 guard adjusted.state == .stopped, adjusted.reason == nil else { return adjusted }
-                if now < state.backoffUntil {
+                if now < state.backoffUntil || mayStillWait(state, now) {
                     adjusted.reason = state.failure
                 } else if state.isReleased {
                     adjusted.reason = released
@@ -210,9 +230,13 @@ public final class Starter: Sendable {
                     return adjusted
                 }
                 let expected = state.expectedSeconds ?? StartOffer.defaultSeconds
-                guard elapsed < max(expected * Self.timeoutFactor, 30) else {
+                guard elapsed < max(expected * Self.timeoutFactor, 30) * Double(1 << state.timeouts) else {
                     Self.failed(&state, "it did not answer \(Int(elapsed)) s after its start", now)
-                    return observation
+                    state.isTimeoutNew = true
+                    guard settings.command != nil else { return observation }
+                    (state.abandonedAt, state.timeouts) = (max(now, 1), min(state.timeouts + 1, 8))
+                    if adjusted.state == .offline { (adjusted.state, adjusted.reason) = (.stopped, state.failure) }
+                    return adjusted
                 }
                 // Report it as starting until the server or scheduler reports a state of its own.
                 if [.stopped, .offline, .unknown].contains(adjusted.state) {
@@ -262,6 +286,18 @@ extension Starter {
         public var idleSeconds: Double?
         public init() {}
 
+        /// Why a user of another site may not start the model; nil if they may.
+        func refusal(of user: UserIdentity?, from site: String) -> String? {
+            guard isFor(site) else { return "it is not started for users of \(site)" }
+            return admits(user, from: site) ? nil : "it is started only for members of certain groups"
+        }
+
+        func admits(_ user: UserIdentity?, from site: String) -> Bool {
+            isFor(site) && (groups.isEmpty || groups.contains { user?.groups.contains($0) == true })
+        }
+
+        private func isFor(_ site: String) -> Bool { StartOffer(sites: sites, seconds: 0).isFor(site) }
+
         /// Settings for a server that loads models on demand. That allocates no node, so any user of the model may trigger it.
         static let loadedByServer: Settings = {
             var settings = Settings()
@@ -292,6 +328,8 @@ extension Starter {
 
     enum MaintenanceAction: Equatable {
         case none
+        /// A start has taken too long.
+        case timedOut(String)
         /// The model should be kept running but is stopped.
         case start
         /// The model has been idle for `idleSeconds`.
@@ -331,13 +369,19 @@ extension Starter {
                 return .stillRunning
             case .none: break
             }
+            if state.isTimeoutNew {
+                state.isTimeoutNew = false
+                let advice =
+                    "; its job may still be waiting, so it is not started again for a day: set start.stop, or run meshnode pin"
+                return .timedOut((state.failure ?? "") + (mayStillWait(state, now) ? advice : ""))
+            }
             guard poll.state == .running else {
                 state.usedAt = 0
                 state.stoppedPolls = poll.state == .stopped ? min(state.stoppedPolls + 1, Self.stoppedPolls) : 0
                 // The next start may not come from this node.
                 if state.stoppedPolls >= Self.stoppedPolls { state.runsSince = 0 }
                 guard state.pinned ?? settings.isKept, poll.mayStart, state.stoppedPolls >= Self.stoppedPolls,
-                    now >= state.autoStartBackoffUntil
+                    now >= state.autoStartBackoffUntil, !mayStillWait(state, now)
                 else { return .none }
                 Self.begin(&state, now)
                 return .start
@@ -394,6 +438,8 @@ public struct PersistedStartState: Codable, Sendable, Equatable {
     public var startedAt: UInt64?
     /// Since when the model has been running, if this node started it.
     public var runsSince: UInt64?
+    /// When a start was given up whose job may still be waiting.
+    public var abandonedAt: UInt64?
     /// A day, counted from 1970, and the node-hours spent on that day by starts for other sites.
     public var day: UInt64 = 0
     public var spent = 0.0
@@ -413,6 +459,7 @@ extension Starter {
             var saved = PersistedStartState()
             if case .starting(let since) = state.phase { saved.startedAt = wall(since) }
             if state.runsSince != 0 { saved.runsSince = wall(state.runsSince) }
+            if state.abandonedAt != 0 { saved.abandonedAt = wall(state.abandonedAt) }
             (saved.day, saved.spent, saved.pinned) = (state.day, state.spent, state.pinned)
             return saved
         }
@@ -428,6 +475,7 @@ extension Starter {
                 state.phase = .starting(since: moment(startedAt))
             }
             if let runsSince = saved.runsSince { state.runsSince = moment(runsSince) }
+            if let abandonedAt = saved.abandonedAt { state.abandonedAt = moment(abandonedAt) }
             (state.day, state.spent, state.pinned) = (saved.day, saved.spent, saved.pinned)
         }
     }

@@ -57,8 +57,9 @@ public final class InFlightRequest {
 
     /// The slot of the local model that runs the request.
     private var slot: Slot?
-    /// The server that holds the slot.
-    private var server: ObjectIdentifier?
+    /// The server that runs the request, and the pool that it was taken from, if any.
+    private var server: InferenceServer?
+    private var pool: ServerPool?
     /// While that server does not listen: how much of the response had arrived, and since when, in monotonic nanoseconds.
     private var silence = (bytes: 0, since: UInt64(0))
 
@@ -124,23 +125,30 @@ public final class InFlightRequest {
     func setUser(_ user: RequestUser?) { self.user = user }
 
     /// Holds a slot until `releaseSlot` is called.
-    func holdSlot(_ slot: consuming Slot, at server: InferenceServer) {
-        self.slot = consume slot
-        self.server = ObjectIdentifier(server)
+    func holdSlot(_ slot: consuming Slot) { self.slot = consume slot }
+
+    /// - Parameter pool: is told when the request leaves the server.
+    func setServer(_ server: InferenceServer, of pool: ServerPool? = nil) {
+        (self.server, self.pool) = (server, pool)
         silence.since = 0
+    }
+
+    func leaveServer() {
+        if let pool, let server { pool.leave(server) }
+        (server, pool) = (nil, nil)
     }
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
     func releaseSlot() {
+        leaveServer()
         slot = nil
-        server = nil
     }
 
     /// Breaks the connection to a server that no longer listens, if it has sent nothing for `patience` nanoseconds.
     ///
     /// - Parameter stoppedAt: when it stopped listening, in monotonic nanoseconds.
     func endIfSilent(at stopped: InferenceServer, stoppedAt: UInt64, patience: UInt64) {
-        guard server == ObjectIdentifier(stopped), target == nil else { return }
+        guard server === stopped, target == nil else { return }
         let now = worker.loop.now
         if silence.since < stoppedAt || silence.bytes != tap.bytes { silence = (tap.bytes, now) }
         guard now - silence.since >= patience else { return }

@@ -26,7 +26,7 @@ extension Relay {
             }
         }
         if error.body.count >= limit { error.shorten() }
-        if let failure = await router.failure(after: error, request, site: site) {
+        if let failure = await router.failure(after: error, of: server, request, site: site) {
             retract()
             return .failed(failure)
         }
@@ -107,7 +107,9 @@ extension Relay {
             return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
                 .perform(server, request, site: site, fields: decorate)
         }
-        if let failure = await router.failure(after: ServerError(status: status, body: fault.body), request, site: site) {
+        if let failure = await router.failure(
+            after: ServerError(status: status, body: fault.body), of: server, request, site: site)
+        {
             return .failed(failure)
         }
         request.inFlight.tap.begin(isEventStream: false)

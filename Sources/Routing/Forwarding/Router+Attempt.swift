@@ -22,7 +22,11 @@ extension Router {
     /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
     @inline(never)
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
-        !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
+        if let pool = model.pool {
+            let site = request.inFlight.peer?.siteName
+            pool.noteArrival(of: request.inFlight.user?.identity, from: site == me.siteName ? nil : site)
+        }
+        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
     }
 
     /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
@@ -65,7 +69,7 @@ extension Router {
         if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
             attempt = .failed(failure)
         } else if request.needsSlot || request.attempt.adaptation == nil {
-            attempt = await callBackend(model, slot, request, fields: fields)
+            attempt = await callBackend(model, slot, request, queues: queues, fields: fields)
         } else {
             attempt = await countByGenerating(request, model, fields: fields)
         }
@@ -100,23 +104,29 @@ extension Router {
 
     @inline(__always)
     func callBackend(
-        _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+        _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, queues: Bool,
+        fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         switch model.backend {
         case .server(let server):
-            request.inFlight.holdSlot(slot, at: server)
+            request.inFlight.holdSlot(slot)
+            request.inFlight.setServer(server)
             let preemption = BatchPreemption.of(request, at: model.gate)
-            var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
-            let attempt: Attempt
-            if server.cutsPrompts, let refusal = await refuseIfCut(request, model, at: server, fields: fields) {
-                attempt = refusal
-            } else {
-                attempt = await self.attempt(request, &call, fields: fields)
-            }
+            let attempt = await call(server, of: model, request, fields: fields)
             request.inFlight.releaseSlot()
             return preemption?.end(attempt) ?? attempt
+        case .pool(let pool): return await call(pool, of: model, slot, request, queues: queues, fields: fields)
         case .tasks(let backend): return await runTask(request, model, backend, slot, fields: fields)
         }
+    }
+
+    @inline(__always)
+    func call(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
+        if server.cutsPrompts, let refusal = await refuseIfCut(request, model, at: server, fields: fields) { return refusal }
+        return await attempt(request, &call, fields: fields)
     }
 
     /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
@@ -212,7 +222,7 @@ extension Router {
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
                 guard call.relaysLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned else {
                     return .ended(
-                        failed(error, site(of: call), request, isUnreached: error.code != .tls && error.code != .cancelled))
+                        failed(error, call, request, isUnreached: error.code != .tls && error.code != .cancelled))
                 }
                 call.relaysLeft -= 1
                 counters.staleRetries.increment()

@@ -25,7 +25,21 @@ extension Router {
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
             return .failed(firstByteTimeoutFailure(wait, site: site(of: call), now: request.loop.now))
         }
-        return failed(error, site(of: call), request)
+        return failed(error, call, request)
+    }
+
+    /// The failure of a connection to a peer or to a server. A server's address is for this site's operators alone.
+    @inline(never)
+    func failed(
+        _ error: TransportError, _ call: borrowing UpstreamCall, _ request: InferenceRequest, isUnreached: Bool = false
+    ) -> Attempt {
+        let attempt = failed(error, site(of: call), request, isUnreached: isUnreached)
+        guard let server = call.destination.server, case .failed(var failure) = attempt, failure.kind == .unreachable else {
+            return attempt
+        }
+        if error.code != .cancelled { server.report("a request got no response: \(error.message)") }
+        failure.message = "the server of site \(me.site) does not answer"
+        return .failed(failure)
     }
 
     @inline(never)

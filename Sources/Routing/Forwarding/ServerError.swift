@@ -128,14 +128,19 @@ extension Router {
     ///
     /// - Returns: nil if the error is the answer to the request, which the caller then passes on.
     @inline(never)
-    func failure(after error: ServerError, _ request: InferenceRequest, site: String) async -> RoutingFailure? {
+    func failure(after error: ServerError, of server: InferenceServer?, _ request: InferenceRequest, site: String) async
+        -> RoutingFailure?
+    {
         let cause = error.cause
         if let model = request.attempt.model {
             switch cause {
-            case .lacksModel where model.didFindMissing():
+            case .lacksModel:
+                // Only a server that is reached directly is polled, which would bring the model back.
+                guard let server else { break }
+                model.didFindMissing(at: server)
                 return .stale("the server at site \(site) no longer has \(model.id)")
-            case .lacksTools: model.didFindLacking(.tools)
-            case .lacksModel, .busy: break
+            case .lacksTools: if let server { model.didFindLacking(.tools, at: server) }
+            case .busy: break
             case .promptTooLong, .badRequest, .broken:
                 do throws(RoutingFailure) {
                     if try await request.adapt(after: error, by: model) { return .adapted }

@@ -196,6 +196,7 @@ extension MeshPort {
         request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
+        if model.pool != nil { request.needs.affinity = AffinityKey.of(scan, bytes, model: model.id) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
     }

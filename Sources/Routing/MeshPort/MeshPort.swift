@@ -24,6 +24,7 @@ public final class MeshPort: HTTPHandler {
     private let log: @Sendable (TransportError, SocketAddress?) -> Void
     private let audit: @Sendable (NodeID, DirectUse) -> Void
     private let enrolment: (any Enrolment)?
+    private let attachments: (any HTTPHandler)?
     let recovery: @Sendable ([UInt8]) async -> EnrolmentResponse
     let enrolmentLimiter = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
@@ -44,6 +45,7 @@ public final class MeshPort: HTTPHandler {
     ///   - routes: additional routes for small node-to-node messages.
     ///   - audit: called for each request that a peer submitted to our endpoints while we were down.
     ///   - enrolment: serves clients that are not nodes yet. Nil disables enrolment.
+    ///   - attachments: serves the jobs that attach their servers to this node.
     ///   - recovery: serves nodes that cannot use their certificate.
     ///   - dialBack: dials nodes that ask whether they are reachable. Nil disables dial-back.
     ///   - refusals: called with what was rejected from a peer, and why.
@@ -57,6 +59,7 @@ public final class MeshPort: HTTPHandler {
         log: @escaping @Sendable (TransportError, SocketAddress?) -> Void, routes: [MeshRoute] = [],
         audit: @escaping @Sendable (NodeID, DirectUse) -> Void = { _, _ in },
         refusals: @escaping @Sendable (NodeID, String) -> Void = { _, _ in }, enrolment: (any Enrolment)? = nil,
+        attachments: (any HTTPHandler)? = nil,
         recovery: @escaping @Sendable ([UInt8]) async -> EnrolmentResponse = { _ in
             .refusal(404, "unknown_route", "no such route")
         },
@@ -65,6 +68,7 @@ public final class MeshPort: HTTPHandler {
         self.trustRound = trustRound
         self.recovery = recovery
         self.enrolment = enrolment
+        self.attachments = attachments
         self.dialBack = dialBack
         self.refusals = refusals
         self.audit = audit
@@ -81,6 +85,9 @@ public final class MeshPort: HTTPHandler {
         self.gossip = gossip
         self.log = log
     }
+
+    /// The application protocol (ALPN) of jobs that attach their servers. They have a token instead of a certificate.
+    public static let attachmentProtocol = "meshnode-attach/1"
 
     /// The gossip path for nodes that support only version 1.
     public static let gossipPath: StaticString = "/meshnode/v1/gossip"
@@ -103,6 +110,9 @@ public final class MeshPort: HTTPHandler {
         guard let peer = exchange.stream.peerIdentity as? NodeID else {
             if let enrolment, exchange.stream.applicationProtocol == EnrolmentRoutes.applicationProtocol {
                 return await enrol(exchange, enrolment)
+            }
+            if let attachments, exchange.stream.applicationProtocol == Self.attachmentProtocol {
+                return await attachments.handle(exchange)
             }
             exchange.closesAfter = true
             return await sendError(exchange, 403, "unknown_peer", "this port is for nodes of the federation")

@@ -54,7 +54,7 @@ final class SpanRecorder {
             "\(operation) \(model.id)", id: run.id, parent: run.parent, startedAt: run.startedAt, ended: request.loop.now)
         span.kind = .client
         span.set("gen_ai.operation.name", operation)
-        span.set("gen_ai.provider.name", model.variant.engine.value?.lowercased() ?? model.backend.kind)
+        span.set("gen_ai.provider.name", model.variant.engine.value?.lowercased() ?? model.variant.backend)
         span.set("gen_ai.request.model", model.id)
         if case .server(let server) = model.backend {
             span.set("server.address", server.upstream.target.host)

@@ -379,6 +379,16 @@ extension HTTPExchange {
     /// - Parameter deadline: monotonic nanoseconds.
     /// - Throws: if the client disconnected or did not wait for the response. The connection is then closed.
     public func switchToRaw(deadline: UInt64) async throws(TransportError) -> OwnedSocket {
+        try await switchProtocols(to: "meshnode-raw", endingTLSBy: deadline)
+    }
+
+    /// Ends HTTP on this connection with `101` and returns the socket with its TLS session, so that this side can send the requests.
+    public func reverseRoles() async throws(TransportError) -> OwnedSocket {
+        try await switchProtocols(to: "meshnode-reverse", endingTLSBy: nil)
+    }
+
+    private func switchProtocols(to name: String, endingTLSBy deadline: UInt64?) async throws(TransportError) -> OwnedSocket
+    {
         precondition(responseState == .none, "an exchange has one response")
         do throws(TransportError) {
             guard request.head.contentLength ?? 0 == 0, !request.head.isChunked, stream.input.count == request.head.length
@@ -389,10 +399,10 @@ extension HTTPExchange {
             status = 101
             responseState = .done
             closesAfter = true
-            stream.output.append("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: meshnode-raw\r\n\r\n")
+            stream.output.append("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: \(name)\r\n\r\n")
             try await stream.flush()
-            try await stream.endTLS(deadline: deadline)
-            guard let socket = stream.release() else { throw TransportError.connectionLost }
+            if let deadline { try await stream.endTLS(deadline: deadline) }
+            guard let socket = stream.release(keepingTLS: deadline == nil) else { throw TransportError.connectionLost }
             return socket
         } catch {
             stream.close()

@@ -218,8 +218,12 @@ public final class OwnedSocket: Sendable {
     /// The peer's TLS-verified identity when the socket was released; nil if unknown.
     public let peer: (any Sendable)?
 
-    init(descriptor: Int32, peer: (any Sendable)?) {
+    /// The TLS session that continues on the socket, if any. No loop uses it until `stream` has handed it to exactly one.
+    private nonisolated(unsafe) let tls: TLSSession?
+
+    init(descriptor: Int32, peer: (any Sendable)?, tls: TLSSession? = nil) {
         self.descriptor = descriptor
+        self.tls = tls
         self.peer = peer
     }
 
@@ -230,9 +234,17 @@ public final class OwnedSocket: Sendable {
         isTaken.exchange(true, ordering: .sequentiallyConsistent) ? nil : descriptor
     }
 
-    /// Wraps the socket in a raw stream on `loop`; nil if the loop accepts no more connections.
+    /// Wraps the socket in a stream on `loop`; nil if the loop accepts no more connections.
     public func stream(on loop: Loop) -> Stream? {
-        take().flatMap { Stream(descriptor: $0, loop: loop) }
+        let stream = take().flatMap { Stream(descriptor: $0, loop: loop) }
+        stream?.tls = tls
+        return stream
+    }
+
+    /// Whether the peer has neither sent anything nor closed the connection. Only for a socket that was not taken.
+    public var isQuiet: Bool {
+        var event = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        return poll(&event, 1, 0) == 0
     }
 
     /// Creates a connected socket pair; nil if file descriptors are exhausted.

@@ -188,13 +188,16 @@ public final class Stream: Source {
         fail(.connectionLost)
     }
 
-    /// Detaches the socket without closing it; nil if the stream uses TLS, has buffered bytes, or is closed.
-    public func release() -> OwnedSocket? {
-        guard isOpen, failure == nil, tls == nil, input.isEmpty, output.isEmpty else { return nil }
+    /// Detaches the socket without closing it; nil if the stream has buffered bytes or is closed.
+    ///
+    /// - Parameter keepingTLS: whether its TLS session goes with it. Otherwise a stream that has one is not released.
+    public func release(keepingTLS: Bool = false) -> OwnedSocket? {
+        guard isOpen, failure == nil, tls == nil || keepingTLS, input.isEmpty, output.isEmpty else { return nil }
         isOpen = false
         loop.authenticatedConnections[ObjectIdentifier(self)] = nil
         loop.remove(self)
-        let socket = OwnedSocket(descriptor: descriptor, peer: formerPeer)
+        let socket = OwnedSocket(descriptor: descriptor, peer: formerPeer, tls: tls)
+        tls = nil
         hangUpAction = nil
         fail(.connectionLost)
         return socket

@@ -225,7 +225,7 @@ private let model = #"models: [{ id: "m", backend: { kind: "openai", url: "http:
             (8, "models: [{ id: 'm' }],", "8: models[0].backend: is missing; allowed: an object"),
             (
                 8, "models: [{ id: 'm', backend: {} }],",
-                "8: models[0].backend.kind: is missing; allowed: \"openai\", \"globusCompute\", \"first\", \"simulated\""
+                "8: models[0].backend.kind: is missing; allowed: \"openai\", \"globusCompute\", \"first\", \"simulated\", \"job\""
             ),
             (
                 8, "models: [{ id: 'm', backend: { kind: 'vllm' } }],",

@@ -49,8 +49,8 @@ import Testing
 
     @Test(arguments: [
         ("command: ['a'], commandEnvironment: ['A B']", "models[0].start.commandEnvironment[0]: found"),
-        ("command: ['a'], idleSeconds: 60", "models[0].start.idleSeconds: is set without stop; allowed: both or neither"),
-        ("command: ['a'], stop: ['b']", "models[0].start.stop: is set without idleSeconds; allowed: both or neither"),
+        ("command: ['a'], idleSeconds: 60", "models[0].start.idleSeconds: is set without stop; allowed: together with it"),
+        ("stop: ['b']", "models[0].start.stop: is set without idleSeconds and command"),
         ("command: ['a'], stop: [], idleSeconds: 60", "models[0].start.stop: found"),
         ("command: ['a'], stop: 'b', idleSeconds: 60", "models[0].start.stop: found"),
         ("command: ['a'], stop: ['b'], idleSeconds: 0", "models[0].start.idleSeconds: found 0"),

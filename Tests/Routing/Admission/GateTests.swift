@@ -233,13 +233,16 @@ private func makeGate(slots: Int, queueLimit: Int, rejectsLate: Bool = true) -> 
         let gate = Gate(slots: nil, settings: settings)
         #expect(gate.counts.slots == 256 && gate.load.sample().slots == 256)
         let limit = ServerLimit()
-        for _ in 0..<2 { limit.observe((running: 2, waiting: 9), gates: [gate], interval: 1, now: 1) }
+        func poll(running: Int, waiting: Int) {
+            gate.setMeasuredLimit(limit.observe((running, waiting), demands: [gate.takeDemand()], interval: 1, now: 1))
+        }
+        for _ in 0..<2 { poll(running: 2, waiting: 9) }
         #expect(gate.counts.slots == 4 && gate.load.sample().slots == 4)
         while gate.tryEnter() {}
-        limit.observe((running: 4, waiting: 0), gates: [gate], interval: 1, now: 1)
+        poll(running: 4, waiting: 0)
         #expect(gate.counts.slots == 6)
         gate.resize(slots: 9)
-        for _ in 0..<2 { limit.observe((running: 2, waiting: 9), gates: [gate], interval: 1, now: 1) }
+        for _ in 0..<2 { poll(running: 2, waiting: 9) }
         #expect(gate.counts.slots == 9 && gate.load.sample().slots == 9)
     }
 

@@ -171,3 +171,18 @@ import Testing
         #expect(requestStart(starter, at: 434) == .begin(seconds: 100))
     }
 }
+
+struct AbandonedStartTests {
+    @Test(arguments: [nil, ["scancel"]] as [[String]?])
+    func aJobThatMayStillWaitIsNotDoubled(stop: [String]?) {
+        var settings = Starter.Settings()
+        (settings.command, settings.stop, settings.expectedSeconds) = (["sbatch"], stop, 100)
+        let starter = Starter(settings)
+        let second: UInt64 = 1_000_000_000
+        _ = starter.requestStart(from: nil, nil, now: second, wallSeconds: 0)
+        #expect(starter.adjust(Observation(state: .offline), now: 400 * second).state == .stopped)
+        let again = starter.requestStart(from: nil, nil, now: 4000 * second, wallSeconds: 0)
+        #expect((again == .begin(seconds: 100)) == (stop != nil))
+        #expect(starter.takeLeftover())
+    }
+}

@@ -1,0 +1,147 @@
+import Base
+import Glibc
+import Planning
+
+/// Servers that run as jobs of a scheduler, and attach themselves to the node.
+package struct JobBackend: Equatable, Sendable {
+    package enum Scheduler: String, Codable, CaseIterable, Sendable {
+        case slurm, pbs
+        /// The operator attaches every server by hand.
+        case none
+    }
+
+    package var scheduler = Scheduler.slurm
+    /// A command through which the scheduler's commands run, such as `ssh login1`.
+    package var prefix: [String] = []
+    /// Shell commands that prepare the server's environment.
+    package var setup: String?
+    /// The server's program and arguments, with `{socket}` or `{port}`.
+    package var command: [String] = []
+    /// Arguments of `sbatch` or `qsub`.
+    package var options: [String] = []
+    package var walltimeSeconds = 14_400
+    /// A job that cannot reach its node for this long ends itself.
+    package var orphanSeconds = 600.0
+    /// Where compute nodes reach the mesh port, if not at its advertised address.
+    package var nodeAddress: HostAndPort?
+    /// The HTTP proxy through which they do.
+    package var proxy: String?
+    /// The model's name at the server, if it differs from `id`.
+    package var upstreamModel: String?
+    /// Maximum concurrent requests of one server; nil to find that out.
+    package var slots: Int?
+}
+
+extension JobBackend: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.custom("scheduler", write: .text(scheduler.rawValue)) { scheduler = $0.enumeration(Scheduler.self) ?? .slurm }
+        table.list("prefix", &prefix, atMost: 64) {
+            $0.string(length: 1...4096, allowed: "a program or one of its arguments")
+        }
+        table.text("setup", &setup) { $0.script(length: 1...65_536, allowed: "shell commands") }
+        table.list("command", &command, atMost: 512) {
+            $0.script(length: 0...65_536, allowed: "the server's program or one of its arguments")
+        }
+        table.list("options", &options, atMost: 128) { [scheduler] cursor in
+            let option = cursor.string(length: 1...4096, allowed: "one argument of sbatch or qsub")
+            if let advice = Self.advice(on: option, scheduler) { cursor.fail("found \(cursor.found): \(advice)") }
+            return option
+        }
+        table.integer("walltimeSeconds", &walltimeSeconds, in: 60...31_536_000)
+        table.seconds("orphanSeconds", &orphanSeconds, in: 10...86_400)
+        table.text("nodeAddress", &nodeAddress) { $0.hostAndPort() }
+        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
+        table.integer("slots", &slots, in: 1...100_000)
+        guard let fields = table.reading else { return }
+        if command.isEmpty {
+            if scheduler != .none { fields["command"].fail("is missing; allowed: the server's program and its arguments") }
+        } else if !command.contains(where: { $0.contains("{socket}") || $0.contains("{port}") }) {
+            fields["command"].fail("has neither {socket} nor {port}; allowed: a command that makes the server listen on one")
+        } else if command.count == 1, command[0].contains(" ") {
+            fields["command"].fail("is one string with spaces; allowed: each argument as a string of its own")
+        }
+    }
+
+    /// Options that would take a job out of the node's hands, and what to write instead.
+    private static let reserved: [Scheduler: [(names: [String], advice: String)]] = [
+        .slurm: [
+            (["--job-name", "-J"], "the node names its jobs, to find them again"),
+            (["--time", "-t"], "write walltimeSeconds instead"),
+            (["--clusters", "--cluster", "-M"], #"write prefix: ["env", "SLURM_CLUSTERS=NAME"] instead"#),
+            (["--array", "-a"], "write servers: { max: N } instead"),
+            (["--wrap", "--wait", "-W", "--test-only"], "the node submits a script of its own, and follows the job"),
+        ],
+        .pbs: [
+            (["-N"], "the node names its jobs, to find them again"),
+            (["-J"], "write servers: { max: N } instead"),
+            (["-I", "-z", "--"], "the node submits a script of its own, and follows the job"),
+        ],
+    ]
+
+    private static func advice(on option: String, _ scheduler: Scheduler) -> String? {
+        if scheduler == .pbs, option.contains("walltime=") { return "write walltimeSeconds instead" }
+        let name = option.hasPrefix("--") ? String(option.prefix { $0 != "=" }) : String(option.prefix(2))
+        if name.contains(" ") || option.hasPrefix("-") && option.dropFirst(2).first == " " {
+            return "no shell splits it, so write the option and its value as two strings"
+        }
+        return reserved[scheduler]?.first { $0.names.contains(name) }?.advice
+    }
+}
+
+/// A model's `servers` section.
+extension ServerCount: ConfigurationSection {
+    package static let limit = 256
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        table.integer("min", &min, in: 0...Self.limit)
+        var given: Int? = table.reading == nil ? max : nil
+        table.integer("max", &given, in: 1...Self.limit)
+        table.objects("schedule", &schedule, initial: Period(), atMost: 64) { period, table in
+            table.list("days", &period.days, atLeast: table.reading?.holds("days") == true ? 1 : 0, atMost: 7, unique: true)
+            {
+                $0.enumeration(Weekday.self) ?? .mon
+            }
+            Self.visit("from", &period.from, table)
+            Self.visit("to", &period.to, table)
+            table.integer("min", &period.min, in: 0...Self.limit)
+        }
+        table.text("timeZone", &timeZone) {
+            $0.string(
+                length: 1...128, allowed: "a time zone that this machine knows, such as America/Chicago", where: Self.isZone)
+        }
+        guard let fields = table.reading else { return }
+        let highest = schedule.map(\.min).reduce(min, Swift.max)
+        max = given ?? Swift.max(highest, 1)
+        if max < highest { fields["max"].fail("found \(max), less than a min of \(highest); allowed: at least that") }
+        if !schedule.isEmpty, timeZone == nil {
+            fields["timeZone"].fail("is required with schedule; allowed: a time zone such as America/Chicago")
+        }
+    }
+
+    private static func visit(_ key: String, _ minutes: inout Int, _ table: SettingsTable) {
+        var text: String? = [minutes / 60, minutes % 60].map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: ":")
+        table.text(key, &text) { $0.string(length: 4...5, allowed: "a time such as 08:30") { Self.minutes($0) != nil } }
+        minutes = text.flatMap(Self.minutes) ?? minutes
+    }
+
+    private static func minutes(_ text: String) -> Int? {
+        let parts = text.split(separator: ":")
+        guard parts.count == 2, parts[1].count == 2, let hour = UInt8(parts[0]), let minute = UInt8(parts[1]), minute < 60,
+            case let minutes = Int(hour) * 60 + Int(minute), minutes <= 24 * 60
+        else { return nil }
+        return minutes
+    }
+
+    private static func isZone(_ name: String) -> Bool {
+        var status = stat()
+        let folder = getenv("TZDIR").map { String(cString: $0) } ?? "/usr/share/zoneinfo"
+        return name == "UTC"
+            || !name.contains(".") && stat("\(folder)/\(name)", &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    }
+}
+
+extension ServerCount.Weekday: SettingText {}

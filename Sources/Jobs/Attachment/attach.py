@@ -1,0 +1,537 @@
+"""Runs an inference server in a job and attaches it to a MeshNode node. Needs Python 3.9 and its standard library.
+
+It reads its settings as JSON from descriptor 3. All connections go out to the node: one for reports, and spare ones on
+which the node later sends HTTP requests. Their bytes are passed to the server unread.
+
+Arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import http.client
+import json
+import os
+import queue
+import resource
+import secrets
+import select
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from typing import IO
+
+PROTOCOL = "meshnode-attach/1"
+REPORT_SECONDS = 2.0
+RETRY_SECONDS = 0.25
+TIMEOUT_SECONDS = 10.0
+SPARE_CONNECTIONS = 16
+#: The node closes a spare connection well before this age, unless the network has lost it.
+SPARE_SECONDS = 120.0
+LOG_TAIL_BYTES = 8192
+#: X509_V_FLAG_PARTIAL_CHAIN, which Python names only from 3.10 on.
+PARTIAL_CHAIN = 0x80000
+#: The variables from which servers take their API key.
+KEY_VARIABLES = ("MESHNODE_SERVER_KEY", "VLLM_API_KEY", "LLAMA_API_KEY")
+WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+
+@dataclass
+class Settings:
+    host: str
+    port: int
+    #: The host and port of an HTTP proxy.
+    proxy_host: str | None
+    proxy_port: int
+    #: The URI that the node's certificate must name, and the certificate of its issuer.
+    node: str
+    issuer: str
+    token: str
+    command: list[str]
+    orphan_seconds: float
+
+
+class Refused(Exception):
+    """The node will never accept this job."""
+
+
+class Log:
+    """Writes to the job's log file and to standard output, and keeps the end for the node."""
+
+    def __init__(self, path: str) -> None:
+        self.lock = threading.Lock()
+        self.tail = b""
+        self.descriptors = [1]
+        with contextlib.suppress(OSError), open(path, "ab+") as file:
+            file.seek(max(file.tell() - LOG_TAIL_BYTES, 0))
+            self.tail = file.read()
+            self.descriptors.append(os.dup(file.fileno()))
+
+    def write(self, data: bytes) -> None:
+        with self.lock:
+            self.tail = (self.tail + data)[-LOG_TAIL_BYTES:]
+        for descriptor in self.descriptors:
+            # A full disk must not stop the server.
+            with contextlib.suppress(OSError):
+                os.write(descriptor, data)
+
+    def say(self, text: str) -> None:
+        self.write(f"meshnode: {text}\n".encode())
+
+    def copy(self, output: IO[bytes]) -> None:
+        while data := os.read(output.fileno(), 65536):
+            self.write(data)
+
+
+class Node:
+    """Opens connections to the node, and proves on them who this job is."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        # Whoever reads the job's script later has the token, but not this key.
+        self.fields = {"Authorization": f"Bearer {settings.token}", "Meshnode-Job-Key": secrets.token_urlsafe(32)}
+        self.reports: http.client.HTTPConnection | None = None
+        self.trust(settings.issuer)
+
+    def trust(self, issuer: str) -> None:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        # The node is known by its URI, whatever address it is reached at.
+        context.check_hostname = False
+        context.verify_flags |= PARTIAL_CHAIN
+        context.load_verify_locations(cadata=issuer)
+        context.set_alpn_protocols([PROTOCOL])
+        self.context, self.issuer = context, issuer
+
+    def connect(self) -> ssl.SSLSocket:
+        settings = self.settings
+        address = (settings.proxy_host, settings.proxy_port) if settings.proxy_host else (settings.host, settings.port)
+        with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            if settings.proxy_host:
+                host = f"[{settings.host}]" if ":" in settings.host else settings.host
+                exchange(plain, f"CONNECT {host}:{settings.port}", {"Host": f"{host}:{settings.port}"}, 200, "proxy")
+            connection = self.context.wrap_socket(plain)
+        if ("URI", settings.node) not in (connection.getpeercert() or {}).get("subjectAltName", ()):
+            connection.close()
+            raise ssl.SSLCertVerificationError(f"the certificate is not that of {settings.node}")
+        return connection
+
+    def open_spare(self) -> ssl.SSLSocket:
+        connection = self.connect()
+        try:
+            fields = {"Host": "node", "Content-Length": "0", "Connection": "upgrade", "Upgrade": "meshnode-reverse"}
+            exchange(connection, "POST /meshnode/v1/attach/connection", {**fields, **self.fields}, 101, "node")
+        except OSError:
+            connection.close()
+            raise
+        return connection
+
+    def report(self, report: dict[str, object]) -> str | None:
+        """Returns why the job is to stop, if it is."""
+        if self.reports is None or self.reports.sock is None:
+            self.reports = http.client.HTTPConnection("node")
+            self.reports.sock = self.connect()
+        try:
+            self.reports.request("POST", "/meshnode/v1/attach/report", json.dumps(report).encode(), self.fields)
+            response = self.reports.getresponse()
+            answer = json.loads(response.read())
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            self.reports.close()
+            raise OSError(str(error)) from error
+        if response.status != 200:
+            raise (Refused if response.status in (401, 409) else OSError)(answer["error"]["message"])
+        if answer["issuer"] != self.issuer:
+            self.trust(answer["issuer"])
+        stop: str | None = answer["stop"]
+        return stop
+
+
+def exchange(connection: socket.socket, line: str, fields: dict[str, str], expected: int, party: str) -> None:
+    """Sends a request without a body, and reads the head of its response and not a byte more."""
+    lines = [f"{line} HTTP/1.1"] + [f"{name}: {value}" for name, value in fields.items()]
+    connection.sendall("\r\n".join(lines + ["", ""]).encode())
+    head = b""
+    while not head.endswith(b"\r\n\r\n"):
+        byte = connection.recv(1)
+        if not byte or len(head) > 8192:
+            raise OSError(f"the {party} gave no valid response")
+        head += byte
+    if head.split()[1:2] != [b"%d" % expected]:
+        raise OSError(f"the {party} answered {head.splitlines()[0].decode('latin-1')}")
+
+
+class Server:
+    """The inference server: a child process that only this user can reach, or one that already runs."""
+
+    def __init__(self, command: list[str], folder: str, log: Log) -> None:
+        self.process: subprocess.Popen[bytes] | None = None
+        self.copier: threading.Thread | None = None
+        self.failure: str | None = None
+        self.address: str | tuple[str, int]
+        if len(command) == 2 and command[0] == "--port" and command[1].isdigit():
+            self.address, self.key = ("127.0.0.1", int(command[1])), os.environ.get(KEY_VARIABLES[0])
+            return
+        self.key = secrets.token_urlsafe(32)
+        with socket.socket() as probe:
+            probe.bind(("127.0.0.1", 0))
+            port: int = probe.getsockname()[1]
+        values = {"{socket}": f"{folder}/server.sock", "{port}": str(port), "{keyFile}": f"{folder}/key"}
+        self.address = values["{socket}"] if any("{socket}" in word for word in command) else ("127.0.0.1", port)
+        if not any("{socket}" in word or "{port}" in word for word in command):
+            self.failure = "no command with {socket} or {port} was given, and no --port N"
+            return
+        with open(values["{keyFile}"], "w") as file:
+            file.write(self.key)
+        for placeholder, value in values.items():
+            command = [word.replace(placeholder, value) for word in command]
+        self.start(command, {**os.environ, **dict.fromkeys(KEY_VARIABLES, self.key)}, log)
+
+    def start(self, command: list[str], environment: dict[str, str], log: Log) -> None:
+        # A scheduler sends SIGTERM to all processes of a job, some time before it kills them. The server inherits that
+        # the signal is blocked, and finishes its requests meanwhile unless it unblocks it, as vLLM does.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        try:
+            self.process = subprocess.Popen(
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        except OSError as error:
+            self.failure = f"{os.path.basename(command[0])} cannot be started: {error.strerror}"
+            return
+        finally:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        self.copier = threading.Thread(target=log.copy, args=(self.process.stdout,), daemon=True)
+        self.copier.start()
+
+    def open_socket(self) -> socket.socket:
+        if isinstance(self.address, str):
+            return socket.socket(socket.AF_UNIX)
+        connection = socket.socket()
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
+
+    def is_listening(self) -> bool:
+        with contextlib.suppress(OSError), self.open_socket() as connection:
+            connection.settimeout(1)
+            connection.connect(self.address)
+            if self.process and isinstance(self.address, tuple) and is_foreign(self.address[1]):
+                self.failure = "another user has taken its port"
+                return False
+            # vLLM binds its socket long before it serves. Without the key, the status says nothing more.
+            connection.sendall(b"GET /v1/models HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            return connection.recv(65536).startswith(b"HTTP/")
+        return False
+
+    def ending(self) -> str | None:
+        """How the server has ended; None while it runs."""
+        status = self.process.poll() if self.process else None
+        if status is None:
+            return self.failure
+        if self.copier:
+            self.copier.join(1)
+        return f"exit code {status}" if status >= 0 else f"signal {-status}"
+
+    def stop(self) -> None:
+        if self.process is None or self.process.poll() is not None:
+            return
+        family = descendants(self.process.pid)
+        self.process.send_signal(signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.wait(5)
+        for pid in family:
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGKILL)
+        self.process.kill()
+
+
+def is_foreign(port: int) -> bool:
+    """Whether a user other than this one or root listens on a port."""
+    for table in ("tcp", "tcp6"):
+        with contextlib.suppress(OSError), open(f"/proc/net/{table}") as file:
+            for row in map(str.split, file):
+                if row[1].endswith(f":{port:04X}") and row[3] == "0A" and int(row[7]) not in (0, os.getuid()):
+                    return True
+    return False
+
+
+def descendants(ancestor: int) -> list[int]:
+    children: dict[int, list[int]] = {}
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
+            children.setdefault(int(file.read().rpartition(b")")[2].split()[1]), []).append(int(name))
+    found = list(children.get(ancestor, []))
+    for pid in found:
+        found.extend(children.get(pid, []))
+    return found
+
+
+class End:
+    """One of the two sockets between which bytes are passed."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        connection.setblocking(False)
+        self.socket = connection
+        self.descriptor = connection.fileno()
+        self.other: End | None = None
+        #: What the other end has received, and this one could not send yet.
+        self.unsent = b""
+
+
+class Relay:
+    """Keeps spare connections to the node, and joins each to the server when a request arrives on it."""
+
+    def __init__(self, node: Node, server: Server) -> None:
+        self.node, self.server = node, server
+        self.poller = select.epoll()
+        self.ends: dict[int, End] = {}
+        #: When each spare connection was opened.
+        self.spares: dict[End, float] = {}
+        #: Spare connections from before this time are given up.
+        self.doubted_at = 0.0
+        #: Ends for which the server's backlog had no room.
+        self.unconnected: list[End] = []
+        self.missing = threading.Semaphore(SPARE_CONNECTIONS)
+        self.opened: queue.SimpleQueue[ssl.SSLSocket] = queue.SimpleQueue()
+        self.wakeup, self.waker = os.pipe()
+        self.poller.register(self.wakeup, select.EPOLLIN)
+        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread.start()
+        for _ in range(4):
+            threading.Thread(target=self.open_spares, daemon=True).start()
+
+    def open_spares(self) -> None:
+        while self.missing.acquire():
+            try:
+                self.opened.put(self.node.open_spare())
+                os.write(self.waker, b".")
+            except OSError:
+                time.sleep(2 * RETRY_SECONDS)
+                self.missing.release()
+
+    def run(self) -> None:
+        swept_at = 0.0
+        while True:
+            # Ends are looked up first, so that an event never meets a later socket with the same descriptor.
+            events = [(self.ends.get(descriptor), mask) for descriptor, mask in
+                      self.poller.poll(0.005 if self.unconnected else 0.5)]
+            for end, mask in events:
+                if end is None:
+                    self.adopt_spares()
+                elif self.ends.get(end.descriptor) is end:
+                    self.handle(end, mask)
+            retried, self.unconnected = self.unconnected, []
+            for end in retried:
+                self.connect(end)
+            now = time.monotonic()
+            if now - swept_at > 0.5:
+                swept_at, limit = now, max(now - SPARE_SECONDS, self.doubted_at)
+                for end in [end for end, opened_at in self.spares.items() if opened_at < limit]:
+                    self.close(end)
+
+    def adopt_spares(self) -> None:
+        for _ in os.read(self.wakeup, 4096):
+            end = End(self.opened.get())
+            self.spares[end] = time.monotonic()
+            self.ends[end.descriptor] = end
+            self.poller.register(end.descriptor, select.EPOLLIN)
+
+    def handle(self, end: End, mask: int) -> None:
+        if mask & select.EPOLLOUT and end.unsent:
+            self.send(end, end.unsent)
+        if not mask & ~select.EPOLLOUT or self.ends.get(end.descriptor) is not end:
+            return
+        try:
+            data = end.socket.recv(65536)
+        except WOULD_BLOCK:
+            return
+        except OSError:
+            data = b""
+        other = end.other
+        if other is None:
+            self.begin(end, data)
+        elif data:
+            self.send(other, other.unsent + data)
+        elif other.unsent and isinstance(other.socket, ssl.SSLSocket):
+            # The end of a response is still on its way.
+            self.forget(end)
+        else:
+            self.close(end)
+
+    def begin(self, end: End, data: bytes) -> None:
+        try:
+            local = End(self.server.open_socket()) if data else None
+        except OSError:
+            local = None
+        if local is None:
+            return self.close(end)
+        end.other, local.other, local.unsent = local, end, data
+        self.connect(local)
+        if self.spares.pop(end, None) is not None:
+            self.missing.release()
+
+    def connect(self, local: End) -> None:
+        if local.other is None or local.socket.fileno() < 0:
+            return
+        error = local.socket.connect_ex(self.server.address)
+        if error == errno.EAGAIN:
+            self.unconnected.append(local)
+            self.watch(local.other)
+        elif error in (0, errno.EINPROGRESS):
+            self.ends[local.descriptor] = local
+            self.poller.register(local.descriptor, select.EPOLLIN)
+            self.send(local, local.unsent)
+        else:
+            self.close(local.other)
+
+    def send(self, end: End, data: bytes) -> None:
+        was_blocked = bool(end.unsent)
+        try:
+            end.unsent = data[end.socket.send(data):]
+        except WOULD_BLOCK:
+            end.unsent = data
+        except OSError:
+            if isinstance(end.socket, ssl.SSLSocket):
+                return self.close(end)
+            # A server may respond before it has read the whole request.
+            end.unsent = b""
+        if end.other is None or not (was_blocked or end.unsent):
+            return
+        if not end.unsent and end.other.socket.fileno() < 0:
+            return self.close(end)
+        self.watch(end)
+        self.watch(end.other)
+
+    def watch(self, end: End) -> None:
+        """An end is not read while the other cannot send."""
+        if self.ends.get(end.descriptor) is end:
+            reads = select.EPOLLIN if end.other is None or not end.other.unsent else 0
+            self.poller.modify(end.descriptor, reads | (select.EPOLLOUT if end.unsent else 0))
+
+    def forget(self, end: End) -> None:
+        if self.ends.get(end.descriptor) is end:
+            del self.ends[end.descriptor]
+            self.poller.unregister(end.descriptor)
+        if isinstance(end.socket, ssl.SSLSocket):
+            # Sends close_notify, by which the node knows a response that ends with its connection to be whole.
+            with contextlib.suppress(OSError, ValueError):
+                end.socket.unwrap()
+        end.socket.close()
+
+    def close(self, end: End) -> None:
+        self.forget(end)
+        if end.other:
+            self.forget(end.other)
+        if self.spares.pop(end, None) is not None:
+            self.missing.release()
+
+
+class Job:
+    """Reports to the node until the server ends, the node says so, or the node stays out of reach."""
+
+    def __init__(self, settings: Settings, log: Log) -> None:
+        self.settings, self.log = settings, log
+        self.node = Node(settings)
+        self.relay: Relay | None = None
+        self.heard_at = time.monotonic()
+        self.was_accepted = False
+        self.problem: str | None = None
+        self.reported_log = b""
+        self.warnings = 0
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
+            if signal.getsignal(number) != signal.SIG_IGN:
+                signal.signal(number, self.on_signal)
+
+    def on_signal(self, number: int, _: object) -> None:
+        # A scheduler may warn several times. A person who interrupts twice wants it to end now.
+        self.warnings = min(self.warnings + 1, 2 if number == signal.SIGINT else 1)
+
+    def report(self, state: str, **facts: object) -> str | None:
+        """Returns why to stop, if there is a reason. Sets `problem` if the node was not reached."""
+        tail = self.log.tail
+        if tail != self.reported_log:
+            facts["log"] = tail.decode(errors="replace")
+        try:
+            stop = self.node.report({"state": state, "host": socket.gethostname(), **facts})
+        except OSError as error:
+            if isinstance(error, ssl.SSLCertVerificationError) and not self.was_accepted:
+                raise Refused(f"{self.settings.host} is not the node: {error}") from error
+            if str(error) != self.problem and time.monotonic() - self.heard_at > 2 * REPORT_SECONDS:
+                self.log.say(f"cannot report to the node at {self.settings.host}:{self.settings.port}: {error}")
+                self.reported_log = b""
+                self.problem = str(error)
+            self.problem = self.problem or "not yet logged"
+            if self.relay:
+                self.relay.doubted_at = time.monotonic()
+            if time.monotonic() - self.heard_at > self.settings.orphan_seconds:
+                raise Refused(f"the node has not answered for {self.settings.orphan_seconds:g} s") from error
+            return None
+        self.heard_at, self.was_accepted, self.problem, self.reported_log = time.monotonic(), True, None, tail
+        return stop
+
+    def run(self, command: list[str], folder: str) -> int:
+        # The first report binds the token to this job's key. No server is loaded for a node that cannot use it.
+        while not self.was_accepted:
+            stop = self.report("loading")
+            if stop or self.warnings:
+                self.log.say(f"stopping: {stop or 'a signal came'}")
+                return 0
+            time.sleep(0 if self.was_accepted else RETRY_SECONDS)
+        server = Server(command, folder, self.log)
+        try:
+            limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+            return self.supervise(server)
+        finally:
+            server.stop()
+
+    def supervise(self, server: Server) -> int:
+        state, reported_at = "loading", time.monotonic()
+        while True:
+            before, ending = state, server.ending()
+            if self.relay and not self.relay.thread.is_alive():
+                ending = "its relay failed"
+            if ending and not self.warnings:
+                self.log.say(f"the server has ended: {ending}")
+                self.report("exited", exit=ending)
+                return 1
+            if self.warnings:
+                state = "ending"
+            elif state == "loading" and server.is_listening():
+                state = "listening"
+            pause = RETRY_SECONDS if self.problem or state == "ending" else REPORT_SECONDS
+            if state != before or time.monotonic() - reported_at >= pause:
+                stop = self.report(state, serverKey=server.key)
+                reported_at = time.monotonic()
+                if stop or state == "ending" and (self.problem or ending or self.warnings > 1):
+                    self.log.say(f"stopping: {stop or 'a signal came'}")
+                    return 0
+                if state == "listening" and self.relay is None:
+                    self.log.say("the server answers, and is attached")
+                    self.relay = Relay(self.node, server)
+            time.sleep(RETRY_SECONDS if state == "loading" else 0.1)
+
+
+def main() -> int:
+    with open(3, encoding="utf-8") as file:
+        settings = Settings(**json.load(file))
+    log = Log(sys.argv[1])
+    # The path of a socket must be short, which a job's TMPDIR may not be.
+    folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
+    try:
+        return Job(settings, log).run(sys.argv[2:] or settings.command, folder)
+    except Refused as error:
+        log.say(f"stopping: {error}")
+        return 1
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

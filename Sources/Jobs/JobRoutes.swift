@@ -1,0 +1,200 @@
+import API
+import Base
+import Configuration
+import Gossip
+import Host
+import NodeCore
+import Planning
+import Routing
+import Storage
+import Transport
+import Trust
+
+/// What operators see of jobs, and do with them.
+extension JobsCapability {
+    func registerRoutes(in registry: inout Registry) {
+        let job: Schema = [
+            "id": .maybe(.text), "name": .text, "state": .enumeration(Job.State.self), "reason": .text,
+            "detail": .maybe(.text),
+            "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
+            "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
+            "forOtherSites": .boolean,
+        ]
+        let model: Schema = [
+            "id": .text, "scheduler": .enumeration(JobBackend.Scheduler.self), "schedulerError": .maybe(.text),
+            "state": .maybe(.modelState), "stateReason": .maybe(.text), "wanted": .integer, "max": .integer,
+            "pausedSeconds": .integer, "otherSitesNodeHours": .number, "jobs": [job],
+        ]
+        registry.route(
+            "jobs", .get, "/mesh/jobs", role: .viewer, handler: listJobs,
+            .init(.node, "The jobs of this node's models, with the latest that have ended", response: ["models": [model]]))
+        registry.route(
+            "job_log", .get, "/mesh/jobs/log", role: .operate, handler: showLog,
+            .init(
+                .operators, "The end of a job's log",
+                query: [.init(name: "job", text: "the job's id or name", isRequired: true)],
+                response: ["job": .text, "log": .text]))
+        registry.route(
+            "job_cancel", .post, "/mesh/jobs/cancel", role: .operate, handler: cancelJob,
+            .init(
+                .operators, "End a job once its server has no more requests",
+                text: "Another takes its place if one is needed.",
+                body: .init(schema: ["job": .text], example: #"{"job":"4711"}"#), response: ["job": .text]))
+        registry.route(
+            "job_attach", .post, "/mesh/jobs/attach", role: .operate, handler: makeScript,
+            .init(
+                .operators, "Make a script that attaches a server to a model by hand",
+                text: "The script holds a secret token, which must be used within an hour, and works for one run.",
+                body: .init(schema: ["model": .text], example: #"{"model":"llama-8b"}"#),
+                response: ["job": .text, "script": .text]))
+    }
+
+    private func listJobs(_ call: HTTPCall) async throws(APIError) {
+        let now = JobClock.now
+        let states = models.map { model in (id: model.id, state: model.state.withLock { $0 }) }
+        await call.json(
+            JSONWriter.object { root in
+                root.objects("models", states) { item, model in
+                    let (planner, variant) = (model.state.planner, model.state.entry?.model.variant)
+                    item.field("id", model.id)
+                    item.field("scheduler", model.state.access.scheduler.rawValue)
+                    item.field("schedulerError", planner.schedulerError)
+                    item.field("state", variant?.state.rawValue)
+                    item.field("stateReason", variant?.stateReason)
+                    item.field("wanted", planner.wantedServers(now: now))
+                    item.field("max", planner.settings.servers.max)
+                    item.field("pausedSeconds", Int(max(planner.memory.pausedUntil - now, 0).rounded(.up)))
+                    item.field("otherSitesNodeHours", planner.memory.guestNodeHours)
+                    item.objects("jobs", JobRow.all(of: model.state, now: now)) { $1.write(to: &$0) }
+                }
+            })
+    }
+
+    /// Finds a job by the scheduler's id, with or without PBS's server name, or by its own name.
+    private func job(_ text: String) throws(APIError) -> (model: JobModel, name: String) {
+        for model in models {
+            let name = model.state.withLock { state in
+                state.planner.memory.jobs.last {
+                    [$0.name, $0.id, $0.id.map { String($0.prefix { $0 != "." }) }].contains(text)
+                }?.name
+                    ?? state.attachments[text].map { _ in text }
+            }
+            if let name { return (model, name) }
+        }
+        throw APIError(
+            404, code: "job_not_found", parameter: "job", "this node has no job \(text.prefix(200)): see meshnode jobs")
+    }
+
+    private func showLog(_ call: HTTPCall) async throws(APIError) {
+        let (model, name) = try job(call.exchange.query("job") ?? "")
+        let (reported, launcher) = model.state.withLock { ($0.logs[name], $0.job(name) == nil ? nil : $0.access.launcher) }
+        var text = reported ?? ""
+        if reported == nil, let launcher {
+            switch await onThread({ Result { () throws(LaunchError) in try launcher.log(ofJobNamed: name) } }) {
+            case .success(let read)?: text = read
+            case .failure(let error)?:
+                throw APIError(
+                    404, code: "job_not_found", "the job has reported no log, and none can be read: \(error.message)")
+            case nil: throw APIError(503, code: "mesh_overloaded", TokenFailure.noThread.description)
+            }
+        }
+        await call.json(
+            JSONWriter.object {
+                $0.field("job", name)
+                $0.field("log", text)
+            })
+    }
+
+    private func field(_ name: String, of call: HTTPCall) async throws(APIError) -> String {
+        guard let value = JSONCoding.decode([String: String].self, try await call.body(limit: 4096))?[name] else {
+            throw APIError(400, code: "invalid_json", #"send {"\#(name)":"…"}"#)
+        }
+        return value
+    }
+
+    private func cancelJob(_ call: HTTPCall) async throws(APIError) {
+        let (model, name) = try job(try await field("job", of: call))
+        let actor = call.actor
+        model.state.withLock {
+            $0.attachments[name]?.manual?.isReleased = true
+            $0.hasChanged = true
+        }
+        model.update { $0.onCancel(name, reason: "\(actor) has cancelled it") }
+        audit.record(.operator, actor: actor, subject: "job \(name)", detail: "cancel")
+        await call.json(JSONWriter.object { $0.field("job", name) })
+    }
+
+    private func makeScript(_ call: HTTPCall) async throws(APIError) {
+        let wanted = try await field("model", of: call)
+        let id = router.view.routes[wanted]?.id ?? wanted
+        guard let model = models.first(where: { $0.id == id }), let backend = model.state.withLock({ $0.entry?.backend })
+        else {
+            throw APIError(
+                404, code: "model_not_found", parameter: "model",
+                "this node has no model \(wanted.prefix(200)) whose backend.kind is \"job\"")
+        }
+        guard model.state.withLock({ $0.attachments.values.count { $0.manual != nil } }) < JobModel.maxManualServers else {
+            throw APIError(
+                429, code: "too_many_requests",
+                "\(id) has \(JobModel.maxManualServers) such scripts: end one with meshnode jobs cancel")
+        }
+        let name = "manual-\(Digest.hex(Random.bytes(4)))"
+        let token = model.issueToken(for: name, manual: Attachment.Manual(actor: call.actor, seenAt: JobClock.now))
+        audit.record(.operator, actor: call.actor, subject: "model \(id)", detail: "lets a server attach as \(name)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("job", name)
+                $0.field("script", JobScript.text(name: name, token: token, backend, contact))
+            })
+    }
+}
+
+/// A job, or a server that is attached by hand, in `/mesh/jobs`.
+private struct JobRow {
+    let name: String
+    let state: Job.State
+    let reason: String
+    let job: Job?
+    let hosts: String?
+    let server: AttachedServer?
+    let now: Double
+
+    static func all(of state: JobModel.State, now: Double) -> [JobRow] {
+        let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
+            guard let manual = attachment.manual else { return nil }
+            let server = state.servers[name]
+            let phase: Job.State =
+                if manual.isReleased { .draining } else if attachment.keyDigest == nil { .queued } else if let server {
+                    server.isAnswering ? .serving : .unresponsive
+                } else { .loading }
+            return JobRow(
+                name: name, state: phase, reason: "\(manual.actor) attaches it by hand", job: nil, hosts: manual.host,
+                server: server, now: now)
+        }
+        return state.planner.memory.jobs.map {
+            JobRow(
+                name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
+                server: state.servers[$0.name], now: now)
+        } + manual
+    }
+
+    func write(to item: inout JSONWriter) {
+        func seconds(until moment: Double?) -> Int? { moment.map { Int(max($0 - now, 0)) } }
+        let startsAt: Double? = if case .queued(_, let startsAt) = job?.phase { startsAt } else { nil }
+        let member = server?.member
+        item.field("id", job?.id)
+        item.field("name", name)
+        item.field("state", state.rawValue)
+        item.field("reason", reason)
+        item.field("detail", job?.release?.reason ?? job?.detail)
+        item.field("hosts", hosts)
+        item.field("nodes", job?.nodes ?? 1)
+        item.field("submitted", job.map { Timestamp.text(seconds: Int($0.submittedAt)) })
+        item.field("startsInSeconds", seconds(until: startsAt))
+        item.field("secondsLeft", seconds(until: job?.run?.endsAt))
+        item.field("running", member?.running)
+        item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
+        item.field("nodeHours", job?.nodeHours ?? 0)
+        item.field("forOtherSites", job?.isForGuests ?? false)
+    }
+}

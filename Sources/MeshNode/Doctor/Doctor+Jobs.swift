@@ -1,0 +1,115 @@
+import Backends
+import Base
+import Client
+import Configuration
+import Glibc
+import Host
+import Jobs
+import Planning
+import Routing
+
+/// Checks of the models that run as jobs. None submits one.
+extension Doctor {
+    mutating func checkJobs() {
+        let models = configuration.models.compactMap { model in model.job.map { (model, $0) } }
+        guard !models.isEmpty else { return }
+        let service = ServiceSandbox.find()
+        for (model, backend) in models {
+            add(Self.address(backend, of: model.id, configuration))
+            guard let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher else { continue }
+            add([Self.submission(backend, of: model.id, launcher)] + (service?.findings(backend, of: model.id) ?? []))
+        }
+    }
+
+    private static func submission(_ backend: JobBackend, of model: String, _ launcher: any ShellLauncher) -> Finding {
+        do throws(LaunchError) { _ = try launcher.list() } catch {
+            return .fail(
+                "scheduler", "the jobs of \(model) cannot be listed: \(error.message)",
+                "run the node where the scheduler's commands work, or set backend.prefix, such as [\"ssh\", \"login1\"]")
+        }
+        do throws(LaunchError) {
+            let submission = Submission(
+                name: "meshnode-doctor", script: "", options: backend.options, walltimeSeconds: backend.walltimeSeconds)
+            guard let answer = try launcher.rehearse(submission) else {
+                return .ok("scheduler", "the scheduler of \(model) answers; it cannot try a job without running it")
+            }
+            return .ok("scheduler", "a job of \(model) would be accepted: \(answer)")
+        } catch {
+            return .fail(
+                "scheduler", "a job of \(model) would be rejected: \(error.message)",
+                "correct backend.options or backend.walltimeSeconds")
+        }
+    }
+
+    private static func address(_ backend: JobBackend, of model: String, _ configuration: NodeConfiguration) -> [Finding] {
+        let listening = configuration.listen.mesh
+        guard backend.nodeAddress == nil, backend.proxy == nil, listening.isLoopback || listening.port == 0 else {
+            return []
+        }
+        return [
+            .warn(
+                "scheduler", "the jobs of \(model) cannot rely on reaching the mesh port at \(listening)",
+                "set listen.mesh to a fixed port and an address that compute nodes reach")
+        ]
+    }
+}
+
+/// How systemd confines the node's service. `doctor` itself runs outside of it, so its own tries show nothing of that.
+struct ServiceSandbox {
+    /// The unit's properties, as `systemctl show` names them.
+    let properties: [String: String]
+
+    /// The user's own unit if there is one, or else the system's.
+    static func find() -> ServiceSandbox? {
+        for scope in ["--user", "--system"] {
+            let wanted = "--property=UnitFileState,ActiveState,User,NoNewPrivileges,PrivateUsers,ProtectHome"
+            guard
+                let output = try? ProgramRun.run(["systemctl", scope, "show", wanted, "meshnode.service"], limits: .init()),
+                output.status == 0, case let sandbox = ServiceSandbox(String(decoding: output.text, as: UTF8.self)),
+                sandbox.properties["UnitFileState"] == "enabled" || sandbox.properties["ActiveState"] == "active"
+            else { continue }
+            return sandbox
+        }
+        return nil
+    }
+
+    init(_ shown: String) {
+        let pairs = shown.split(separator: "\n").map { $0.split(separator: "=", maxSplits: 1).map(String.init) }
+        properties = Dictionary(pairs.filter { $0.count == 2 }.map { ($0[0], $0[1]) }) { first, _ in first }
+    }
+
+    /// - Parameter home: returns a user's home directory.
+    func findings(
+        _ backend: JobBackend, of model: String,
+        me: String = getpwuid(getuid()).map { String(cString: $0.pointee.pw_name) } ?? "",
+        home: (String) -> String? = { getpwnam($0).map { String(cString: $0.pointee.pw_dir) } }
+    ) -> [Finding] {
+        var findings: [Finding] = []
+        let program = backend.prefix.first?.split(separator: "/").last
+        let user = properties["User"] ?? me
+        // PBS authenticates with pbs_iff, which is setuid.
+        let needsPrivileges = program == "sudo" || backend.scheduler == .pbs && program != "ssh"
+        if needsPrivileges, let setting = ["NoNewPrivileges", "PrivateUsers"].first(where: { properties[$0] == "yes" }) {
+            findings.append(
+                .fail(
+                    "sandbox",
+                    "meshnode.service has \(setting)=yes, under which \(program == "sudo" ? "sudo" : "qsub") fails for \(model)",
+                    "set backend.prefix to [\"ssh\", \"USER@LOGIN-NODE\"], which needs no privilege"))
+        }
+        if program == "ssh", ["yes", "tmpfs"].contains(properties["ProtectHome"]), let folder = home(user),
+            folder.hasPrefix("/home/") || folder == "/root"
+        {
+            findings.append(
+                .fail(
+                    "sandbox", "meshnode.service has ProtectHome, which hides \(folder)/.ssh from the prefix of \(model)",
+                    "run systemctl edit meshnode, and set ProtectHome=read-only"))
+        }
+        if user != me {
+            findings.append(
+                .warn(
+                    "sandbox", "meshnode.service submits the jobs of \(model) as \(user), and this check ran as \(me)",
+                    "run doctor as \(user), who needs an account at the scheduler or the prefix's key"))
+        }
+        return findings
+    }
+}

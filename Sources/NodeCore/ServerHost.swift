@@ -1,0 +1,27 @@
+import Configuration
+import Planning
+import Routing
+
+/// A model whose servers run as jobs, with its settings.
+package struct JobModelEntry: Sendable {
+    package let model: LocalModel
+    package let pool: ServerPool
+    package let backend: JobBackend
+    package let servers: ServerCount
+    package let start: Starter.Settings
+
+    package init(model: LocalModel, pool: ServerPool, backend: JobBackend, servers: ServerCount, start: Starter.Settings) {
+        (self.model, self.pool, self.backend, self.servers, self.start) = (model, pool, backend, servers, start)
+    }
+}
+
+/// The owner of a node's models, as the capability that supplies their servers sees it.
+package protocol ServerHost: Sendable {
+    /// The models of the active configuration whose servers run as jobs.
+    var jobModels: [JobModelEntry] { get }
+
+    /// Polls a server of a model's pool.
+    ///
+    /// - Returns: a function that ends the polling.
+    func watch(_ server: InferenceServer, of model: LocalModel) -> @Sendable () -> Void
+}

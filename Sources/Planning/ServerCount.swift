@@ -1,0 +1,42 @@
+/// How many servers a model may have.
+package struct ServerCount: Sendable, Equatable {
+    /// Hours of the week with a minimum of their own.
+    package struct Period: Sendable, Equatable {
+        /// The days on which it begins.
+        package var days = Weekday.allCases
+        /// Minutes after midnight. If `to` is not later than `from`, it ends on the next day.
+        package var from = 0
+        package var to = 24 * 60
+        package var min = 1
+
+        package init() {}
+
+        func contains(day: Int, minute: Int) -> Bool {
+            func begins(on day: Int) -> Bool { days.contains(Weekday.allCases[day % 7]) }
+            if from < to { return begins(on: day) && (from..<to).contains(minute) }
+            return begins(on: day) && minute >= from || begins(on: day + 6) && minute < to
+        }
+    }
+
+    package enum Weekday: String, CaseIterable, Sendable {
+        case mon, tue, wed, thu, fri, sat, sun
+    }
+
+    package var min = 0
+    package var max = 1
+    package var schedule: [Period] = []
+    /// The schedule's time zone, such as `America/Chicago`.
+    package var timeZone: String?
+
+    package init() {}
+
+    /// The highest minimum of the periods that contain a moment, or else `min`.
+    ///
+    /// - Parameter localSeconds: seconds since 1970 on the time zone's clock.
+    func minimum(at localSeconds: Double) -> Int {
+        let minutes = Int(localSeconds / 60)
+        // The first of January 1970 was a Thursday.
+        let day = (minutes / 1440 + 3) % 7
+        return schedule.filter { $0.contains(day: day, minute: minutes % 1440) }.map(\.min).max() ?? min
+    }
+}

@@ -1,0 +1,273 @@
+import Base
+import CLinux
+import Gossip
+import Planning
+
+/// What starts and ends the servers of a pool.
+package protocol ServerSupplier: Sendable {
+    /// Whose requests start the model; nil if none does at this node.
+    var offer: StartOffer? { get }
+    /// The state of the model while no server takes requests.
+    var vacancy: Observation { get }
+    func requestStart(by requester: Requester) -> Planner.StartAnswer
+    func pin(_ isPinned: Bool)
+}
+
+/// The servers of one model, each with its own health, slots and end. The model's gate admits as many requests as they have slots together,
+/// and the mesh sees them as one.
+package final class ServerPool: Sendable {
+    /// One server, as operators see it.
+    package struct Member: Sendable {
+        package let name: String
+        package let server: InferenceServer
+        /// Requests that this node runs there.
+        package fileprivate(set) var running = 0
+        /// Whether it may be given new requests while it answers.
+        package fileprivate(set) var isOpen: Bool
+        fileprivate var observation = Observation(state: .unknown)
+        /// The server's own counts.
+        fileprivate var reported = (running: 0, waiting: 0)
+        fileprivate var measuredSlots: Int?
+        fileprivate var end: End?
+        /// Others are preferred until this time, in monotonic nanoseconds.
+        fileprivate var avoidedUntil: UInt64 = 0
+        fileprivate let tag: UInt32
+
+        package var state: ModelState { observation.state }
+        fileprivate var isUsable: Bool { isOpen && state == .running }
+    }
+
+    /// When a server's job ends.
+    package struct End: Sendable {
+        /// In monotonic nanoseconds.
+        let at: UInt64
+        /// How long the job runs in all.
+        let walltimeSeconds: Double
+
+        package init(at: UInt64, walltimeSeconds: Double) { (self.at, self.walltimeSeconds) = (at, walltimeSeconds) }
+
+        /// A request that no job of this length could finish is still taken by a young one.
+        func outlasts(_ seconds: Double, now: UInt64) -> Bool {
+            Double(at - min(now, at)) * 1e-9 >= min(seconds, walltimeSeconds / 2)
+        }
+    }
+
+    private struct State {
+        var members: [Member] = []
+        var supplier: (any ServerSupplier)?
+        var consent = Starter.Settings()
+        var arrivals = Arrivals()
+        /// The gate's count of requests that it could not even queue, at the last `takeLoad`.
+        var turnedAway = 0
+    }
+
+    package let gate: Gate
+    private let declaredSlots: Int?
+    /// How the slots of a server are found if they are not declared.
+    private let settings: Gate.Settings
+    private let state = Locked(State())
+    /// Which server has each conversation's prompt.
+    private let affinities = AffinityTable(count: 8192)
+    /// Held while the pool's state is applied to its model, so that an older one never replaces a newer one.
+    let publishing = Locked(())
+
+    /// How long a server is avoided after it has failed a request, in nanoseconds.
+    private static let avoidance: UInt64 = 2_000_000_000
+
+    /// - Parameter slots: those of each server, if they are declared.
+    package init(slots: Int?, settings: Gate.Settings) {
+        (declaredSlots, self.settings) = (slots, settings)
+        var unmeasured = settings
+        unmeasured.feedback = .off
+        gate = Gate(slots: slots, settings: unmeasured)
+    }
+
+    // MARK: Membership
+
+    package var members: [Member] { state.withLock { $0.members } }
+    package var supplier: (any ServerSupplier)? { state.withLock { $0.supplier } }
+
+    /// - Parameter consent: which other sites' users may cause jobs.
+    package func setSupplier(_ supplier: any ServerSupplier, consent: Starter.Settings) {
+        state.withLock { ($0.supplier, $0.consent) = (supplier, consent) }
+    }
+
+    package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
+        state.withLock { $0.members.append(Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name))) }
+    }
+
+    package func remove(_ server: InferenceServer) {
+        state.withLock { state in
+            state.members.removeAll { $0.server === server }
+            resize(state.members)
+        }
+    }
+
+    package func set(_ server: InferenceServer, isOpen: Bool, end: End?) {
+        change(server) { ($0.isOpen, $0.end) = (isOpen, end) }
+    }
+
+    func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) {
+        change(server) { ($0.observation, $0.reported) = (observation.bounded, load) }
+    }
+
+    /// Changes what the last poll of a server showed.
+    func amend(_ server: InferenceServer, _ body: (inout Observation) -> Void) { change(server) { body(&$0.observation) } }
+
+    private func change(_ server: InferenceServer, _ body: (inout Member) -> Void) {
+        state.withLock { state in
+            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return }
+            body(&state.members[index])
+            resize(state.members)
+        }
+    }
+
+    // MARK: Slots
+
+    package func slots(of member: Member) -> Int {
+        let known = declaredSlots ?? member.observation.slots.flatMap { $0 > 0 ? $0 : nil }
+        guard settings.feedback == .on || settings.feedback == .whereUnknown && known == nil else {
+            return known ?? settings.assumedSlots
+        }
+        return min(known ?? settings.mostSlots, member.measuredSlots ?? .max)
+    }
+
+    /// A server that takes no more requests counts with those that it still runs, which hold slots of the gate.
+    private func resize(_ members: [Member]) {
+        guard members.contains(where: \.isUsable) else { return }
+        gate.resize(slots: members.reduce(0) { $0 + ($1.isUsable ? slots(of: $1) : $1.running) })
+    }
+
+    /// One server's part of the demand.
+    func demand(at server: InferenceServer) -> Gate.Demand {
+        let queued = gate.counts.waiting
+        return state.withLock { state in
+            guard let member = state.members.first(where: { $0.server === server }) else { return Gate.Demand() }
+            let isFull = member.running >= slots(of: member)
+            return Gate.Demand(running: member.running, queued: isFull ? queued / state.members.count : 0, wasFull: isFull)
+        }
+    }
+
+    func setMeasuredLimit(_ limit: Int?, of server: InferenceServer) { change(server) { $0.measuredSlots = limit } }
+
+    // MARK: Choosing a server
+
+    enum Pick {
+        case server(InferenceServer)
+        /// Every server would end before the request.
+        case endsTooSoon
+        case none
+    }
+
+    /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`.
+    ///
+    /// - Parameters:
+    ///   - key: the request's affinity key, or 0.
+    ///   - seconds: how long the request may take.
+    func take(for key: UInt64, seconds: Double, excluding tried: [ObjectIdentifier], now: UInt64) -> Pick {
+        let remembered = affinities.place(of: key)
+        return state.withLock { state in
+            var (best, familiar, hasUsable): (Int?, Int?, Bool) = (nil, nil, false)
+            // A server whose limit was not measured yet is presumably like the others.
+            let typical = state.members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
+            func rank(_ index: Int) -> (Int, Double) {
+                let member = state.members[index]
+                let slots = slots(of: member)
+                let size = member.measuredSlots == nil && declaredSlots == nil ? min(slots, typical) : slots
+                let penalty = (member.avoidedUntil > now ? 2 : 0) + (member.running >= slots ? 1 : 0)
+                return (penalty, Double(member.running) / Double(size))
+            }
+            for (index, member) in state.members.enumerated()
+            where member.isUsable && !tried.contains(ObjectIdentifier(member.server)) {
+                hasUsable = true
+                guard member.end?.outlasts(seconds, now: now) ?? true else { continue }
+                if member.tag == remembered, rank(index).0 == 0 { familiar = index }
+                if best.map({ rank(index) < rank($0) }) ?? true { best = index }
+            }
+            guard var chosen = best else { return hasUsable ? .endsTooSoon : .none }
+            // One key may stand for many requests, which must not pile up at one server.
+            if let familiar, state.members[familiar].running <= 2 * state.members[chosen].running + 8 { chosen = familiar }
+            state.members[chosen].running += 1
+            affinities.served(key, by: state.members[chosen].tag)
+            return .server(state.members[chosen].server)
+        }
+    }
+
+    /// Call this before the request's slot is released, so that the next request finds the room.
+    func leave(_ server: InferenceServer) {
+        state.withLock { state in
+            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return }
+            state.members[index].running -= 1
+            if !state.members[index].isUsable { resize(state.members) }
+        }
+    }
+
+    func avoid(_ server: InferenceServer, now: UInt64) { change(server) { $0.avoidedUntil = now &+ Self.avoidance } }
+
+    // MARK: The pool as a whole
+
+    /// The servers that take requests now.
+    var usableServers: [InferenceServer] { state.withLock { $0.members.filter(\.isUsable).map(\.server) } }
+
+    /// What holds for every server that takes requests. If none does, the state of the one that is closest to it.
+    var observation: Observation {
+        let (members, supplier) = state.withLock { ($0.members, $0.supplier) }
+        let usable = members.filter(\.isUsable)
+        guard var combined = usable.first?.observation else {
+            let order: [ModelState] = [.starting, .queued, .unknown, .stopped, .failed]
+            let closest = order.lazy.compactMap { state in members.first { $0.state == state } }.first ?? members.first
+            var vacancy = supplier?.vacancy ?? closest?.observation ?? Observation(state: .offline)
+            (vacancy.slots, vacancy.loadsOnRequest) = (nil, false)
+            return vacancy
+        }
+        for other in usable.dropFirst().map(\.observation) {
+            combined.contextTokens = [combined.contextTokens, other.contextTokens].compactMap { $0 }.min()
+            combined.abilities.restrict(to: other.abilities)
+            combined.adapters = Set(combined.adapters).intersection(other.adapters).sorted()
+        }
+        (combined.slots, combined.loadsOnRequest) = (nil, false)
+        if let end = usable.map({ $0.end?.at ?? .max }).max(), end != .max {
+            let seconds = Double(end - min(mesh_monotonic_ns(), end)) * 1e-9
+            // Every change is gossiped.
+            let step = seconds > 300 ? 60.0 : 5
+            combined.walltimeRemainingSeconds = (seconds / step).rounded(.down) * step
+        }
+        return combined
+    }
+
+    /// The sum of what the servers that take requests say of their load.
+    var reportedLoad: (running: Int, waiting: Int) {
+        state.withLock { state in
+            state.members.filter(\.isUsable).reduce((0, 0)) { ($0.0 + $1.reported.running, $0.1 + $1.reported.waiting) }
+        }
+    }
+
+    /// Why a user of another site may not cause a job; nil if they may.
+    func refusal(of user: UserIdentity?, from site: String) -> String? {
+        state.withLock { $0.consent.refusal(of: user, from: site) }
+    }
+
+    /// - Parameter site: the other site whose user is asking; nil for a user of this site.
+    func noteArrival(of user: UserIdentity?, from site: String?) {
+        state.withLock { state in
+            guard state.supplier != nil else { return }
+            state.arrivals.add(site.map { state.consent.admits(user, from: $0) ? .guest : .bystander } ?? .own)
+        }
+    }
+
+    /// The load now, with the arrivals since the last call.
+    package func takeLoad() -> RequestLoad {
+        let (admission, atServers) = (gate.snapshot, reportedLoad.waiting)
+        let turnedAway = [Gate.Refusal.queueFull, .late].reduce(0) { $0 + (admission.statistics.refused[$1] ?? 0) }
+        return state.withLock { state in
+            var load = RequestLoad()
+            load.slotsPerServer = state.members.filter(\.isUsable).map(slots).min() ?? declaredSlots ?? 1
+            // Clients that retry at once would otherwise look like many.
+            let refused = min(turnedAway - state.turnedAway, load.slotsPerServer)
+            load.running = max(admission.running - atServers, 0)
+            load.waiting = admission.interactive + admission.batch + min(atServers, admission.running) + refused
+            (load.arrivals, state.arrivals, state.turnedAway) = (state.arrivals, Arrivals(), turnedAway)
+            return load
+        }
+    }
+}

@@ -1,0 +1,67 @@
+"""A stand-in for `qsub`, `qselect`, `qstat` and `qdel`, with the outputs and exit codes that OpenPBS's source has.
+
+The first argument is its folder and the second the command. A job runs at once, unless the file `full` exists there.
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import time
+
+from processes import is_running
+
+folder, command, arguments = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3:]
+
+
+def fail(status, text):
+    print(f"{command}: {text}", file=sys.stderr)
+    sys.exit(status % 256)
+
+
+def live_jobs():
+    jobs = {path.stem + ".pbs01": json.loads(path.read_text()) for path in folder.glob("*.json")}
+    return {name: job for name, job in jobs.items() if job["pid"] is None or is_running(job["pid"])}
+
+
+def describe(name, job):
+    options = job["options"]
+    attributes = {"Job_Name": options[options.index("-N") + 1], "Job_Owner": "root@login1"}
+    if job["pid"]:
+        attributes |= {"job_state": "R", "exec_host": "x1/0*64+x2/0*64", "stime": time.ctime(job["at"]),
+                       "substate": 42, "run_count": 1}
+    else:
+        attributes |= {"job_state": "Q", "substate": 10, "estimated.start_time": time.ctime(job["at"] + 7200),
+                       "comment": "Not Running: Insufficient amount of resource: ngpus"}
+    attributes |= {"Resource_List.nodect": 2, "Resource_List.walltime": options[-1].removeprefix("walltime=")}
+    print(f"Job Id: {name}", *(f"    {key} = {value}" for key, value in attributes.items()), "", sep="\n")
+
+
+if (folder / "down").exists():
+    fail(15010, "cannot connect to server pbs01 (errno=15010)")
+if command == "qsub":
+    number = len(list(folder.glob("*.sh"))) + 1
+    script = folder / f"{number}.sh"
+    script.write_text(sys.stdin.read())
+    pid = None if (folder / "full").exists() else subprocess.Popen(
+        ["bash", script], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True).pid
+    (folder / "next").write_text(json.dumps({"pid": pid, "options": arguments, "at": time.time()}))
+    (folder / "next").rename(folder / f"{number}.json")
+    print(f"{number}.pbs01")
+elif command == "qselect":
+    print(*live_jobs(), sep="\n")
+elif command == "qstat":
+    jobs = live_jobs()
+    for name in filter(jobs.get, arguments[2:]):
+        describe(name, jobs[name])
+    if set(arguments[2:]) - set(jobs):
+        fail(15001, "Unknown Job Id")
+elif job := live_jobs().get(arguments[0]):
+    if job["pid"]:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(job["pid"], signal.SIGTERM)
+    else:
+        (folder / arguments[0]).with_suffix(".json").unlink()

@@ -1,0 +1,92 @@
+@testable import Planning
+
+/// A scheduler, its servers and their load, around one planner. A step is one second.
+struct VirtualCluster {
+    struct Entry {
+        let id: String
+        let name: String
+        var startsAt: Double
+        var isOver = false
+    }
+
+    var planner: Planner
+    var now = 1_800_000_000.0
+    var entries: [Entry] = []
+    var (queueSeconds, loadSeconds, walltimeSeconds) = (20.0, 100.0, 3600.0)
+    /// Requests at once; a server has ten slots.
+    var requests = 0
+    var requester = Requester.own
+    var isSchedulerUp = true
+    var crashes = false
+    /// Whether the node dies after the next submission, before it hears the id.
+    var diesAtSubmission = false
+    private(set) var secondsWithoutServer = 0
+
+    init(min: Int = 0, max: Int = 4, _ change: (inout Planner.Settings) -> Void = { _ in }) {
+        var settings = Planner.Settings()
+        (settings.servers.min, settings.servers.max, settings.expectedSeconds) = (min, max, 100)
+        change(&settings)
+        planner = Planner(settings, Planner.Memory(prefix: "m-"), now: now)
+    }
+
+    var live: [Entry] { entries.filter { !$0.isOver } }
+    private var answering: Set<String> { Set(live.filter { now >= $0.startsAt + loadSeconds }.map(\.name)) }
+    var serving: Int { planner.memory.jobs.count { $0.acceptsRequests && answering.contains($0.name) } }
+
+    mutating func restart() { planner = Planner(planner.settings, planner.memory, now: now) }
+
+    mutating func run(_ seconds: Int) { for _ in 0..<seconds { step() } }
+
+    mutating func step() {
+        now += 1
+        for (index, entry) in entries.enumerated() where now >= entry.startsAt + (crashes ? 2 : walltimeSeconds) {
+            entries[index].isOver = true
+        }
+        if planner.nextListingAt <= now { list() }
+        var situation = Planner.Situation()
+        (situation.answering, situation.load.slotsPerServer) = (answering, 10)
+        if requests > 0, serving == 0 {
+            secondsWithoutServer += 1
+            _ = planner.onRequest(by: requester, now: now)
+        } else if requests > 0 {
+            situation.load.running = min(requests, 10 * serving)
+            situation.load.waiting = requests - situation.load.running
+            situation.load.arrivals.add(requester)
+        }
+        situation.busy = Set(planner.memory.jobs.filter(\.acceptsRequests).map(\.name)).intersection(answering)
+        carryOut(planner.onTick(situation, now: now))
+    }
+
+    private mutating func list() {
+        guard isSchedulerUp else { return planner.onListingFailed("down", beganAt: now, now: now) }
+        let reports = live.map { entry in
+            let elapsed = now - entry.startsAt
+            let running = JobReport.State.running(
+                run: "\(entry.startsAt)", elapsedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
+            return JobReport(
+                id: entry.id, name: entry.name, state: elapsed < 0 ? .queued(startsInSeconds: -elapsed) : running)
+        }
+        carryOut(planner.onListing(reports, beganAt: now, now: now))
+    }
+
+    private mutating func carryOut(_ directives: [Planner.Directive]) {
+        for directive in directives {
+            switch directive {
+            case .submit(let job):
+                guard isSchedulerUp else {
+                    carryOut(planner.onSubmitted(job.name, .failure(LaunchError("down")), now: now))
+                    continue
+                }
+                let id = "\(entries.count)"
+                entries.append(Entry(id: id, name: job.name, startsAt: now + queueSeconds))
+                if diesAtSubmission {
+                    diesAtSubmission = false
+                    return restart()
+                }
+                carryOut(planner.onSubmitted(job.name, .success(id), now: now))
+            case .cancel(let id): if isSchedulerUp, let index = Int(id) { entries[index].isOver = true }
+            case .report: break
+            }
+        }
+    }
+}
