@@ -1,4 +1,4 @@
-/// Whose request it is, as far as that decides who pays for a job.
+/// The kind of user behind a request, which decides who pays for a job.
 package enum Requester: Sendable {
     /// A user of this site.
     case own

@@ -121,7 +121,7 @@ class Slurm(contextlib.ExitStack):
         return result.stdout.strip()
 
     def submit(self, *options: str, **more: object) -> str:
-        """Submits a job that is none of the node's."""
+        """Submits a job that the node does not own."""
         return self.run("sbatch", "--parsable", "--output=/dev/null", *options, "--wrap", "sleep 3600", **more)
 
     def queue(self, states: str = "pending,running,completing") -> dict[str, str]:

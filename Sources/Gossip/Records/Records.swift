@@ -208,7 +208,7 @@ public struct Variant: Codable, Sendable, Equatable {
     public var retirement: Retirement?
     /// For a LoRA adapter, the model whose rules and slots it shares.
     public var parent: String?
-    /// Whose requests share prompts in its server's cache.
+    /// The scope of its server's prompt cache.
     public var promptCache = PromptCacheScope.all
 
     public init(

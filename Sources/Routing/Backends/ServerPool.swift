@@ -5,7 +5,7 @@ import Planning
 
 /// What starts and ends the servers of a pool.
 package protocol ServerSupplier: Sendable {
-    /// Whose requests start the model; nil if none does at this node.
+    /// The start offer for the catalog; nil if this node does not start the model.
     var offer: StartOffer? { get }
     /// The state of the model while no server takes requests.
     var vacancy: Observation { get }

@@ -127,7 +127,7 @@ public final class InFlightRequest {
     /// Holds a slot until `releaseSlot` is called.
     func holdSlot(_ slot: consuming Slot) { self.slot = consume slot }
 
-    /// - Parameter pool: is told when the request leaves the server.
+    /// - Parameter pool: the pool that `leaveServer` returns the server to.
     func setServer(_ server: InferenceServer, of pool: ServerPool? = nil) {
         (self.server, self.pool) = (server, pool)
         silence.since = 0

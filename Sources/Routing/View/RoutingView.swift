@@ -44,7 +44,7 @@ public final class ModelRoutes: Sendable {
             PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
     }
 
-    /// Whose requests share cached prompts with a request of this site; nil for all of them.
+    /// The user or project that shares cached prompts with a request of this site; nil if all users do.
     public func cacheSharers(user: String?, project: String?) -> String? {
         switch promptCache {
         case .user: user

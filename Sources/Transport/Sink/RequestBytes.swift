@@ -8,7 +8,7 @@ public final class RequestBytes {
     /// A copy of the head, made when the body is streamed.
     var detachedHead: [UInt8]?
 
-    /// Whose share of the node's memory the request uses. Set it before the body is read.
+    /// The owner of the memory share that the request uses. Set it before the body is read.
     public var user = ""
     private let budget: MemoryBudget
     private var account: MemoryAccount?
