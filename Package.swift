@@ -24,6 +24,11 @@ let optimizedInReleases = isBuiltForTests ? unoptimized : released
 let unchecked: [SwiftSetting] =
     isBuiltForTests ? [] : [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
+/// Swift 6.3 drops the return to the caller's executor between a call of an actor and that of an async function which inherits its caller's
+/// isolation. That function then touches a loop's state on the actor's thread. The modules of the request path keep the pass,
+/// because a request takes up to 18 % more instructions without it. They must not make two such calls in a row.
+let keepingHops: [SwiftSetting] = [.unsafeFlags(["-Xllvm", "-sil-disable-pass=optimize-hop-to-executor"])]
+
 /// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
 let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
 
@@ -31,7 +36,9 @@ func module(
     _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], resources: [Resource] = [],
     _ settings: [SwiftSetting] = optimized
 ) -> Target {
-    .target(name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: settings)
+    .target(
+        name: name, dependencies: dependencies, exclude: exclude, resources: resources,
+        swiftSettings: ["Transport", "Routing", "API"].contains(name) ? settings : settings + keepingHops)
 }
 
 /// A feature of the node. None depends on another.
@@ -68,7 +75,7 @@ let package = Package(
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimized + unchecked),
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
-        module("Planning"),
+        module("Planning", ["Gossip"]),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(
@@ -79,8 +86,8 @@ let package = Package(
             "Routing", ["Base", "Dialects", "Gossip", "Planning", "Transport", "Trust", "CLinux"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
-            "Emulation", ["Base", "Transport", "Trust", "CLinux"], resources: [.embedInCode("Globus/worker.py")],
-            optimizedInReleases),
+            "Emulation", ["Base", "Transport", "Trust", "CLinux"],
+            resources: [.embedInCode("Globus/worker.py"), .embedInCode("Globus/scheduler.py")], optimizedInReleases),
         module("Simulation", ["Gossip", "Routing"]),
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
@@ -95,16 +102,18 @@ let package = Package(
         capability("Batches"),
         capability("Federation"),
         capability("FirstAPI"),
-        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py"]),
+        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py", "Launchers/jobs.py"]),
         capability("Operations", ["Client", "Console"]),
         capability("Quotas"),
         capability("Usage", ["CCurl"]),
+        capability("UserPage", ["Client", "Console"]),
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Jobs", "Operations", "Quotas", "Usage", "Lab",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Jobs", "Operations", "Quotas", "Usage",
+                "UserPage", "Lab",
             ],
-            swiftSettings: optimizedInReleases),
+            swiftSettings: optimizedInReleases + keepingHops),
 
         .target(name: "CAllocations", path: "Benchmarks/CAllocations"),
         .executableTarget(

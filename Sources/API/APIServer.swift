@@ -53,7 +53,7 @@ package final class APIServer: HTTPHandler {
         do throws(APIError) {
             if try await admit(call, at: route, isForUsers: false) != nil { try await api.handleUnchanged(call, inference) }
         } catch {
-            await error.send(call.sink, call.dialect) { call.fields($0) }
+            await api.reject(call, error)
         }
         count(call)
     }
@@ -69,7 +69,7 @@ package final class APIServer: HTTPHandler {
                 try await api.handleUnchanged(call, inference)
             }
         } catch {
-            await error.send(call.sink, call.dialect) { call.fields($0) }
+            await api.reject(call, error)
         }
         count(call)
     }
@@ -138,9 +138,16 @@ package final class APIServer: HTTPHandler {
             return route
         }
         if let found { return found.route }
+        if path == "/", asksForPage(call.exchange), let page = table.find(NodeAPI.userPagePath) { return page }
         let hint = nearest(path, among: table.routes.filter { $0.parameter == nil }.map(\.path))
         throw APIError(
             404, code: "unknown_route", "no route \(path.prefix(200))\(hint.map { "; did you mean \($0)?" } ?? "")")
+    }
+
+    /// Whether a browser is navigating. For programs, `/` is no route.
+    private func asksForPage(_ exchange: HTTPExchange) -> Bool {
+        api.servesUserPage.current && [.get, .head].contains(exchange.request.head.method)
+            && exchange.text(named: "accept")?.contains("text/html") == true
     }
 
     /// Object names may contain slashes, but not a trailing or doubled one.
@@ -307,7 +314,7 @@ package struct RouteTable: Sendable {
 
     package func find(_ path: UnsafeRawBufferPointer) -> Route? { routes.first { $0.matches(path) } }
 
-    private func find(_ path: String) -> Route? {
+    fileprivate func find(_ path: String) -> Route? {
         var path = path
         return path.withUTF8 { find(UnsafeRawBufferPointer($0)) }
     }

@@ -27,6 +27,8 @@ package class Call {
     package var isShared = false
     /// Set for a line of a batch; nil for an interactive request.
     package var batch: BatchAdmission?
+    /// What is left of that batch.
+    package var backlog: Backlog?
     /// Whether this is a batch line's last attempt.
     package var isLastTry = false
     /// The quotas that the request has been checked against so far.

@@ -40,6 +40,8 @@ package final class NodeAPI: Sendable {
         /// The Globus login settings; nil if Globus login is not configured.
         package var login: LoginInfo?
         package var issuers: [OfferedIssuer] = []
+        /// The logins that a browser can use.
+        package var webLogins: [OfferedLogin] = []
         /// Whether an address belongs to a trusted proxy, whose `X-Forwarded-For` is honored.
         var isProxy: @Sendable (SocketAddress) -> Bool = { _ in false }
 
@@ -62,6 +64,7 @@ package final class NodeAPI: Sendable {
     package let keys: KeyStore?
     package let login: LoginInfo?
     package let issuers: [OfferedIssuer]
+    package let webLogins: [OfferedLogin]
     let isProxy: @Sendable (SocketAddress) -> Bool
     package let readiness: Readiness
     package let memory: MemoryBudget
@@ -77,6 +80,8 @@ package final class NodeAPI: Sendable {
     package let policy = Snapshot(EntryPolicy())
     /// The routes, metrics and stores that the capabilities have registered; empty until the `APIServer` exists.
     package let registry = Snapshot(Registry())
+    /// Whether the operator offers the users' page; replaced by a reload.
+    package let servesUserPage = Snapshot(false)
     package let callbackCounters = CallbackCounters()
     package let events = EventBuffer(firstID: mesh_realtime_ns() / 1000)
     /// The number of in-flight client requests.
@@ -93,7 +98,7 @@ package final class NodeAPI: Sendable {
         (self.settings, self.router, self.responses, self.idempotency) = (settings, router, responses, idempotency)
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
-        (issuers, isProxy) = (identification.issuers, identification.isProxy)
+        (issuers, webLogins, isProxy) = (identification.issuers, identification.webLogins, identification.isProxy)
         self.memory = memory
         hasDataPolicy = settings.data != .none
         readiness = Readiness(router: router, expectsOthers: expectsOthers)

@@ -30,12 +30,20 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     /// The number of models that it has but cannot offer, and the first of them with the reason.
     package var unofferedModels: Int?
     package var firstUnofferedModel: String?
+    /// The number of models whose scheduler does not answer, and the first of them with the reason.
+    package var modelsWithoutScheduler: Int?
+    package var firstSchedulerError: String?
 
     package init(at: UInt64, stateFreeBytes: UInt64, heldEntries: Int, globusQueueSeconds: Double? = nil) {
         self.at = at
         self.stateFreeBytes = stateFreeBytes
         self.heldEntries = heldEntries
         self.globusQueueSeconds = globusQueueSeconds
+    }
+
+    package mutating func addModelWithoutScheduler(_ id: String, because reason: String) {
+        modelsWithoutScheduler = (modelsWithoutScheduler ?? 0) + 1
+        firstSchedulerError = firstSchedulerError ?? "\(id.prefix(100)): \(reason.prefix(200))"
     }
 
     package mutating func addUnofferedModels(_ ids: [String], because reason: String) {

@@ -107,14 +107,21 @@ package struct NodeAccess: Sendable {
         globus?.namedUsers.replace(with: Set((rules + configuration.policies.map(\.rule)).flatMap { $0?.users ?? [] }))
     }
 
-    /// The login with Globus at `/login`; nil if it is not offered.
-    var webLogin: (any WebLoginFlow)? { globus?.webLogin.map(loginCheck.checked) }
-
     package func identification(_ configuration: NodeConfiguration, apiURL: String) -> NodeAPI.Identification {
         let proxies = configuration.trustedProxies
-        return NodeAPI.Identification(
-            authenticator: authenticator, keys: keys, login: login, issuers: providers.offered(apiURL: apiURL, loginCheck),
+        let issuers = providers.offered(apiURL: apiURL, loginCheck)
+        var identification = NodeAPI.Identification(
+            authenticator: authenticator, keys: keys, login: login, issuers: issuers,
             isProxy: { address in proxies.contains { $0.contains(address.host) } })
+        if let flow = globus?.webLogin {
+            identification.webLogins = [
+                OfferedLogin(name: OfferedIssuer.globus, title: "Globus", flow: loginCheck.checked(flow))
+            ]
+        }
+        identification.webLogins += issuers.compactMap { issuer in
+            issuer.webLogin.map { OfferedLogin(name: issuer.name, title: issuer.title, flow: $0) }
+        }
+        return identification
     }
 
     /// Opens the node's block store.

@@ -7,6 +7,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Synchronization
 import Transport
 
 /// The node's own models, which are opened before the router exists.
@@ -30,6 +31,7 @@ package struct LocalBackends: Sendable {
 /// Manages the backends of the node's own models: polls servers and endpoints, starts and stops models, and receives function callbacks.
 package final class BackendsCapability: Capability {
     package let node: NodeContext
+    private let isPublicationPending = Atomic(false)
     private let globus: GlobusSite?
     private let served: Snapshot<[String: LocalModel]>
     private let offered: Locked<(configured: [LocalModel], leftOut: [String: [String]])>
@@ -102,6 +104,10 @@ package final class BackendsCapability: Capability {
     // MARK: Reloading
 
     package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
+        if globus == nil, let model = next.models.first(where: \.backend.needsGlobus) {
+            throw CommandFailure(
+                exitCode: 2, message: "\(model.id) needs globusCompute, which is read only at the start: restart the node")
+        }
         let old = activeConfiguration.withLock { $0 }
         let backends = try ModelBackends(next, site: globus, proxy: node.links.proxy, log: log, keeping: old)
         let authorities = try backends.renewedAuthorities(next)
@@ -151,7 +157,17 @@ package final class BackendsCapability: Capability {
         }
     }
 
-    private func publishModels() async { await mesh.serve(refreshServedModels) }
+    private func publishModels() async {
+        await mesh.serve {
+            isPublicationPending.store(false, ordering: .sequentiallyConsistent)
+            return refreshServedModels()
+        }
+    }
+
+    /// Many models may change at once, and each publication takes time for all of them. So one that has not begun covers later changes too.
+    private func modelDidChange() {
+        if !isPublicationPending.exchange(true, ordering: .sequentiallyConsistent) { Task { await self.publishModels() } }
+    }
 
     // MARK: Polling
 
@@ -192,7 +208,7 @@ package final class BackendsCapability: Capability {
         for model in models {
             let (id, router, log) = (model.id, router, log)
             model.installHooks(
-                changed: { Task { await self.publishModels() } }, spawn: { worker.spawn($0) }, log: { log.info($0) },
+                changed: { self.modelDidChange() }, spawn: { worker.spawn($0) }, log: { log.info($0) },
                 mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.state(of: id),
                 saveStartState: { starts.save($0, of: id) })
         }
@@ -230,6 +246,8 @@ extension BackendsCapability: ServerHost {
                 start: settings.start ?? Starter.Settings())
         }
     }
+
+    package var endpointClient: (any JobEndpointClient)? { globus }
 
     package func watch(_ server: InferenceServer, of model: LocalModel) -> @Sendable () -> Void {
         let poller = poll(server, [model], on: workers.randomElement() ?? workers[0]) {}

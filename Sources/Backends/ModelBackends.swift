@@ -106,7 +106,7 @@ package struct ModelBackends: Sendable {
                 key,
                 { () throws(CommandFailure) in
                     try makeServer(
-                        server.url, kind: "openai", credential: ServerCredential(log: log, proxy: proxy).of(server),
+                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         configuration, log)
                 }
@@ -120,7 +120,7 @@ package struct ModelBackends: Sendable {
                 "first \(shared)",
                 { () throws(CommandFailure) in
                     try makeServer(
-                        server.url, kind: "first", credential: ServerCredential(log: log, proxy: proxy).of(server),
+                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server),
                         caFile: server.caFile, proxy: proxy,
                         gateway: server, configuration, log)
                 }
@@ -129,7 +129,7 @@ package struct ModelBackends: Sendable {
             return (
                 "simulated \(url)",
                 { () throws(CommandFailure) in
-                    try makeServer(url, kind: "simulated", credential: nil, caFile: nil, proxy: proxy, configuration, log)
+                    try makeServer(url, credential: nil, caFile: nil, proxy: proxy, configuration, log)
                 }
             )
         case .globusCompute, .job: return nil
@@ -157,7 +157,7 @@ package struct ModelBackends: Sendable {
     }
 
     private static func makeServer(
-        _ url: String, kind: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
+        _ url: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
         gateway: FirstBackend? = nil,
         _ configuration: NodeConfiguration, _ log: Logger
     ) throws(CommandFailure) -> InferenceServer {
@@ -180,7 +180,7 @@ package struct ModelBackends: Sendable {
         }
         if firstGateway == nil { path = path.withoutRoute }
         return InferenceServer(
-            upstream: upstream, basePath: firstGateway?.basePath ?? path, kind: kind, credential: credential,
+            upstream: upstream, basePath: firstGateway?.basePath ?? path, credential: credential,
             gateway: firstGateway
         ) { message in
             log.warnThrottled("server \(url) \(message.prefix(80))", "\(url): \(message)")
@@ -207,7 +207,10 @@ package struct ModelBackends: Sendable {
 
 extension ModelConfiguration {
     fileprivate func gateSettings(_ configuration: NodeConfiguration) -> Gate.Settings {
-        Gate.Settings(admission, configuration.limits, measures: backend.kind == .openai || backend.kind == .job)
+        var settings = Gate.Settings(
+            admission, configuration.limits, measures: backend.kind == .openai || backend.kind == .job)
+        settings.isLending = start?.sites.isEmpty == false
+        return settings
     }
 }
 

@@ -9,11 +9,18 @@ const char *const console_page = TEXT {
     #embed "Page/index.html" suffix(, 0)
 };
 
+const char *const console_user_page = TEXT {
+    #embed "Page/user/index.html" suffix(, 0)
+};
+
 static const struct {
     const char *name, *text;
 } files[] = {
     {"base.css", TEXT {
         #embed "Page/base.css" suffix(, 0)
+    }},
+    {"batch.js", TEXT {
+        #embed "Page/batch.js" suffix(, 0)
     }},
     {"batches.js", TEXT {
         #embed "Page/batches.js" suffix(, 0)
@@ -23,6 +30,9 @@ static const struct {
     }},
     {"chart.js", TEXT {
         #embed "Page/chart.js" suffix(, 0)
+    }},
+    {"chat.js", TEXT {
+        #embed "Page/chat.js" suffix(, 0)
     }},
     {"dialog.js", TEXT {
         #embed "Page/dialog.js" suffix(, 0)
@@ -90,6 +100,9 @@ static const struct {
     {"requests.js", TEXT {
         #embed "Page/requests.js" suffix(, 0)
     }},
+    {"router.js", TEXT {
+        #embed "Page/router.js" suffix(, 0)
+    }},
     {"site.js", TEXT {
         #embed "Page/site.js" suffix(, 0)
     }},
@@ -107,6 +120,42 @@ static const struct {
     }},
     {"usage.js", TEXT {
         #embed "Page/usage.js" suffix(, 0)
+    }},
+    {"user/batches.js", TEXT {
+        #embed "Page/user/batches.js" suffix(, 0)
+    }},
+    {"user/catalog.js", TEXT {
+        #embed "Page/user/catalog.js" suffix(, 0)
+    }},
+    {"user/keys.js", TEXT {
+        #embed "Page/user/keys.js" suffix(, 0)
+    }},
+    {"user/main.js", TEXT {
+        #embed "Page/user/main.js" suffix(, 0)
+    }},
+    {"user/model.js", TEXT {
+        #embed "Page/user/model.js" suffix(, 0)
+    }},
+    {"user/models.js", TEXT {
+        #embed "Page/user/models.js" suffix(, 0)
+    }},
+    {"user/page.css", TEXT {
+        #embed "Page/user/page.css" suffix(, 0)
+    }},
+    {"user/session.js", TEXT {
+        #embed "Page/user/session.js" suffix(, 0)
+    }},
+    {"user/snippet.js", TEXT {
+        #embed "Page/user/snippet.js" suffix(, 0)
+    }},
+    {"user/usage.js", TEXT {
+        #embed "Page/user/usage.js" suffix(, 0)
+    }},
+    {"user/welcome.js", TEXT {
+        #embed "Page/user/welcome.js" suffix(, 0)
+    }},
+    {"watch.js", TEXT {
+        #embed "Page/watch.js" suffix(, 0)
     }},
     {"words.js", TEXT {
         #embed "Page/words.js" suffix(, 0)

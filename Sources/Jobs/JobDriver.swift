@@ -116,6 +116,8 @@ struct JobDriver {
         }
         if entry.model.variant.isRetired(nowSeconds: UInt64(now)) {
             situation.withdrawal = "it is retired"
+        } else if node.api.router.view.mesh[node.environment.me]?.identity?.maintenance?.contains(wallSeconds()) == true {
+            situation.withdrawal = "its node is in maintenance"
         } else if node.api.readiness.awaitsCatalogs {
             situation.hindrance = "its node has just started"
             return (situation, false)
@@ -124,6 +126,7 @@ struct JobDriver {
         } else if !node.api.router.mayStart(model.id) {
             situation.hindrance = "its node is drained, or it is blocked"
         }
+        if entry.lends { situation.federation = node.api.router.federationState(of: model.id) }
         return (situation, situation.withdrawal == nil)
     }
 
@@ -151,14 +154,12 @@ struct JobDriver {
         @Sendable func finish(_ result: Result<String, LaunchError>) {
             model.update { $0.onSubmitted(job.name, result, now: JobClock.now) }
         }
-        let (access, backend) = model.state.withLock { ($0.access, $0.entry?.backend) }
-        guard failure == nil, let launcher = access.launcher, let backend else {
+        let (launcher, backend) = model.state.withLock { ($0.launcher, $0.entry?.backend) }
+        guard failure == nil, let launcher, let backend else {
             return finish(.failure(LaunchError("its node cannot record it")))
         }
         let submission = Submission(
-            name: job.name, script: JobScript.text(name: job.name, token: token, backend, contact()),
-            options: backend.options,
-            walltimeSeconds: backend.walltimeSeconds)
+            name: job.name, model: model.id, contact: contact().json(token: token, backend), recipe: backend.recipe)
         inBackground {
             finish(Result { () throws(LaunchError) in try launcher.submit(submission) })
         } otherwise: {
@@ -168,7 +169,7 @@ struct JobDriver {
 
     /// The planner repeats a cancellation that has had no effect.
     private func cancel(_ id: String, of model: JobModel) {
-        guard let launcher = model.state.withLock({ $0.access.launcher }) else { return }
+        guard let launcher = model.state.withLock({ $0.launcher }) else { return }
         let log = log
         inBackground {
             do throws(LaunchError) { try launcher.cancel(id: id) } catch {
@@ -185,23 +186,24 @@ struct JobDriver {
     private func list(_ models: [JobModel]) {
         let beganAt = JobClock.now
         for (access, group) in Dictionary(grouping: models, by: { $0.state.withLock { $0.access } }) {
-            guard let launcher = access.launcher,
+            guard let launcher = group.first?.state.withLock({ $0.launcher }),
                 group.contains(where: { $0.state.withLock { $0.planner.nextListingAt } <= beganAt }),
                 listings.inFlight.withLock({ $0.insert(access).inserted })
             else { continue }
             let (listings, log) = (listings, log)
-            @Sendable func finish(_ result: Result<[JobReport], LaunchError>) {
+            @Sendable func finish(_ result: Result<JobListing, LaunchError>) {
                 if case .failure(let error) = result {
                     log.warnThrottled(
                         "list \(access)", "the scheduler does not answer, so jobs stay as they are: \(error.message)")
                 }
                 for model in group {
-                    model.update { planner in
-                        switch result {
-                        case .success(let reports): return planner.onListing(reports, beganAt: beganAt, now: JobClock.now)
-                        case .failure(let error): planner.onListingFailed(error.message, beganAt: beganAt, now: JobClock.now)
+                    switch result {
+                    case .success(let listing): model.take(listing, from: launcher, at: access, beganAt: beganAt)
+                    case .failure(let error):
+                        model.update {
+                            $0.onListingFailed(error.message, beganAt: beganAt, now: JobClock.now)
+                            return []
                         }
-                        return []
                     }
                 }
                 listings.inFlight.withLock { _ = $0.remove(access) }
@@ -217,7 +219,7 @@ struct JobDriver {
     private func report(_ event: Planner.Event, _ job: Job, of model: JobModel, reason: String) {
         let (text, launcher) = model.state.withLock { state in
             state.events[event, default: 0] += 1
-            return (state.logs[job.name], state.access.launcher)
+            return (state.logs[job.name], state.launcher)
         }
         let line = "job \(event.rawValue): \(reason); model=\(model.id) job=\(job.id ?? job.name)"
         guard event == .failed else { return log.info(line) }

@@ -25,6 +25,10 @@ final class JobModel: Sendable {
     struct State {
         var planner: Planner
         var access: SchedulerAccess
+        /// Nil if no scheduler can be asked. Every job on record then counts as ended.
+        var launcher: (any Launcher)?
+        /// The digest of the recipe at the model's endpoint, if it has one.
+        var endpointRecipe: String?
         var attachments: [String: Attachment]
         /// Nil once the model has been removed from the configuration.
         var entry: JobModelEntry?
@@ -63,7 +67,8 @@ final class JobModel: Sendable {
             attachments[name]?.manual?.seenAt = JobClock.now
         }
         let planner = Planner(Planner.Settings(), record.memory, now: JobClock.now)
-        state = Locked(State(planner: planner, access: record.access, attachments: attachments))
+        let launcher = record.access.launcher(client: host.endpointClient)
+        state = Locked(State(planner: planner, access: record.access, launcher: launcher, attachments: attachments))
     }
 
     /// Applies an event to the planner.
@@ -81,11 +86,27 @@ final class JobModel: Sendable {
                 Self.detach(name, &state)
             }
             guard let entry else { return }
-            state.access = SchedulerAccess(entry.backend, entry.start)
-            state.planner.onSettings(Planner.Settings(entry))
+            if case let access = SchedulerAccess(entry.backend, entry.start), access != state.access {
+                (state.access, state.launcher) = (access, access.launcher(client: host.endpointClient))
+            }
+            state.planner.onSettings(Planner.Settings(entry, endpointRecipe: state.endpointRecipe))
         }
         entry?.pool.setSupplier(self, consent: entry?.start ?? Starter.Settings())
         entry?.model.poolDidChange()
+        wake()
+    }
+
+    /// - Parameter launcher: the one that made the listing. Models at one scheduler share it from then on, and with it what it has learnt.
+    func take(_ listing: JobListing, from launcher: any Launcher, at access: SchedulerAccess, beganAt: Double) {
+        state.withLock { state in
+            guard access == state.access else { return }
+            state.launcher = launcher
+            if let digest = listing.recipeDigest(id), digest != state.endpointRecipe, let entry = state.entry {
+                state.endpointRecipe = digest
+                state.planner.onSettings(Planner.Settings(entry, endpointRecipe: digest))
+            }
+            state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
+        }
         wake()
     }
 
@@ -106,7 +127,7 @@ final class JobModel: Sendable {
                 if state.attachments[name]?.manual?.isReleased == false { situation.otherServers += 1 }
             }
             Self.failServersWithoutModel(&state, now: now)
-            if state.access.scheduler == .none { state.directives += state.planner.onListing([], beganAt: now, now: now) }
+            if state.launcher == nil { state.directives += state.planner.onListing([], beganAt: now, now: now) }
             state.directives += state.planner.onTick(situation, now: now)
             Self.expire(&state, now: now)
             Self.applyToPool(&state)
@@ -125,7 +146,7 @@ final class JobModel: Sendable {
             guard let since, now - since >= wrongModelSeconds, let wanted = state.entry?.model.upstreamModel else {
                 continue
             }
-            let cause = "ran a server without \(wanted): correct backend.command, or set backend.upstreamModel"
+            let cause = "ran a server without \(wanted): correct its command, or set backend.upstreamModel"
             state.directives += state.planner.onServerFault(name, cause: cause, now: now)
         }
     }
@@ -254,6 +275,8 @@ final class JobModel: Sendable {
             return "it is released"
         }
         guard let job = state.job(name) else { return nil }
+        // The planner releases nothing while the scheduler is silent.
+        if state.entry == nil, state.planner.schedulerError != nil { return "its model was removed" }
         return job.release?.reason ?? (job.run?.isEnding == true ? "the scheduler ends the job" : nil)
     }
 }
@@ -263,11 +286,17 @@ extension JobModel: ServerSupplier {
         state.withLock { state in
             guard state.isOwner, state.access.scheduler != .none, let entry = state.entry else { return nil }
             let seconds = state.planner.startSeconds
-            return StartOffer(
+            var offer = StartOffer(
                 sites: entry.start.sites,
                 seconds: min(seconds ?? StartOffer.defaultSeconds, StartOffer.secondsRange.upperBound).rounded(),
                 isGuess: seconds == nil, isKept: state.planner.isKept)
+            if !offer.sites.isEmpty { offer.groups = entry.start.groups }
+            return offer
         }
+    }
+
+    var report: ServerReport? {
+        state.withLock { $0.isOwner && $0.entry?.lends == true ? $0.planner.report(now: JobClock.now) : nil }
     }
 
     var vacancy: Observation {
@@ -299,8 +328,13 @@ extension JobModel: ServerSupplier {
     }
 }
 
+extension JobModelEntry {
+    /// Whether the site starts the model's jobs for other sites too, and so follows the federation's plan.
+    var lends: Bool { backend.scheduler != .none && !start.sites.isEmpty }
+}
+
 extension Planner.Settings {
-    fileprivate init(_ entry: JobModelEntry) {
+    fileprivate init(_ entry: JobModelEntry, endpointRecipe: String?) {
         self.init()
         let (backend, start) = (entry.backend, entry.start)
         (servers, isKept, expectedSeconds) = (entry.servers, start.isKept, start.expectedSeconds)
@@ -308,7 +342,8 @@ extension Planner.Settings {
         silenceSeconds = min(silenceSeconds, backend.orphanSeconds)
         if backend.scheduler == .none { servers.max = 0 }
         let address = [backend.nodeAddress?.description ?? "", backend.proxy ?? ""]
-        let parts = [[backend.setup ?? ""], backend.command, backend.options, address]
+        let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe
+        let parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address]
         recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
     }
 }

@@ -18,10 +18,10 @@ extension JobsCapability {
             "detail": .maybe(.text),
             "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
             "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
-            "forOtherSites": .boolean,
+            "forOtherSites": .boolean, "purpose": .maybe(.text),
         ]
         let model: Schema = [
-            "id": .text, "scheduler": .enumeration(JobBackend.Scheduler.self), "schedulerError": .maybe(.text),
+            "id": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
             "state": .maybe(.modelState), "stateReason": .maybe(.text), "wanted": .integer, "max": .integer,
             "pausedSeconds": .integer, "otherSitesNodeHours": .number, "jobs": [job],
         ]
@@ -87,7 +87,7 @@ extension JobsCapability {
 
     private func showLog(_ call: HTTPCall) async throws(APIError) {
         let (model, name) = try job(call.exchange.query("job") ?? "")
-        let (reported, launcher) = model.state.withLock { ($0.logs[name], $0.job(name) == nil ? nil : $0.access.launcher) }
+        let (reported, launcher) = model.state.withLock { ($0.logs[name], $0.job(name) == nil ? nil : $0.launcher) }
         var text = reported ?? ""
         if reported == nil, let launcher {
             switch await onThread({ Result { () throws(LaunchError) in try launcher.log(ofJobNamed: name) } }) {
@@ -131,7 +131,7 @@ extension JobsCapability {
         else {
             throw APIError(
                 404, code: "model_not_found", parameter: "model",
-                "this node has no model \(wanted.prefix(200)) whose backend.kind is \"job\"")
+                "this node has no model \(wanted.prefix(200)) that runs as jobs")
         }
         guard model.state.withLock({ $0.attachments.values.count { $0.manual != nil } }) < JobModel.maxManualServers else {
             throw APIError(
@@ -141,10 +141,12 @@ extension JobsCapability {
         let name = "manual-\(Digest.hex(Random.bytes(4)))"
         let token = model.issueToken(for: name, manual: Attachment.Manual(actor: call.actor, seenAt: JobClock.now))
         audit.record(.operator, actor: call.actor, subject: "model \(id)", detail: "lets a server attach as \(name)")
+        let submission = Submission(
+            name: name, model: id, contact: contact.json(token: token, backend), recipe: backend.recipe)
         await call.json(
             JSONWriter.object {
                 $0.field("job", name)
-                $0.field("script", JobScript.text(name: name, token: token, backend, contact))
+                $0.field("script", submission.script)
             })
     }
 }
@@ -158,6 +160,7 @@ private struct JobRow {
     let hosts: String?
     let server: AttachedServer?
     let now: Double
+    var purpose: String?
 
     static func all(of state: JobModel.State, now: Double) -> [JobRow] {
         let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
@@ -174,7 +177,7 @@ private struct JobRow {
         return state.planner.memory.jobs.map {
             JobRow(
                 name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
-                server: state.servers[$0.name], now: now)
+                server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now))
         } + manual
     }
 
@@ -186,6 +189,7 @@ private struct JobRow {
         item.field("name", name)
         item.field("state", state.rawValue)
         item.field("reason", reason)
+        item.field("purpose", purpose)
         item.field("detail", job?.release?.reason ?? job?.detail)
         item.field("hosts", hosts)
         item.field("nodes", job?.nodes ?? 1)

@@ -59,6 +59,12 @@ package final class JobsCapability: Capability {
     package func register(in registry: inout Registry) {
         registerRoutes(in: &registry)
         registry.metrics.append(addMetrics)
+        registry.healthReports.append { health in
+            for model in self.models {
+                guard let error = model.state.withLock({ $0.planner.schedulerError }) else { continue }
+                health.addModelWithoutScheduler(model.id, because: error)
+            }
+        }
     }
 
     package func start() {

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 import Planning
 import Routing
@@ -19,9 +20,21 @@ package struct JobModelEntry: Sendable {
 package protocol ServerHost: Sendable {
     /// The models of the active configuration whose servers run as jobs.
     var jobModels: [JobModelEntry] { get }
+    /// Nil if the node has no Globus Compute client.
+    var endpointClient: (any JobEndpointClient)? { get }
 
     /// Polls a server of a model's pool.
     ///
     /// - Returns: a function that ends the polling.
     func watch(_ server: InferenceServer, of model: LocalModel) -> @Sendable () -> Void
+}
+
+/// Runs the tasks that submit and follow jobs at Globus Compute endpoints.
+package protocol JobEndpointClient: Sendable {
+    /// Runs one task, and blocks until its result is there.
+    ///
+    /// - Parameters:
+    ///   - order: the function's argument, as JSON.
+    ///   - source: the function, which is registered first if necessary.
+    func result(of order: String, source: String, at endpoint: JobEndpoint, seconds: Double) throws(LaunchError) -> WireValue
 }

@@ -31,7 +31,7 @@ extension OperationsCapability {
             .init(.operators, "Drain this node: the mesh stops routing requests to it", response: .draining))
         registry.route(
             "undrain", .post, "/mesh/undrain", role: .operate, handler: undrain,
-            .init(.operators, "Stop draining: the mesh routes requests to this node again", response: .draining))
+            .init(.operators, "Stop draining, and withdraw any announced maintenance", response: .draining))
         registry.route(
             "logLevel", .get, "/mesh/log-level", role: .operate, handler: logLevel,
             .init(.operators, "Get the log level", response: ["level": .logLevel]))
@@ -59,25 +59,30 @@ extension OperationsCapability {
 
     private func drain(_ call: HTTPCall) async { await setDraining(call, true) }
 
-    private func undrain(_ call: HTTPCall) async { await setDraining(call, false) }
+    private func undrain(_ call: HTTPCall) async throws(APIError) {
+        try await setMaintenance(nil)
+        await setDraining(call, false)
+    }
 
     private func setDraining(_ call: HTTPCall, _ draining: Bool) async {
         await mesh.setDraining(draining)
         audit.record(
             .operator, actor: call.actor, subject: "node", detail: draining ? "drain" : "undrain")
         log.warning("\(draining ? "drain" : "undrain") by \(call.actor)")
-        await respondWithDrainState(call, draining: draining)
-    }
-
-    private func showDraining(_ call: HTTPCall) async {
-        await respondWithDrainState(call, draining: router.view.mesh[router.me]?.identity?.draining ?? false)
+        await showDraining(call)
     }
 
     /// Responds with the drain status. The in-flight count covers this node's users' requests, wherever they run, and requests run for other
     /// nodes, but not this call.
-    private func respondWithDrainState(_ call: HTTPCall, draining: Bool) async {
+    func showDraining(_ call: HTTPCall) async {
+        let identity = await mesh.identity
         let others = router.counters.runningForOthers.load(ordering: .relaxed)
-        await call.json(#"{"draining":\#(draining),"inFlight":\#(max(0, api.inFlightCount - 1) + max(0, others))}"#)
+        await call.json(
+            JSONWriter.object {
+                $0.field("draining", identity.draining)
+                $0.field("inFlight", max(0, api.inFlightCount - 1) + max(0, others))
+                $0.field(of: identity.maintenance)
+            })
     }
 
     private struct LogLevelRequest: Decodable {
@@ -152,6 +157,6 @@ extension OperationsCapability {
 }
 
 extension Schema {
-    fileprivate static let draining: Schema = ["draining": .boolean, "inFlight": .integer]
+    static let draining: Schema = ["draining": .boolean, "inFlight": .integer, "maintenance": maintenance]
     fileprivate static let logLevel = Schema.word(LogLevel.allCases.map(\.name))
 }

@@ -29,10 +29,12 @@ package struct OperationsCapability: Capability {
         registerMetrics(in: &registry)
         registerConsole(in: &registry)
         registerNodeRoutes(in: &registry)
+        registerMaintenance(in: &registry)
         registry.peerRoutes += healthExchange.routes
     }
 
     package func start() {
+        restoreMaintenance()
         startEventFeed()
         historyFile.start()
     }

@@ -13,6 +13,8 @@ package struct RequestLoad: Sendable, Equatable {
     package var running = 0
     /// Requests that wait for a slot, at the node or at a server.
     package var waiting = 0
+    /// Those of them that are batch requests.
+    package var waitingBatch = 0
     /// Requests that have arrived since the last moment.
     package var arrivals = Arrivals()
     /// How many requests one server runs at once.
@@ -67,6 +69,9 @@ struct DemandMeter: Sendable {
     var shares: (own: Double, guests: Double) {
         recent.total > 0 ? (recent.own / recent.total, recent.guests / recent.total) : (0, 0)
     }
+
+    /// Whether one server fewer has been enough for a minute.
+    var hasSpareServer: Bool { spareSeconds >= Self.memorySeconds }
 
     /// - Parameters:
     ///   - servers: the number that is wanted now.

@@ -57,6 +57,8 @@ package struct Job: Codable, Sendable, Equatable {
     package var isSurplus = false
     package var release: Release?
     package var hasFailed = false
+    /// The expected time to a first answer, as published when the job was submitted.
+    var expectedSeconds: Double?
     /// A listing that began before this time may lack the job although it exists.
     var visibleAt: Double
 

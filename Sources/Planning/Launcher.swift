@@ -3,8 +3,11 @@ package protocol Launcher: Sendable {
     /// - Returns: the scheduler's id of the job.
     /// - Throws: also if it is unknown whether the job exists.
     func submit(_ submission: Submission) throws(LaunchError) -> String
-    /// The jobs of this account, and no others. One that has ended may be missing.
-    func list() throws(LaunchError) -> [JobReport]
+    /// Asks the scheduler whether it would take a job, without submitting it.
+    ///
+    /// - Returns: its answer; nil if it has no way to be asked.
+    func rehearse(_ submission: Submission) throws(LaunchError) -> String?
+    func list() throws(LaunchError) -> JobListing
     func cancel(id: String) throws(LaunchError)
     /// The end of a job's log.
     func log(ofJobNamed name: String) throws(LaunchError) -> String
@@ -12,14 +15,37 @@ package protocol Launcher: Sendable {
 
 package struct Submission: Sendable {
     package var name: String
-    package var script: String
-    /// Arguments of the scheduler's own command.
-    package var options: [String]
-    package var walltimeSeconds: Int
+    package var model: String
+    /// A JSON object that tells the job how to reach its node, and holds its token.
+    package var contact: String
+    /// A launcher that has the model's recipe itself ignores this one.
+    package var recipe: JobRecipe
 
-    package init(name: String, script: String, options: [String], walltimeSeconds: Int) {
-        (self.name, self.script, self.options, self.walltimeSeconds) = (name, script, options, walltimeSeconds)
+    package init(name: String, model: String, contact: String, recipe: JobRecipe) {
+        (self.name, self.model, self.contact, self.recipe) = (name, model, contact, recipe)
     }
+}
+
+/// What a job runs, and what it asks of the scheduler.
+package struct JobRecipe: Codable, Equatable, Sendable {
+    /// Shell commands that prepare the server's environment.
+    package var setup: String?
+    /// The server's program and arguments, with `{socket}` or `{port}`.
+    package var command: [String] = []
+    /// Arguments of `sbatch` or `qsub`.
+    package var options: [String] = []
+    package var walltimeSeconds = 14_400
+
+    package init() {}
+}
+
+package struct JobListing: Sendable {
+    /// The jobs of this account, and no others. One that has ended may be missing.
+    package var reports: [JobReport]
+    /// Returns the digest of a model's recipe, if the launcher has the recipe itself.
+    package var recipeDigest: @Sendable (_ model: String) -> String? = { _ in nil }
+
+    package init(_ reports: [JobReport]) { self.reports = reports }
 }
 
 package struct LaunchError: Error, Equatable {

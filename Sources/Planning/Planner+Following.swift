@@ -1,7 +1,7 @@
 /// How the planner follows its jobs: by the scheduler's listings, and by what their servers do.
 extension Planner {
     /// How long a submission whose outcome is unknown may take to show in a listing.
-    static let settlingSeconds = 30.0
+    package static let settlingSeconds = 30.0
     /// The pause after a failed job doubles from the first of these to the second.
     static let pauseSeconds = 30.0...3600.0
     /// A server that has answered for this long ends a series of failures.

@@ -9,6 +9,9 @@ extension Planner {
     /// A job that outlives its cancellation is cancelled again after this time.
     private static let cancelRetrySeconds = 30.0
 
+    /// A job for guests is released this long before their budget ends.
+    private static let drainSeconds = 30.0
+
     // MARK: The number of servers
 
     /// The servers that the settings call for now, or by the time that a new one would answer.
@@ -20,16 +23,18 @@ extension Planner {
 
     /// The number of servers that the model should have.
     package func wantedServers(now: Double) -> Int {
-        situation.withdrawal == nil ? min(max(memory.demanded, minimum(now: now)), settings.servers.max) : 0
+        guard situation.withdrawal == nil else { return 0 }
+        return min(max(memory.demanded, minimum(now: now), promisedServers(now: now)), settings.servers.max)
     }
 
     private var interestSeconds: Double { max(settings.idleSeconds, Self.minInterestSeconds) }
 
     /// How many of them the site needs for itself.
-    private func ownServers(now: Double) -> Int {
+    func ownServers(now: Double) -> Int {
         guard now - memory.ownUseAt < interestSeconds else { return minimum(now: now) }
+        if isPooled { return max(lending.ownPeak.servers, 1, minimum(now: now)) }
         let needed = (Double(memory.demanded) * meter.shares.own - 0.1).rounded(.up)
-        return max(Int(needed), 1, minimum(now: now))
+        return max(Int(needed), lending.plan == nil ? 1 : max(lending.ownPeak.servers, 1), minimum(now: now))
     }
 
     /// How many of them someone may spend node-hours on.
@@ -38,10 +43,12 @@ extension Planner {
         return min(wantedServers(now: now), isForGuests ? .max : ownServers(now: now))
     }
 
-    /// Whether guests have enough node-hours left for a job to reach its first answer.
+    /// Whether guests have enough node-hours left for a job to reach its first answer, and to drain.
     var hasGuestBudget: Bool {
-        let loading = Double(memory.jobs.last?.nodes ?? 1) * (loadSeconds ?? Self.defaultLoadSeconds) / 3600
-        return settings.nodeHoursPerDay.map { memory.guestNodeHours + loading < $0 } ?? true
+        guard let budget = settings.nodeHoursPerDay else { return true }
+        let hours = Double(memory.jobs.last?.nodes ?? 1) / 3600
+        let draining = min(Self.drainSeconds * hours, budget / 4)
+        return memory.guestNodeHours + max((loadSeconds ?? Self.defaultLoadSeconds) * hours, draining) < budget
     }
 
     mutating func noteUse(_ arrivals: Arrivals, now: Double) {
@@ -56,9 +63,11 @@ extension Planner {
     }
 
     mutating func scale(seconds: Double, now: Double) {
-        let load = situation.load
+        var load = situation.load
+        // The federation's plan knows what batches need.
+        if lending.plan != nil { load.waiting -= load.waitingBatch }
         let serving = memory.jobs.count(where: \.isServing) + situation.otherServers
-        if load.isInUse, serving > 0 {
+        if load.isInUse, serving > 0, !lending.isYielding {
             noteUse(load.arrivals, now: now)
             freshUntil = 0
             if memory.demanded == 0 { setDemand(1, "it is in use") }
@@ -67,7 +76,8 @@ extension Planner {
         meter.observe(load, servers: wanted, seconds: seconds)
         // A rush that has lasted a while is likely to last until a new server answers. A short one would only leave it idle.
         let start = startSeconds ?? Self.defaultLoadSeconds
-        let patience = max(start / 4, 10)
+        // In a federation this is the last resort, for when others do not start what they have announced.
+        let patience = isPooled ? max(2 * start, 300) : max(start / 4, 10)
         let share = meter.shares.own + (hasGuestBudget ? meter.shares.guests : 0)
         if let needed = meter.takeShortage(after: patience, share: share, slots: load.slotsPerServer), serving >= wanted {
             // A queue that has built up overstates the demand, so at most triple the servers.
@@ -77,7 +87,9 @@ extension Planner {
         // A job that still waits in the queue costs nothing to give up.
         let started = memory.jobs.count { $0.isLive && $0.run != nil } + situation.otherServers
         let calm = started < wanted ? patience : min(max(2 * start, 60), max(settings.idleSeconds, patience))
-        if let enough = meter.takeSurplus(after: calm, slots: load.slotsPerServer), max(enough, 1) < memory.demanded {
+        if lending.plan == nil, let enough = meter.takeSurplus(after: calm, slots: load.slotsPerServer),
+            max(enough, 1) < memory.demanded
+        {
             setDemand(max(enough, 1), "fewer servers have been enough for \(Int(calm)) s")
         }
         let idle = serving > 0 ? settings.idleSeconds : interestSeconds
@@ -115,7 +127,8 @@ extension Planner {
         markSuccessions(now: now)
         assignCosts(now: now)
         var directives: [Directive] = []
-        let isBudgetSpent = settings.nodeHoursPerDay.map { memory.guestNodeHours >= $0 } ?? false
+        // A job also takes node-hours while it drains.
+        let isBudgetSpent = !hasGuestBudget && guestSecondsLeft <= Self.drainSeconds
         for (index, job) in memory.jobs.enumerated() where job.isLive {
             if job.isForGuests, isBudgetSpent {
                 directives.append(release(index, "the node-hours per day for other sites are spent"))
@@ -166,11 +179,16 @@ extension Planner {
         (memory.jobs[index].counts ? 1 : 0, memory.jobs[index].run?.endsAt ?? .infinity)
     }
 
-    /// A job that was submitted for guests stops spending their budget once the site needs it for itself.
+    /// A job that was submitted for guests stops spending their budget once the site needs it for itself. One that only the federation's
+    /// demand keeps begins to spend it.
     private mutating func assignCosts(now: Double) {
         let uncovered = ownServers(now: now) - memory.jobs.count { $0.counts && !$0.isForGuests }
         for index in indices(where: { $0.counts && $0.isForGuests }).prefix(max(uncovered, 0)) {
             memory.jobs[index].isForGuests = false
+        }
+        guard isPooled, now - memory.guestUseAt < interestSeconds else { return }
+        for index in indices(where: { $0.counts && !$0.isForGuests }).suffix(max(-uncovered, 0)) {
+            memory.jobs[index].isForGuests = true
         }
     }
 
@@ -211,6 +229,7 @@ extension Planner {
             name: "\(memory.prefix)\(String(Int(now), radix: 36))-\(memory.serial)", submittedAt: now,
             reason: reasonForAnother(now: now), recipe: settings.recipe, visibleAt: .greatestFiniteMagnitude)
         job.isForGuests = memory.jobs.count { $0.counts && !$0.isForGuests } + situation.otherServers >= ownServers(now: now)
+        job.expectedSeconds = startSeconds
         job.nodes = memory.jobs.last?.nodes ?? 1
         memory.jobs.append(job)
         return .submit(job)
@@ -222,10 +241,11 @@ extension Planner {
             let cause = job.recipe == settings.recipe ? "nears its end" : "has outdated settings"
             return "job \(job.id ?? job.name) \(cause)"
         }
+        return memory.jobs.count(where: \.counts) < minimum(now: now) ? minimumReason(now: now) : riseReason
+    }
+
+    func minimumReason(now: Double) -> String {
         let minimum = minimum(now: now)
-        if memory.jobs.count(where: \.counts) < minimum {
-            return isKept && minimum == 1 ? "it is kept running" : "it has a minimum of \(minimum)"
-        }
-        return riseReason
+        return isKept && minimum == 1 ? "it is kept running" : "it has a minimum of \(minimum)"
     }
 }

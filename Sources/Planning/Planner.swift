@@ -36,6 +36,9 @@ package struct Planner: Sendable {
         var usedAt = 0.0
         var ownUseAt = 0.0
         var guestUseAt = 0.0
+        /// When it was last used by someone who may use no other site's.
+        var boundUseAt: Double?
+        var promise: Promise?
         /// The latest measurements of the time in the queue, and from there to the first answer.
         var queueSeconds: [Double] = []
         var loadSeconds: [Double] = []
@@ -65,6 +68,8 @@ package struct Planner: Sendable {
         package var withdrawal: String?
         /// How far the schedule's time zone is ahead of UTC.
         package var utcOffsetSeconds = 0.0
+        /// Nil unless the site starts the model for other sites too.
+        package var federation: FederationState?
 
         package init() {}
     }
@@ -86,6 +91,7 @@ package struct Planner: Sendable {
     package internal(set) var schedulerError: String?
     var situation = Situation()
     var meter = DemandMeter()
+    var lending = Lending()
     /// Why `memory.demanded` last rose, and why it last fell unless it has risen since.
     var riseReason = "it is in use"
     var fallReason: String?
@@ -120,6 +126,7 @@ package struct Planner: Sendable {
         (self.situation, tickedAt) = (situation, now)
         countNodeHours(now: now)
         var directives = observeServers(seconds: seconds, now: now)
+        followFederation(seconds: seconds, now: now)
         scale(seconds: seconds, now: now)
         guard schedulerError == nil, listing.endedAt >= createdAt else { return directives }
         directives += releaseUnwanted(now: now)
@@ -142,6 +149,7 @@ package struct Planner: Sendable {
         arrivals.add(requester)
         noteUse(arrivals, now: now)
         if memory.demanded == 0 { setDemand(1, "it was requested") }
+        lending.isYielding = false
         return .starting(seconds: status(now: now).etaSeconds)
     }
 
@@ -188,7 +196,11 @@ extension Planner {
 
     /// The state of the model while no server takes requests.
     package func status(now: Double) -> Status {
-        let jobs = memory.jobs.filter(\.isLive).map { status(of: $0, now: now) }
+        // A job that is still queued cannot attach before the scheduler answers again.
+        let jobs = memory.jobs.filter {
+            $0.isLive && (schedulerError == nil || $0.run.map { now < $0.endsAt ?? .infinity } == true)
+        }
+        .map { status(of: $0, now: now) }
         // A job without an estimate may start at any moment, but one that runs is ahead of it.
         if let soonest = jobs.min(by: { rank($0) < rank($1) }) { return soonest }
         if schedulerError != nil { return Status(state: .offline, reason: Self.schedulerIsDown) }

@@ -1,5 +1,6 @@
 import API
 import Base
+import CLinux
 import Configuration
 import Gossip
 import Host
@@ -24,6 +25,12 @@ package struct QuotasCapability: Capability {
                 .mesh, "Quota usage, fullest first",
                 text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
                 response: .quotas))
+        registry.route(
+            "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
+            .init(
+                .models, "What is left of your limits at this node",
+                text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
+                response: .ownQuotas))
         registry.peerRoutes.append(service.route(node.trust))
         registry.metrics.append(addMetrics)
     }
@@ -61,6 +68,34 @@ package struct QuotasCapability: Capability {
         writer.field("shared", count.quota.isShared)
     }
 
+    /// `GET /v1/quotas`: the limits that apply to the caller, used or not.
+    private func showOwnQuotas(_ call: HTTPCall) async throws(APIError) {
+        guard let caller = call.caller else { return }
+        var needs = RequestNeeds(model: "")
+        try api.admit(caller, &needs)
+        let (view, identity) = (router.view, caller.user.identity)
+        let keys = caller.key.map { [$0] } ?? api.keys?.list(of: identity.subject) ?? []
+        let allowances = router.quotas?.allowances(
+            of: caller.user, keys: keys.filter { $0.expiresAt > needs.nowSeconds }.map { ($0.id, $0.limits.tokensPerDay) },
+            projects: api.projects?.membership(of: identity).names ?? [],
+            models: view.models.filter { view.routes[$0].map { api.mayUse($0, needs, caller) } ?? false },
+            now: mesh_realtime_ns() / 1_000_000)
+        await call.json(
+            JSONWriter.object { root in
+                root.objects("quotas", allowances ?? []) { item, allowance in
+                    item.field("rule", allowance.rule)
+                    item.field("subject", allowance.subject)
+                    item.field("key", allowance.key)
+                    item.field("models", allowance.models)
+                    item.field("unit", allowance.unit.rawValue)
+                    item.field("window", allowance.window?.rawValue)
+                    item.field("limit", allowance.status.limit)
+                    item.field("remaining", max(0, allowance.status.remaining))
+                    item.field("resetSeconds", allowance.status.resetSeconds)
+                }
+            })
+    }
+
     /// Adds the metrics of quota rejections and of leases between nodes.
     private func addMetrics(to page: inout MetricsPage) {
         if let quotas = router.quotas {
@@ -83,6 +118,17 @@ package struct QuotasCapability: Capability {
 }
 
 extension Schema {
+    fileprivate static let ownQuotas: Schema = [
+        "quotas": [
+            [
+                "rule": .maybe(.text), "subject": .text, "key": .maybe(.text), "models": [.text],
+                "unit": .word(["requests", "tokens"]), "window": .maybe(.enumeration(QuotaKey.Window.self)),
+                "limit": .integer,
+                "remaining": .integer, "resetSeconds": .number,
+            ]
+        ]
+    ]
+
     fileprivate static let quotas: Schema = [
         "at": .time,
         "quotas": [

@@ -8,6 +8,8 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
         case connectionLost
         /// A deadline passed.
         case timedOut
+        /// The peer has vanished without closing the connection.
+        case unresponsive
         /// Cancelled locally: the client disconnected, another attempt won, or the process is shutting down.
         case cancelled
         /// An operator or the federation revoked the trust that the connection relied on.
@@ -49,7 +51,7 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
     /// Whether one side rejected the other, as opposed to the caller disconnecting or timing out before authentication.
     public var wasRejected: Bool {
         switch code {
-        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .cancelled: false
+        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .unresponsive, .cancelled: false
         default: true
         }
     }

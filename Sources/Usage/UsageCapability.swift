@@ -30,6 +30,7 @@ package struct UsageCapability: Capability {
 
     package func register(in registry: inout Registry) {
         registerUsage(in: &registry)
+        registerFailures(in: &registry)
         registerReceipts(in: &registry)
         registerProvenance(in: &registry)
         registry.peerRoutes += [reconciler.route, requests.route, provenance?.route].compactMap(\.self)

@@ -6,12 +6,14 @@ the user endpoint, a killed agent stays online for two minutes, and tasks are pe
 """
 
 import dataclasses
+import functools
 import http.server
 import json
 import re
 import threading
 import time
 import uuid
+from collections.abc import Callable
 
 import httpx
 import pika
@@ -44,6 +46,15 @@ class Cloud:
         self.tasks: dict[str, dict] = {}
         self.has_subscription = False
         self.refusals: list[str] = []
+        #: The arguments of every task, and the number of calls that nodes and agents have made.
+        self.arguments: list[str] = []
+        self.calls = 0
+        #: While set, every connection is closed without an answer.
+        self.is_off = False
+        #: What goes wrong with the next task that submits a job: it runs "twice", is "held", or its result is "lost".
+        self.next_submission: str | None = None
+        self.held: list[tuple[str, Callable[[], None]]] = []
+        self.lost: set[str] = set()
         self.heard = threading.Condition()
         self.publishing = threading.Lock()
         self.channel = self._connect()
@@ -54,6 +65,10 @@ class Cloud:
         self.url = f"http://127.0.0.1:{self.server.server_port}"
         for work in (self.server.serve_forever, self._consume):
             threading.Thread(target=work, daemon=True).start()
+
+    def close(self) -> None:
+        self.server.shutdown()
+        self.server.server_close()
 
     def id_of(self, name: str) -> str:
         return next(key for key, endpoint in self.endpoints.items() if endpoint.name == name)
@@ -134,9 +149,23 @@ class Cloud:
                 ids.setdefault(function, []).append(task)
                 self.tasks[task] = {"status": "waiting-for-ep"}
                 data = {"task_id": task, "task_buffer": found.json()["function_code"] + arguments}
-                self._publish(child, b"\x01" + json.dumps({"message_type": "task", "data": data}).encode(), headers={
-                    "task_uuid": task, "function_uuid": function, "result_serializers": body.get("result_serializers")})
+                message = b"\x01" + json.dumps({"message_type": "task", "data": data}).encode()
+                self._deliver(task, arguments, functools.partial(self._publish, child, message, headers={
+                    "task_uuid": task, "function_uuid": function,
+                    "result_serializers": body.get("result_serializers")}))
         return 200, {"task_group_id": str(uuid.uuid4()), "endpoint_id": child, "tasks": ids}
+
+    def _deliver(self, task: str, arguments: str, publish: Callable[[], None]) -> None:
+        self.arguments.append(arguments)
+        fault = None
+        if '"action":"submit"' in arguments:
+            fault, self.next_submission = self.next_submission, None
+        if fault == "held":
+            return self.held.append((task, publish))
+        if fault == "lost":
+            self.lost.add(task)
+        for _ in range(2 if fault == "twice" else 1):
+            publish()
 
     def _console(self, parent: str) -> Answer:
         if not self.has_subscription:
@@ -158,7 +187,8 @@ class Cloud:
             return admission.status_code, admission.json()
         match action:
             case None:
-                return 200, {"results": {task: self.tasks[task] for task in body["task_ids"]}}
+                return 200, {"results": {task: {"status": "running"} if task in self.lost else self.tasks[task]
+                                         for task in body["task_ids"]}}
             case "status":
                 own = self.endpoints[endpoint]
                 return 200, {"status": "online" if own.is_online else "offline", "details": own.state}
@@ -174,6 +204,9 @@ class Cloud:
         class Handler(http.server.BaseHTTPRequestHandler):
             def answer(self) -> None:
                 content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                if cloud.is_off:
+                    return
+                cloud.calls += 1
                 headers = {key: self.headers[key] for key in ("Authorization", "Content-Type") if key in self.headers}
                 status, body = cloud._answer(self.command, self.path, content, headers)
                 self.send_response_only(status)

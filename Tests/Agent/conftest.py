@@ -1,4 +1,4 @@
-"""The unmodified agent of Globus Compute, with RabbitMQ. scripts/check-globus installs them and runs these tests."""
+"""The unmodified agent of Globus Compute, with RabbitMQ and real Slurm. scripts/check-globus runs these tests."""
 
 import os
 import pathlib
@@ -12,7 +12,7 @@ pytest_plugins = ["isolation"]
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if os.getppid() != 1:
+    if os.getppid() != 1 and not hasattr(config, "workerinput"):
         raise pytest.UsageError("these tests kill agents and need namespaces of their own: run scripts/check-globus")
 
 

@@ -1,31 +1,64 @@
 """A facility that is set up as docs/globus.md says, and two more sites: `hub` has no model, `alt` has the same one."""
 
 import contextlib
+import ctypes
 import json
 import os
 import pathlib
+import pwd
 import re
+import shutil
 import socket
 import subprocess
+import sys
+import tempfile
 from collections.abc import Iterator
 
 import httpx
 from certificates import Authority
 from cloud import Cloud
 from globus_emulation import CLIENT, SECRET, emulation
-from harness import PROGRAM, ROOT, run
+from harness import ROOT, run
+from isolation import check, libc
+from job_sites import SERVER, Node
 from joining import inference
-from nodes import TOKENS, serving, tell, write_configuration
+from nodes import TOKENS, tell, write_configuration
 from processes import wait_for
+from slurm import PATH, Slurm
 
 AGENT = ROOT / ".build-globus"
 MODEL = "llama-3.1"
 SECONDS = 180
 HEADERS = {"Authorization": f"Bearer {TOKENS['operator']}"}
+#: The facility's account. An agent that runs as root serves many users, and needs a subscription.
+USER = pwd.getpwnam("nobody")
+SERVER_OPTIONS = """--enable-auto-tool-choice --tool-call-parser llama3_json --hf-overrides '{"a":{"b":"{{ $c }}"}}'"""
+MS_BIND_TREE = 0x1000 | 0x4000
 # Short times and few workers, for two cores.
-SMALLER = {"max_workers_per_node: 33": "max_workers_per_node: 2\n  heartbeat_period: 2\n  heartbeat_threshold: 20",
-           "max_idletime: 7200": "max_idletime: 7200\n    strategy_period: 0.5",
-           "idle_heartbeats_soft: 0": "idle_heartbeats_soft: 0\nheartbeat_period: 5"}
+SMALLER = {
+    "task": {"max_workers_per_node: 33": "max_workers_per_node: 2\n  heartbeat_period: 2\n  heartbeat_threshold: 20",
+             "parallelism: 0.3": "parallelism: 0.02", "|| sleep 60": "|| sleep 20",
+             "idle_heartbeats_soft: 0": "idle_heartbeats_soft: 0\nheartbeat_period: 5"},
+    "job": {"max_workers_per_node: 4": "max_workers_per_node: 2",
+            "idle_heartbeats_soft: 0": "idle_heartbeats_soft: 0\nheartbeat_period: 5"}}
+# A stand-in for `vllm serve WEIGHTS --served-model-name NAME --uds SOCKET ...`, steered by files in the home directory.
+VLLM = f"""#!/bin/sh
+printf '%s\\n' "$@" >"$HOME/arguments"
+echo $$ >"$HOME/server.pid"
+exec python3 {SERVER[1]} "$6" --name "$4" --crash-if "$HOME/crash" --load-seconds "$(cat "$HOME/load-seconds")"
+"""
+
+
+def open_to_all(*paths: pathlib.Path) -> None:
+    """Lets every user reach these paths, in this process's own namespace of mounts. Closed directories above them,
+    such as root's home, then show nothing else."""
+    closed = {path: [one for one in path.parents if not one.stat().st_mode & 0o001] for path in paths}
+    descriptors = {path: os.open(path, os.O_PATH) for path in paths if closed[path]}
+    for top in {closed[path][-1] for path in descriptors}:
+        check(libc.mount(b"tmpfs", bytes(top), b"tmpfs", ctypes.c_ulong(0), b"mode=755"))
+    for path, descriptor in descriptors.items():
+        path.mkdir(parents=True, exist_ok=True)
+        check(libc.mount(b"/proc/self/fd/%d" % descriptor, bytes(path), None, ctypes.c_ulong(MS_BIND_TREE), None))
 
 
 @contextlib.contextmanager
@@ -44,33 +77,51 @@ def broker(folder: pathlib.Path) -> Iterator[str]:
         yield "amqp://guest:guest@127.0.0.1:5672/%2F"
     finally:
         process.terminate()
+        process.wait(SECONDS)
 
 
-class Facility:
-    def __init__(self, folder: pathlib.Path, stack: contextlib.ExitStack):
-        self.folder, self.cluster = folder, folder / "cluster"
-        self.cluster.mkdir()
-        (self.cluster / "submitted").touch()
-        self.globus = stack.enter_context(emulation(folder, endpoints=[]))
-        self.cloud = Cloud(self.globus.url, stack.enter_context(broker(folder)), CLIENT)
-        self.authority = Authority("tests", folder / "ca")
-        self.apis: dict[str, str] = {}
-        self.seeds: list[str] = []
-        self.configuration = self._follow_the_guide()
-        hub = stack.enter_context(self.node("hub"))
-        self.seeds = [json.loads(hub.read_text())["listen"]["mesh"]]
-        self.other_server = stack.enter_context(inference(folder, MODEL))
+class Facility(contextlib.ExitStack):
+    def __init__(self, style: str, changes: dict[str, str] | None = None):
+        """`changes` are made to the template of the model's endpoint."""
+        super().__init__()
+        self.style, self.endpoint = style, MODEL if style == "task" else "meshnode-jobs"
+        self.folder = pathlib.Path(
+            self.enter_context(tempfile.TemporaryDirectory(prefix="facility-", ignore_cleanup_errors=True)))
+        self.home = self.folder / "home"
+        self.nodes: dict[str, Node] = {}
+        try:
+            self._install()
+            self.slurm = self.enter_context(Slurm())
+            self.globus = self.enter_context(emulation(self.folder, endpoints=[]))
+            self.cloud = Cloud(self.globus.url, self.enter_context(broker(self.folder)), CLIENT)
+            self.callback(self.cloud.close)
+            self.authority = Authority("tests", self.folder / "ca")
+            self.configuration = self._follow_the_guide({**SMALLER[style], **(changes or {})})
+            self.hub = self.enter_context(self.node("hub"))
+            self.other_server = self.enter_context(inference(self.folder, MODEL))
+        except BaseException:
+            self.close()
+            raise
+
+    def _install(self) -> None:
+        open_to_all(ROOT, *{(one / "bin/python").resolve().parents[1] for one in (AGENT, pathlib.Path(sys.prefix))})
+        self.folder.chmod(0o755)
+        programs = self.home / "environment/bin"
+        programs.mkdir(parents=True)
+        (programs / "activate").write_text(f"PATH={programs}:{AGENT}/bin:$PATH\n")
+        (programs / "vllm").touch(0o755)
+        (programs / "vllm").write_text(VLLM)
+        (self.home / "load-seconds").write_text("0")
 
     def shell(self, commands: str) -> str:
-        """Runs commands as a user of the login node, who is not root."""
+        """Runs commands as the facility's account on the login node."""
         environment = {
-            "HOME": str(self.folder), "USER": "nobody", "CLUSTER": str(self.cluster), "MESHNODE": str(PROGRAM),
-            "PATH": f"{pathlib.Path(__file__).parent}/cluster:{AGENT}/bin:/usr/bin:/bin",
+            **self.slurm.environment, "HOME": str(self.home), "USER": USER.pw_name, "PATH": f"{AGENT}/bin:{PATH}",
             "GLOBUS_SDK_SERVICE_URL_AUTH": self.cloud.url, "GLOBUS_SDK_ENVIRONMENT": "local"}
         with (self.folder / "shell.log").open("w+") as output:
-            ended = subprocess.run(["unshare", "--map-user=65534", "--map-group=65534", "bash", "-ec", commands],
-                                   env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                                   timeout=SECONDS)
+            ended = subprocess.run(["bash", "-ec", commands], env=environment, cwd=self.home, user=USER.pw_uid,
+                                   group=USER.pw_gid, extra_groups=[], stdin=subprocess.DEVNULL, stdout=output,
+                                   stderr=output, timeout=SECONDS)
             output.seek(0)
             assert ended.returncode == 0, output.read()[-2000:]
             return output.read()
@@ -80,21 +131,29 @@ class Facility:
         secret.touch(0o600)
         secret.write_text(SECRET)
         result = run("globus", "setup", "--client-id", CLIENT, "--secret-file", secret, "--auth-url", self.cloud.url,
-                     "--directory", self.folder / scheduler, "--scheduler", scheduler, "--model", MODEL,
-                     "--account", "0123", "--queue", "gpu", "--environment", AGENT)
+                     "--directory", self.home / scheduler, "--scheduler", scheduler, "--style", self.style,
+                     "--model", MODEL, "--server-options", SERVER_OPTIONS, "--account", "0123", "--queue", "gpu",
+                     "--gpus", "1", "--environment", self.home / "environment")
         assert result.returncode == 0, result
+        # Here, the node's user is not the one on the login node.
+        shutil.copy(secret, self.home)
+        subprocess.run(["chown", "-R", f"{USER.pw_uid}:{USER.pw_gid}", self.home], check=True)
         return result.stdout
 
-    def _follow_the_guide(self) -> dict:
+    def _follow_the_guide(self, changes: dict[str, str]) -> dict:
         """Runs the commands that `globus setup` prints, and returns the configuration that it prints."""
         _, _, commands, _, lines, _ = self.setup("slurm").split("\n\n")
-        template = self.folder / f"slurm/{MODEL}.yaml.j2"
-        for old, new in SMALLER.items():
-            assert old in template.read_text()
+        commands = commands.replace(f"{self.folder}/globus.secret", "~/globus.secret")
+        template = self.home / f"slurm/{self.endpoint}.yaml.j2"
+        for old, new in changes.items():
+            assert old in template.read_text(), old
             template.write_text(template.read_text().replace(old, new))
         self.exports = "".join(re.findall(r".*export.*\n", commands))
+        self.callback(subprocess.run,
+                      ["pkill", "-KILL", "--ns", str(os.getpid()), "--nslist", "net", "-U", USER.pw_name])
         self.shell(commands)
-        wait_for("both agents", lambda: sum(one.is_online for one in self.cloud.endpoints.values()) == 2, SECONDS)
+        wait_for("the agents", lambda: sum(one.is_online for one in self.cloud.endpoints.values())
+                 == commands.count(" start "), SECONDS)
         lines = re.sub(r'UUID of ([^"]+)', lambda found: self.cloud.id_of(found[1]), lines)
         lines = re.sub(r"(\w+): ", r'"\1": ', re.sub(r" // .*", "", lines))
         configuration = json.loads(re.sub(r",\s*}", "}", "{" + lines + "}"))
@@ -102,25 +161,28 @@ class Facility:
         configuration["authentication"]["globus"]["services"] = services
         configuration["globusCompute"].update(services=services, statusSeconds=5)
         configuration["models"][0]["start"]["sites"] = ["hub"]
-        configuration["models"][0]["backend"]["status"]["intervalSeconds"] = 5
+        configuration["models"][0]["backend"].get("status", {})["intervalSeconds"] = 5
         return configuration
 
     @contextlib.contextmanager
-    def node(self, site: str, **fields: object) -> Iterator[pathlib.Path]:
-        path = write_configuration(self.folder, self.authority.issue(site, "n1"), "tests", site, "n1", self.seeds,
+    def node(self, site: str, **fields: object) -> Iterator[Node]:
+        seeds = [self.hub.settings["listen"]["mesh"]] if self.nodes else []
+        path = write_configuration(self.folder, self.authority.issue(site, "n1"), "tests", site, "n1", seeds,
                                    health={"intervalSeconds": 0.5}, **fields)
         tell(path, [self.authority.admission(name) for name in ("hub", "gpu", "alt")])
-        self.apis[site] = "http://" + json.loads(path.read_text())["listen"]["api"]
-        with serving(path) as (process, log):
-            wait_for(f"the node of {site}", lambda: "listening" in log.read_text(), SECONDS)
+        node = self.nodes[site] = Node(path, None)
+        with node.client, node.running:
+            node.start()
             try:
-                yield path
+                yield node
             finally:
-                process.terminate()
-                process.wait(SECONDS)
+                node.process.terminate()
+                node.process.wait(SECONDS)
+                # pytest shows this for a test that has failed.
+                print(f"--- {site}\n{node.log[-8000:]}")
 
     def get(self, view: str) -> httpx.Response:
-        return httpx.get(f"{self.apis['hub']}/mesh/{view}", headers=HEADERS)
+        return httpx.get(f"{self.hub.api}/mesh/{view}", headers=HEADERS)
 
     def variant(self, site: str = "gpu") -> dict:
         """The model at a site, as `hub` knows it."""
@@ -133,8 +195,8 @@ class Facility:
 
     def request(self, site: str = "hub", headers: dict | None = None, **fields: object) -> dict:
         body = {"model": MODEL, "max_tokens": 8, "messages": [{"role": "user", "content": "Hello."}], **fields}
-        return {"method": "POST", "url": f"{self.apis[site]}/v1/chat/completions", "json": body, "timeout": SECONDS,
-                "headers": {**HEADERS, **(headers or {})}}
+        return {"method": "POST", "url": f"{self.nodes[site].api}/v1/chat/completions", "json": body,
+                "timeout": SECONDS, "headers": {**HEADERS, **(headers or {})}}
 
     def chat(self, site: str = "hub", headers: dict | None = None, **fields: object) -> httpx.Response:
         return httpx.request(**self.request(site, headers, **fields))
@@ -143,10 +205,43 @@ class Facility:
         wait_for("an answer of gpu", lambda: self.chat().headers.get("X-Mesh-Site") == "gpu", SECONDS)
 
     def submissions(self) -> int:
-        return len((self.cluster / "submitted").read_text().splitlines())
+        """The number of jobs that Slurm has taken from the facility's account."""
+        return len(self.jobs("all"))
 
-    def jobs(self) -> list[str]:
-        return [path.stem for path in self.cluster.glob("*.job")]
+    def jobs(self, states: str = "pending,running") -> list[str]:
+        return self.slurm.run("squeue", "-h", "-u", USER.pw_name, "-t", states, "-o", "%i").split()
 
-    def agent(self, command: str) -> None:
-        self.shell(f"{self.exports} globus-compute-endpoint {command} {MODEL}")
+    @contextlib.contextmanager
+    def full_cluster(self, minutes: int) -> Iterator[None]:
+        """Other users' jobs take every node."""
+        job = self.slurm.submit("--exclusive", "--nodes=3", f"--time={minutes}")
+        wait_for("the cluster is full", lambda: self.slurm.queue()[job] == "RUNNING", SECONDS)
+        try:
+            yield
+        finally:
+            self.slurm.run("scancel", job)
+
+    def secret_holders(self, job: str) -> list[int]:
+        """The processes of a job that have the site's secret in their environment."""
+        processes = self.slurm.processes(job)
+        assert processes
+        found = []
+        for pid in processes:
+            with contextlib.suppress(OSError):
+                if SECRET.encode() in pathlib.Path(f"/proc/{pid}/environ").read_bytes():
+                    found.append(pid)
+        return found
+
+    def signal_agent(self, number: int) -> None:
+        """Signals the model's endpoint and its user endpoint."""
+        subprocess.run(["pkill", f"-{number:d}", "-f", f"^Globus Compute.*{self.cloud.id_of(self.endpoint)}"],
+                       check=True)
+
+    def restart_killed_agent(self) -> None:
+        (self.home / f".globus_compute/{self.endpoint}/daemon.pid").unlink()
+        self.shell(f"{self.exports} globus-compute-endpoint start --detach {self.endpoint}")
+
+
+def described(answer: httpx.Response) -> str:
+    said = answer.headers["X-Mesh-Site"] if answer.is_success else answer.json()["error"]["message"]
+    return f"{answer.status_code} after {answer.elapsed.total_seconds():.1f} s: {said}"

@@ -57,8 +57,23 @@ private let cases: [AssessmentCase] = [
         name: "stalled while the job runs", endpoint: templated, report: report(.running),
         history: history([], secondsAgo: 0, isStalled: true), expected: .starting),
     AssessmentCase(
+        name: "stalled, and the job has had a worker", endpoint: templated,
+        report: EndpointAssessment.Report(state: .running, elapsedSeconds: 100),
+        history: history([answered], secondsAgo: 90, isStalled: true), expected: .disconnected),
+    AssessmentCase(
+        name: "stalled, and only an earlier job had a worker", endpoint: templated,
+        report: EndpointAssessment.Report(state: .running, elapsedSeconds: 80),
+        history: history([answered], secondsAgo: 90, isStalled: true), expected: .starting),
+    AssessmentCase(
+        name: "stalled, and the job is long past loading", endpoint: templated,
+        report: EndpointAssessment.Report(state: .running, elapsedSeconds: 2000),
+        history: history([], secondsAgo: 0, isStalled: true), expected: .disconnected),
+    AssessmentCase(
         name: "one setup failure", endpoint: templated, history: history([.started, noKey], secondsAgo: 1),
         expected: .failed),
+    AssessmentCase(
+        name: "the pause is over, and the failed job is still listed", endpoint: templated, report: report(.failed),
+        history: history([noKey], secondsAgo: 61), expected: .stopped),
     AssessmentCase(name: "a node is up", endpoint: .online(managers: 1, waiting: 0), expected: .running),
     AssessmentCase(name: "no node, nothing waits", endpoint: .online(managers: 0, waiting: 0), expected: .stopped),
     AssessmentCase(name: "no node, tasks wait", endpoint: .online(managers: 0, waiting: 3), expected: .queued),

@@ -11,6 +11,7 @@ import os
 import pathlib
 import re
 import secrets
+import sqlite3
 import ssl
 import subprocess
 import sys
@@ -181,6 +182,10 @@ def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathl
 
     printed = run("sh", "-c", '. ~/.config/meshnode/clients.env && exec "$@"', "sh", *command)
 
+    if client == "crush":
+        # It may exit before it has printed all that it has received.
+        with contextlib.closing(sqlite3.connect(project / ".crush/crush.db")) as history:
+            printed = str(history.execute("SELECT parts FROM messages WHERE role = 'assistant'").fetchall())
     assert f"It says {note}" in ((project / "note.txt").read_text() if client == "aider" else printed), printed
     assert [body.get("stream") for body in server.bodies if note in json.dumps(body)][:1] == [True]
     accepted = sum(refusal(body) is None for body in server.bodies)
@@ -191,3 +196,27 @@ def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathl
     for name, value in {"client": client, "requests": answered.total(), "refused": sum(refused.values()),
                         "routes": " ".join(sorted({route for route, _ in answered}))}.items():
         record_property(name, value)
+
+
+@pytest.mark.parametrize("client", ["claude-code", "codex", "aider"])
+def test_the_steps_of_the_users_page(client: str, mesh: Mesh, installed: pathlib.Path, tmp_path: pathlib.Path):
+    """As on a machine without `meshnode`: files written by hand, and lines pasted into a terminal."""
+    note = f"note-{secrets.token_hex(8)}"
+    project = tmp_path / "project"
+    subprocess.run(["git", "init", "-q", project], check=True)
+    (project / "note.txt").write_text(f"{note}\n")
+    setup = mesh.get(f"/page/setup?model={MODEL}", role="user").json()
+    *files, terminal = next(entry["steps"] for entry in setup["clients"] if entry["name"] == client)
+    for step in files:
+        path = tmp_path / re.search(r"~/(\S+),", step["text"])[1]
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(step["code"])
+    *exports, start = terminal["code"].replace(setup["keyPlaceholder"], mesh.tokens["user"]).splitlines()
+    pattern, *arguments = COMMANDS[client]
+    program = next(installed.glob(pattern))
+    assert program.name == start
+    done = subprocess.run(
+        ["sh", "-ec", "\n".join([*exports, 'exec "$@"']), "sh", program, *arguments], cwd=project,
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=240,
+        env={"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
+    assert f"It says {note}" in done.stdout + (project / "note.txt").read_text(), done.stdout + done.stderr

@@ -43,13 +43,13 @@ def job(request: pytest.FixtureRequest, tmp_path: pathlib.Path):
 
 def test_workers_begin_when_the_server_answers(job, tmp_path: pathlib.Path):
     ended = job("exec sleep 20", 'test -f "$HOME/asked"')
-    assert re.fullmatch("http://127.0.0.1:8000 VLLM_API_KEY [0-9a-f]{48}\n", ended.stdout), ended
-    assert (tmp_path / "asked").read_text().startswith("serve MODEL --host 127.0.0.1 --port 8000 ")
+    assert re.fullmatch("unix:/proc/self/cwd/vllm.sock VLLM_API_KEY [0-9a-f]{48}\n", ended.stdout), ended
+    assert (tmp_path / "asked").read_text().startswith("serve MODEL --uds /tmp/meshnode-")
 
 
-def test_a_job_whose_server_ended_ends(job):
-    ended = job("echo no GPU; exit 3", "exit 7")
-    assert ended.returncode != 0 and ended.stdout == "vLLM ended with status 3: no GPU\n"
+def test_workers_learn_why_the_server_did_not_start(job):
+    ended = job("echo no GPU; exit 3", "exit 7", workers='echo "$MESHNODE_FAILURE"')
+    assert ended.stdout == "vLLM ended with status 3: no GPU\n"
 
 
 def test_a_server_that_ends_later_ends_its_job_too(job):

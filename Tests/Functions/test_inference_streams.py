@@ -198,3 +198,8 @@ def test_the_probe(node, infer, work):
     worker = infer(order={"probe": True})
     assert node.accept().ended()
     assert worker.result()["callback"] == "reachable"
+
+
+def test_a_job_whose_server_did_not_start_says_why(infer):
+    result = infer(environment={"MESHNODE_FAILURE": "vLLM ended with status 1"}).result()
+    assert (result["code"], result["message"]) == ("server_failed", "vLLM ended with status 1")

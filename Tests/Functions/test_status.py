@@ -314,3 +314,16 @@ def test_a_unix_socket(status, tmp_path):
         result = status({"version": 1, "servers": [{"url": f"unix:{tmp_path}/s.sock"}]})
         server.shutdown()
     assert models(result) == {"m": ("running", None, None)}
+
+
+@pytest.mark.parametrize("form", ["newer", "text"])
+def test_other_accounts_jobs_are_not_the_endpoints_own(status, form):
+    assert status({"version": 1, "ownJobs": True, "jobs": RULES}, slurm(form))["models"] == []
+
+
+def test_a_controller_that_is_down_is_no_empty_queue(status):
+    """Slurm 22.05 then ends with 0."""
+    result = status({"version": 1, "scheduler": "slurm"}, {"squeue": {
+        "--json": json.dumps({"errors": [{"error": "Unable to contact slurm controller"}], "jobs": []}),
+        "-h -o %i|%T|%u|%D|%l|%M|%S|%r|%B|%j|%k": "squeue: error: Unable to contact slurm controller"}})
+    assert any(error.startswith("squeue -h") for error in result["errors"])

@@ -1,4 +1,7 @@
-"""The manual's pictures of the console, for scripts/console-picture. All that they show comes from running nodes."""
+"""The manual's pictures of the console and the users' page, for scripts/console-picture.
+
+All that they show comes from running nodes.
+"""
 
 import base64
 import contextlib
@@ -18,6 +21,7 @@ from harness import PROGRAM, ROOT, Mesh
 from nodes import TOKENS, serving, tell, write_configuration
 from processes import free_port, wait_for
 from tcp_relay import Relay
+from visitor import Visitor
 
 SECONDS = 120
 WIDTH_PIXELS = 1200
@@ -107,6 +111,18 @@ def picture_overview(browser: Browser, folder: pathlib.Path, path: pathlib.Path)
         page.close()
 
 
+def picture_user_page(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
+    with Mesh(ROOT / "topology/demo.json5", folder) as mesh:
+        visitor = Visitor(browser, mesh.node("argonne").api, width=1100)
+        visitor.show_as(1100, 1400)
+        visitor.log_in(mesh.tokens["user"])
+        visitor.click("chat-large")
+        visitor.click("Create a key")
+        visitor.sees("contain your new key")
+        save(visitor, path, x=0, y=0, width=1100, height=bounds(visitor, ".steps")["bottom"] + 16, scale=1)
+        visitor.close()
+
+
 def start_backend(stack: contextlib.ExitStack, model: str) -> str:
     port = free_port()
     process = stack.enter_context(subprocess.Popen(
@@ -166,6 +182,8 @@ def main(directory: pathlib.Path) -> None:
     with tempfile.TemporaryDirectory() as name, Browser(pathlib.Path(name, "chromium")) as browser:
         picture_overview(browser, pathlib.Path(name), directory / "console.png")
         picture_map(browser, pathlib.Path(name), directory / "map.png")
+        pathlib.Path(name, "page").mkdir()
+        picture_user_page(browser, pathlib.Path(name, "page"), directory / "page.png")
 
 
 if __name__ == "__main__":

@@ -35,7 +35,9 @@ class Handler(BaseHTTPRequestHandler):
         return True
 
     def do_GET(self):
-        if not self.is_refused():
+        if self.path == "/health":
+            self.answer(200, {})
+        elif not self.is_refused():
             self.answer(*((200, {"data": [{"id": options.name}]}) if self.path == "/v1/models" else (404, {})))
 
     def do_POST(self):
@@ -50,6 +52,9 @@ class Handler(BaseHTTPRequestHandler):
         request = json.loads(body)
         if request.get("stream"):
             return self.stream(request["max_tokens"])
+        words = str(request["messages"][-1]["content"]).split()
+        if words[:1] == ["sleep"]:
+            time.sleep(float(words[1]))
         # The answer says who gave it, and is as long as the question.
         message = {"role": "assistant", "content": f"{options.label} {request['messages'][-1]['content']}"}
         self.answer(200, {"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]})
@@ -86,6 +91,6 @@ if __name__ == "__main__":
     time.sleep(options.load_seconds)
     is_port = options.address.isdigit()
     kind = socketserver.ThreadingTCPServer if is_port else socketserver.ThreadingUnixStreamServer
-    kind.daemon_threads = True
+    kind.daemon_threads, kind.allow_reuse_address, kind.request_queue_size = True, True, 128
     kind.handle_error = lambda *_: None
     kind(("127.0.0.1", int(options.address)) if is_port else options.address, Handler).serve_forever()

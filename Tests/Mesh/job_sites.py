@@ -88,12 +88,15 @@ class Node:
     def await_state(self, state: str, name: str = "m") -> dict:
         return wait_for(f"{name} is {state}", lambda: (offer := self.offer(name))["state"] == state and offer, SECONDS)
 
-    def ask(self, text: str = "Hello.", name: str = "m", **fields: object) -> httpx.Response:
-        return self.client.post("/v1/chat/completions", json={
+    def ask(self, text: str = "Hello.", name: str = "m", headers: dict[str, str] | None = None,
+            **fields: object) -> httpx.Response:
+        return self.client.post("/v1/chat/completions", headers=headers, json={
             "model": name, "messages": [{"role": "user", "content": text}], "max_tokens": 8, **fields})
 
 
 class Sites(contextlib.ExitStack):
+    admitted = ("gpu", "entry")
+
     def __init__(self, folder: pathlib.Path, models: list[dict], environment: dict[str, str] | None = None,
                  **settings: object):
         super().__init__()
@@ -117,7 +120,7 @@ class Sites(contextlib.ExitStack):
             [node.settings["listen"]["mesh"] for node in self.nodes],
             **{"listen": {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"}, "loops": 2,
                **settings})
-        tell(path, [self.authority.admission(admitted) for admitted in ("gpu", "entry")])
+        tell(path, [self.authority.admission(admitted) for admitted in self.admitted])
         node = Node(path, self.environment)
         self.nodes.append(node)
         self.enter_context(node.client)
@@ -128,10 +131,33 @@ class Sites(contextlib.ExitStack):
         return node
 
 
+class Federation(Sites):
+    """Sites `a`, `b` and `c`, with the models that are given for each."""
+
+    admitted = ("a", "b", "c")
+
+    def __init__(self, folder: pathlib.Path, environment: dict[str, str] | None, *models: list[dict],
+                 **settings: object):
+        contextlib.ExitStack.__init__(self)
+        self.folder, self.environment = folder, environment
+        self.authority = Authority("tests", folder / "ca")
+        self.nodes = []
+        try:
+            self.a, self.b, self.c = (self.add(site, "n1", models=entries, **settings)
+                                      for site, entries in zip(self.admitted, models, strict=True))
+            for node in self.nodes:
+                wait_for("every site's offer is known", lambda node=node: sum(map(len, models)) == sum(
+                    len(entry["sites"]) for entry in node.read("/mesh/catalog")["models"]), SECONDS)
+        except BaseException:
+            self.close()
+            raise
+
+
 class Traffic:
     """Clients that each read one stream after another. Nothing is retried, and every outcome is counted."""
 
-    def __init__(self, node: Node, name: str = "m", tokens: int = 40):
+    def __init__(self, node: Node, name: str = "m", tokens: int = 40, **fields: object):
+        self.fields = fields
         self.node, self.name, self.tokens = node, name, tokens
         self.served: collections.Counter[str] = collections.Counter()
         self.failures: list[str] = []
@@ -154,7 +180,7 @@ class Traffic:
         while not ends.is_set():
             try:
                 question = f"Number {next(self.numbers)}."
-                text = self.node.ask(question, self.name, stream=True, max_tokens=self.tokens).text
+                text = self.node.ask(question, self.name, stream=True, max_tokens=self.tokens, **self.fields).text
             except httpx.HTTPError as error:
                 text = repr(error)
             words = "".join(choice["delta"].get("content") or "" for event in events_of(text)

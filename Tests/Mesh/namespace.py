@@ -1,6 +1,7 @@
 """Networks of their own for a test: one behind a firewall that lets nothing in, and several hosts whose links can be cut."""
 
 import contextlib
+import ctypes
 import itertools
 import os
 import subprocess
@@ -95,6 +96,17 @@ class Host:
         """A command line that runs there."""
         return ["ip", "netns", "exec", self.name, *map(str, command)]
 
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Moves this thread, and the threads and processes that it starts, into the host's network."""
+        setns = ctypes.CDLL(None).setns
+        with open("/proc/thread-self/ns/net") as here, open(f"/run/netns/{self.name}") as there:
+            assert setns(there.fileno(), 0) == 0
+            try:
+                yield
+            finally:
+                assert setns(here.fileno(), 0) == 0
+
     def _change(self, verb: str, name: str, element: str) -> None:
         run(*self.command("nft", verb, "element", "inet", "cuts", name, f"{{ {element} }}"))
 
@@ -140,7 +152,8 @@ def hosts(count: int) -> Iterator[tuple[str, list[Host]]]:
             run(*host.command("nft", "-f", "-"), text=CUTS)
         yield f"{base}.{first + 1}", made
     finally:
-        # Their links go with them.
-        for host in made:
+        for index, host in enumerate(made):
+            # The kernel removes a namespace's links only later, when the next test may have begun.
+            subprocess.run(["ip", "link", "delete", f"{tag}l{index}"], capture_output=True, timeout=30, env=ENVIRONMENT)
             subprocess.run(["ip", "netns", "delete", host.name], capture_output=True, timeout=30, env=ENVIRONMENT)
         subprocess.run(["ip", "link", "delete", tag], capture_output=True, timeout=30, env=ENVIRONMENT)

@@ -42,6 +42,8 @@ SchedulerParameters=bf_interval=2,sched_interval=2,batch_sched_delay=0
 PreemptType=preempt/partition_prio
 PreemptMode=REQUEUE
 ReturnToService=2
+# The tests count the jobs that have ended.
+MinJobAge=3600
 {nodes}
 PartitionName=gpu Nodes=ALL Default=YES MaxTime=24:00:00 PriorityTier=1
 PartitionName=urgent Nodes=ALL MaxTime=24:00:00 PriorityTier=2 PreemptMode=OFF

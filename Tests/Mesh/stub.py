@@ -40,8 +40,9 @@ USAGE = {"prompt_tokens": 3, "completion_tokens": 5, "total_tokens": 8}
 
 
 class Stub:
-    def __init__(self, context: int = 4096):
-        self.context = context
+    def __init__(self, context: int = 4096, **steering: object):
+        """`steering` is for clients that cannot send such fields: it applies to every request."""
+        self.context, self.steering = context, steering
         self.requests: list[dict] = []
         self.abandoned = 0
         self.running = 0
@@ -110,7 +111,7 @@ class Handler(BaseHTTPRequestHandler):
             self.stub.requests.append({"path": self.path, "headers": dict(self.headers.items()), "body": raw})
             self.stub.running += 1
         try:
-            self.infer(body)
+            self.infer(self.stub.steering | body)
         except (BrokenPipeError, ConnectionResetError):
             self.stub.abandoned += 1
             self.close_connection = True

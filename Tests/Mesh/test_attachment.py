@@ -189,7 +189,7 @@ def test_the_console_shows_a_server_and_ends_it(sites, tmp_path_factory):
 
 
 def test_bad_commands_say_what_to_do(sites):
-    assert "no model other whose backend.kind is" in sites.gpu.command("jobs", "attach", "other").stderr
+    assert "no model other that runs as jobs" in sites.gpu.command("jobs", "attach", "other").stderr
     assert "this node has no job 7" in sites.gpu.command("jobs", "log", "7").stderr
     assert sites.gpu.client.post("/mesh/jobs/attach", json={"model": "m"}).status_code == 403
     with running(write_script(sites), "vllm", "serve") as process:

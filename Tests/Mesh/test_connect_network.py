@@ -1,8 +1,6 @@
 """`meshnode connect` and the way to the nodes: TLS, proxies, distance, old addresses and networks that change."""
 
 import concurrent.futures
-import contextlib
-import ctypes
 import ipaddress
 import itertools
 import os
@@ -56,18 +54,6 @@ def assert_stream_survives(remote: Remote, local: Local, fault: Callable[[], Non
     chunks += stream
     assert "".join(chunk.choices[0].delta.content or "" for chunk in chunks) == TEXT
     assert local.status()["requests"][0]["tries"] > 1
-
-
-@contextlib.contextmanager
-def working_at(host: namespace.Host) -> Iterator[None]:
-    """Moves this thread, and the processes that it starts, into a host's network."""
-    setns = ctypes.CDLL(None).setns
-    with open("/proc/thread-self/ns/net") as here, open(f"/run/netns/{host.name}") as there:
-        assert setns(there.fileno(), 0) == 0
-        try:
-            yield
-        finally:
-            assert setns(here.fileno(), 0) == 0
 
 
 def test_only_nodes_with_a_valid_certificate_are_used(remote: Remote):
@@ -185,7 +171,7 @@ def test_a_stream_survives_a_new_address_of_the_laptop(tmp_path: pathlib.Path):
 
     with namespace.hosts(1) as (address, [host]), Remote(tmp_path, address) as remote:
         first = remote.start("alpha")
-        with working_at(host), connected(remote.laptop, "--node", first) as local:
+        with host.entered(), connected(remote.laptop, "--node", first) as local:
             assert_stream_survives(remote, local, move)
 
 

@@ -3,24 +3,21 @@
 Pictures of its pages are kept in the folder that MESHNODE_PICTURES names, or with the test's other files.
 """
 
-import contextlib
 import dataclasses
 import datetime
-import http.server
 import json
 import os
 import pathlib
 import random
-import threading
 import urllib.parse
 from collections.abc import Iterator
 
 import axe_core_python
-import httpx
 import pytest
 
 from browser import PROGRAM, Browser, Page
 from harness import Mesh, Node, write_topology
+from visitor import below_prefix
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 
@@ -90,26 +87,11 @@ def test_it_asks_for_a_token_and_keeps_it_in_the_tab(running: Mesh, browser: Bro
 
 def test_it_works_below_a_path_prefix(running: Mesh, browser: Browser):
     node = running.nodes[0]
-
-    class Proxy(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            if not self.path.startswith("/ai/"):
-                return self.send_error(404)
-            with (contextlib.suppress(OSError, httpx.HTTPError),
-                  httpx.stream("GET", node.api + self.path.removeprefix("/ai"), headers=dict(self.headers)) as answer):
-                self.send_response(answer.status_code)
-                self.send_header("Content-Type", answer.headers.get("Content-Type", ""))
-                self.end_headers()
-                for piece in answer.iter_bytes():
-                    self.wfile.write(piece)
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
-        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    with below_prefix(node.api) as address:
         page = Page(browser)
-        log_in(page, dataclasses.replace(node, api=f"http://127.0.0.1:{proxy.server_port}/ai"), running.tokens["viewer"])
+        log_in(page, dataclasses.replace(node, api=address), running.tokens["viewer"])
         page.wait("document.querySelectorAll('.map .spot').length === 3 && document.querySelector('#link').innerText === 'live'")
         page.close()
-        proxy.shutdown()
 
 
 def test_every_page_shows_what_the_node_says(running: Mesh, page: Page, pictures: pathlib.Path):

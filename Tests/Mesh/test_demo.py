@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 
+import httpx
 import pytest
 from harness import PROGRAM
 from pages import PAGES
@@ -36,6 +37,9 @@ def test_the_site_that_answered_is_killed_and_the_other_answers(tmp_path: pathli
         demo = subprocess.Popen([program, "demo"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
         wait_for("the steps are printed", lambda: "Ctrl-C" in output.read_text(), SECONDS)
+        address, token = re.search(r"(http\S+).* (\S+)\n", output.read_text()).groups()
+        assert httpx.get(address, headers={"Accept": "text/html"}).is_success
+        assert httpx.post(f"{address}page/session", headers={"Authorization": f"Bearer {token}"}).is_success
         ask, explain, kill, ask_again = re.findall(r"^# \d\..*\n(.*)$", output.read_text(), re.MULTILINE)
         assert f"X-Mesh-Site: {first}" in paste(ask.replace("curl ", f"curl -H 'Mesh-Site: {first}' ", 1))
         assert re.search("^X-Mesh-Site: (oakridge|nersc)", paste(request_of_readme(ask)), re.MULTILINE)

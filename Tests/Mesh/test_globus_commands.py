@@ -67,7 +67,7 @@ def globus(tmp_path: pathlib.Path):
 
 
 def register(path: pathlib.Path, *options: str) -> dict[str, dict]:
-    result = run("globus", "register", "--config", path, "--json", *options)
+    result = run("globus", "register", "--config", path, "--json", *options, seconds=CHECK_SECONDS)
     assert result.returncode == 0, result
     return {function["name"]: function for function in json.loads(result.stdout)["functions"]}
 
@@ -105,12 +105,26 @@ def test_register(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
     assert plain.returncode == 0 and all(function["id"] in plain.stdout for function in anew.values())
 
 
+def test_an_earlier_releases_function_stays_in_use_until_it_is_renewed(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
+    """An endpoint may allow no other."""
+    path = configure(tmp_path, globus, stub.port)
+    earlier = register(path)["meshnode_inference"]["id"]
+    kept = tmp_path / "other-o1-state/globus-functions.json"
+    kept.write_text(json.dumps({"02729af103a64f68b4f8e25c2e09ea34b4f383c70f5e1b32c028301f1e671d57": earlier}))
+    with serving(path) as (_, log):
+        wait_for("an answer", lambda: ask(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
+        assert list(json.loads(kept.read_text()).values()) == [earlier]
+        assert "run meshnode globus register" in log.read_text()
+    assert register(path)["meshnode_inference"]["new"]
+
+
 def test_check(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
     path = configure(tmp_path, globus, stub.port)
     register(path)
     steps = check(path)
     assert [step["step"] for step in steps] == ["token", "endpoint", "functions", "task", "inference"]
     assert "NOT reached" in steps[3]["says"], "no node runs"
+    assert "cannot use the style job" in steps[3]["says"]
     assert "answers 200" in steps[4]["says"]
     plain = run("globus", "check", "--config", path, seconds=CHECK_SECONDS)
     assert plain.returncode == 0, plain
@@ -131,6 +145,13 @@ def test_check_beside_the_node(tmp_path: pathlib.Path, globus: Emulation, stub: 
         register(path, "--force")
         httpx.delete(f"{globus.url}/v2/functions/{old}", headers=client_token(globus, COMPUTE)).raise_for_status()
         wait_for("the node uses the new id", lambda: ask(path, "/v1/chat/completions", CHAT).is_success, START_SECONDS)
+
+
+def test_register_waits_for_the_rate_limit(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
+    path, token = configure(tmp_path, globus, stub.port), client_token(globus, COMPUTE)
+    url = f"{globus.url}/v2/functions/{register(path)['meshnode_status']['id']}"
+    wait_for("the limit", lambda: any(httpx.get(url, headers=token).status_code == 429 for _ in range(30)), START_SECONDS)
+    assert register(path, "--force")["meshnode_status"]["new"]
 
 
 def test_check_finds_a_callback_that_leads_elsewhere(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
@@ -175,9 +196,29 @@ def test_setup_adds_what_is_missing(tmp_path: pathlib.Path, globus: Emulation):
     assert [entry["route"] for entry in globus.requests()].count("create_client") == 1
     assert f"depends on {OTHER}, Globus Groups" in check(path)[1]["says"]
     for more, said in [(["--model", "m"], "--scheduler"), (["--scheduler", "pbs", "--model", "m"], "--account is missing"),
-                       (["--scheduler", "pbs", "--model", "m; id"], "invalid --model")]:
+                       (["--scheduler", "pbs", "--model", "m; id"], "invalid --model"),
+                       (["--scheduler", "pbs", "--model", "m", "--server-options", "--a 'b"], "close each quotation"),
+                       (["--scheduler", "pbs", "--model", "m", "--account", "a", "--queue", "q", "--environment", "/e",
+                         "--compute-client-id", OTHER], "need each other")]:
         result = run(*setup, *more)
         assert result.returncode == 2 and said in result.stderr, result
+
+
+def test_a_service_account_owns_the_endpoint_and_cannot_read_groups(tmp_path: pathlib.Path, globus: Emulation):
+    path = with_login(configure(tmp_path, globus, 9), globus)
+    result = run("globus", "setup", "--client-id", CLIENT, "--secret-file", tmp_path / "secret", "--auth-url", globus.url,
+                 "--directory", tmp_path / "made", "--compute-client-id", OTHER, "--compute-secret-file", "/etc/account.secret",
+                 "--scheduler", "pbs", "--style", "job", "--model", "org/m", "--account", "a", "--queue", "q", "--environment", "/e")
+    _, _, commands, _, lines, _ = result.stdout.split("\n\n")
+    assert OTHER in commands and "/etc/account.secret" in commands and CLIENT not in commands
+    assert f'globusCompute: {{ clientId: "{OTHER}"' in lines and "no coding agent" in result.stderr
+    assert json.loads((tmp_path / "made/org-m.json").read_text())["options"][:4] == ["-A", "a", "-q", "q"]
+
+    # The first call is that for the client's own token.
+    token = httpx.post(f"{globus.url}/v2/oauth2/token", auth=(CLIENT, SECRET), data={"grant_type": "client_credentials", "scope": COMPUTE})
+    globus.fault(match={"route": "token"}, status=200, body=token.json())
+    globus.fault(match={"route": "token"}, status=400, body={"error": "unauthorized_client"})
+    assert "service API" in failed_step(path)["advice"]
 
 
 def test_policies_at_login_and_for_service_accounts(tmp_path: pathlib.Path):

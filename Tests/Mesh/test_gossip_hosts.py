@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import signal
+import socket
 import sqlite3
 import time
 
@@ -11,7 +12,8 @@ import pytest
 
 from certificates import Authority
 from gossiping import Gossiper, Watch, all_alive
-from namespace import cut, hosts
+from namespace import cut, hosts, run
+from nodes import serving, write_configuration
 from processes import wait_for
 
 #: Of a process that stands still.
@@ -215,3 +217,15 @@ def test_a_process_that_stands_still(still: Still):
         # A round a second, a try of the one that is down, a few tries while it was suspect: no storm.
         assert begun < 4 * seconds, f"{node.name} began {begun} exchanges in {seconds:.0f} s"
         assert len(node.said().splitlines()) < 60, node.said()
+
+
+def test_localhost_is_found_on_a_host_whose_network_has_only_ipv6(tmp_path: pathlib.Path):
+    with hosts(1) as (_, [host]), host.entered(), socket.create_server(("127.0.0.1", 0)) as seed:
+        run("ip", "-4", "address", "flush", "dev", "eth0")
+        run("ip", "address", "add", "fd00::1/64", "dev", "eth0", "nodad")
+        identity = Authority("six", tmp_path / "trust").issue("alpha", "n1")
+        seeds = [f"localhost:{seed.getsockname()[1]}"]
+        with serving(write_configuration(tmp_path, identity, "six", "alpha", "n1", seeds)):
+            seed.settimeout(FOUND_SECONDS)
+            with seed.accept()[0] as call:
+                assert call.recv(1) == b"\x16", "a TLS handshake"

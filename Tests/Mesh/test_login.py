@@ -173,6 +173,26 @@ def test_a_key_from_the_login_page(page):
     assert key not in log.read_text() and ticket not in log.read_text()
 
 
+def test_a_ticket_gives_the_page_one_token_in_one_browser(page):
+    api, _, log = page
+
+    def ticket(browser: httpx.Client) -> dict:
+        sent = httpx.get(browser.get(f"{api}/login/page?issuer=globus").headers["location"])
+        return {"ticket": browser.get(sent.headers["location"]).headers["location"].removeprefix("../#ticket=")}
+
+    with httpx.Client() as browser, httpx.Client() as other:
+        ticket(other)
+        assert error(other.post(f"{api}/login/token", json=ticket(browser)))["code"] == "invalid_ticket"
+        good = ticket(browser)
+        token = browser.post(f"{api}/login/token", json=good).json()["token"]
+        assert browser.post(f"{api}/login/token", json=good).status_code == 400
+        assert browser.post(f"{api}/login/token", content="not JSON").status_code == 400
+    whoami = httpx.get(f"{api}/v1/whoami", headers={"Authorization": f"Bearer {token}"})
+    assert whoami.json()["username"] == "alice@anl.gov"
+    assert good["ticket"] not in log.read_text()
+    assert "globus" in error(httpx.get(f"{api}/login/page?issuer=other"))["message"]
+
+
 def test_a_login_belongs_to_one_browser(page):
     api, _, _ = page
     with httpx.Client() as browser, httpx.Client() as other:

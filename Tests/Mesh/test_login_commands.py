@@ -119,7 +119,7 @@ def test_login(user: User, stub: LoginStub, paste):
 def test_login_by_this_machines_browser(user: User, stub: LoginStub):
     process = user.start("login", "--node", stub.urls["alpha"], "--local")
     address = stub.authorize(page_of(process))
-    assert re.match(r"http://127\.0\.0\.1:\d+\?", address)
+    assert re.match(r"http://localhost:\d+\?", address)
     # Another page of the same browser may come by first.
     for foreign in (re.sub(r"state=[^&]+", "state=x", address), address.split("?")[0] + "/favicon.ico"):
         with pytest.raises(urllib.error.HTTPError) as refused:

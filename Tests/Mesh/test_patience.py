@@ -53,6 +53,15 @@ def test_what_has_nowhere_else_to_go_waits(mesh: Mesh, script: Script):
     assert counted(mesh, "meshnode_first_bytes_late_total") == 0
 
 
+def test_a_server_that_reads_a_long_prompt_is_not_left(mesh: Mesh, script: Script):
+    """The same length was answered at once before, as from a cache."""
+    fields = {"messages": [{"role": "user", "content": "word " * 3000}], "stream": True}
+    for site in ("beta", "gamma"):
+        assert mesh.chat(mesh.node("alpha"), f"twin@{site}", **fields).is_success
+    script.play(("slow", 5))
+    assert "tries=1" in mesh.chat(mesh.node("alpha"), "twin", **fields).headers["x-mesh-route"]
+
+
 def test_an_answer_in_one_piece_is_waited_for(mesh: Mesh, script: Script):
     """Its first byte comes with its last token: how long that takes nobody has measured."""
     script.play(("slow", 5))

@@ -55,8 +55,10 @@ def test_a_queued_job_has_its_estimate_and_outlasts_a_server_that_is_down(tmp_pa
         assert "is expected in 7" in error["message"] and "Insufficient amount of resource: ngpus" in error["message"]
         (pbs / "down").touch()
         assert "cannot connect to server" in wait_for("it fails", lambda: sites.gpu.plan()["schedulerError"], SECONDS)
-        assert sites.entry.offer()["state"] == "queued"
+        # The job cannot attach meanwhile, so users are better off at another site.
+        sites.entry.await_state("offline")
         (pbs / "down").unlink()
+        sites.entry.await_state("queued")
         sites.gpu.reload(models=[])
         wait_for("the job is deleted", lambda: not list(pbs.glob("*.json")), SECONDS)
         assert len(list(pbs.glob("*.sh"))) == 1

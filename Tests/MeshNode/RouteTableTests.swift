@@ -88,7 +88,8 @@ private let registered = Result {
                 "/health", "/healthz", "/readyz", "/openapi.json", "/mesh/console", "/mesh/console/",
                 "/.well-known/meshnode",
                 "/.well-known/oauth-protected-resource",
-                "/login", "/login/callback", "/login/key",
+                "/login", "/login/callback", "/login/key", "/login/page", "/login/token", "/page", "/page/files/",
+                "/page/site",
                 // Functions authenticate with their task's token.
                 "/resource_server/api/meshnode/answer/", "/resource_server/api/meshnode/batch/",
                 "/resource_server/api/streaming/data/",

@@ -130,7 +130,7 @@ struct PlannerTests {
         (cluster.requester, cluster.requests) = (.guest, 5)
         cluster.run(4000)
         #expect(cluster.entries.count == 1 && cluster.live.isEmpty)
-        #expect((0.5...0.51).contains(cluster.planner.memory.guestNodeHours))
+        #expect((0.49...0.5).contains(cluster.planner.memory.guestNodeHours))
     }
 
     @Test(arguments: [(0.0, 0), (21.9, 0), (22, 2), (29.9, 2), (30, 0), (46, 0), (190, 2)])

@@ -18,6 +18,7 @@ struct VirtualCluster {
     var requester = Requester.own
     var isSchedulerUp = true
     var crashes = false
+    var federation: FederationState?
     /// Whether the node dies after the next submission, before it hears the id.
     var diesAtSubmission = false
     private(set) var secondsWithoutServer = 0
@@ -45,6 +46,7 @@ struct VirtualCluster {
         if planner.nextListingAt <= now { list() }
         var situation = Planner.Situation()
         (situation.answering, situation.load.slotsPerServer) = (answering, 10)
+        situation.federation = federation
         if requests > 0, serving == 0 {
             secondsWithoutServer += 1
             _ = planner.onRequest(by: requester, now: now)

@@ -26,6 +26,11 @@ languages = en
 # The Demo backend needs no directory server; its accounts are replaced.
 APPLICATION = """
 BEGIN { $ENV{LLNG_DEFAULTCONFFILE} = './lemonldap-ng.ini' }
+# plackup serves one connection at a time, and browsers open some that they do not use. Accept only those with data.
+use IO::Socket;
+use Socket qw(IPPROTO_TCP TCP_DEFER_ACCEPT);
+my $listen = IO::Socket->can('listen');
+*IO::Socket::listen = sub { setsockopt($_[0], IPPROTO_TCP, TCP_DEFER_ACCEPT, 600) or die $!; $listen->(@_) };
 use JSON;
 use Lemonldap::NG::Portal::Main;
 use Lemonldap::NG::Portal::UserDB::Demo;

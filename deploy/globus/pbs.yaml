@@ -1,7 +1,8 @@
 # An endpoint of Globus Compute for one model on PBS Professional or OpenPBS: a job with vLLM on one node, and workers beside it that pass requests to
 # it.
-# `meshnode globus setup` fills it in. By hand, change what is in CAPITALS, the number of GPUs, and `walltime` with `drain_period`.
-# Needs globus-compute-endpoint 4.8.0 and Python 3.10, or newer.
+# `meshnode globus setup` fills it in. By hand, change what is in CAPITALS, the numbers of GPUs and cores, and `walltime` with
+# `drain_period` and MESHNODE_SUCCESSOR_AT.
+# Needs globus-compute-endpoint 4.8.0 and Python 3.10, or newer. PBS must have `job_history_enable`, or Parsl never sees a job end.
 
 # The endpoint itself keeps running; jobs end after max_idletime.
 idle_heartbeats_soft: 0
@@ -16,15 +17,18 @@ engine:
   max_workers_per_node: 33
   cores_per_worker: 0.1
   encrypted: true
+  # Tasks stay in the folder that worker_init makes for the job. So `unix:/proc/self/cwd/vllm.sock` is each job's own server.
+  working_dir: /proc/self/cwd
   job_status_kwargs:
     # Seconds without a request after which a job is released: `jobIdleSeconds` of the backend in node.json5.
     max_idletime: 7200
+    strategy_period: 1
 
   provider:
     type: PBSProProvider
     account: "ACCOUNT"
     queue: "QUEUE"
-    cpus_per_node: 32
+    cpus_per_node: 16
     select_options: ngpus=4
     # Such as: "#PBS -l filesystems=home:scratch"
     scheduler_options: ""
@@ -33,23 +37,42 @@ engine:
     # The first request starts a job.
     init_blocks: 0
     min_blocks: 0
-    max_blocks: 1
+    # The second job is only ever a successor. Parsl submits it when more than 110 tasks (the workers divided by `parallelism`) are
+    # outstanding, which a node brings about for a few seconds.
+    max_blocks: 2
+    parallelism: 0.3
 
-    # The environment needs globus-compute-endpoint and vllm. Each job makes its own key, which keeps other users of the node out.
-    # Tasks can call only the servers that MESHNODE_SERVERS lists. The workers start when vLLM responds. When it
-    # exits, the job ends, and its last output is reported as the reason for the model's failure.
+    # The environment needs globus-compute-endpoint and vllm. Only the job's user can reach vLLM's socket, and tasks can call only the
+    # servers that MESHNODE_SERVERS lists. The workers start when vLLM responds, and the job ends with it. If vLLM does not start, the
+    # workers get a minute to return the reason to all waiting tasks, for which Parsl would otherwise submit job after job.
+    # For tools, vLLM needs --enable-auto-tool-choice and --tool-call-parser NAME.
     worker_init: |
+      unset GLOBUS_COMPUTE_CLIENT_SECRET
       source ENVIRONMENT/bin/activate || exit 1
+      folder=$(mktemp -d /tmp/meshnode-XXXXXXXX) && cd "$folder" || exit 1
+      trap 'rm -rf "$folder"' EXIT
       export VLLM_API_KEY=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
-      export MESHNODE_SERVERS="http://127.0.0.1:8000 VLLM_API_KEY"
-      job=$BASHPID
+      export MESHNODE_SERVERS="unix:/proc/self/cwd/vllm.sock VLLM_API_KEY"
       log="$HOME/vllm-$PBS_JOBID.log"
-      (
-        vllm serve MODEL --host 127.0.0.1 --port 8000 --tensor-parallel-size 4 > "$log" 2>&1
-        echo "vLLM ended with status $?: $(tail -n 1 "$log")" >&2
-        kill $job
-      ) &
-      until curl -fs --noproxy '*' --max-time 5 -o /dev/null http://127.0.0.1:8000/health; do
-        [ $SECONDS -lt 1800 ] || { echo "vLLM did not answer within 30 minutes" >&2; exit 1; }
+      (cd "$HOME" && exec vllm serve MODEL --uds "$folder/vllm.sock" --tensor-parallel-size 4) > "$log" 2>&1 &
+      server=$!
+      until curl -fs --noproxy '*' --max-time 5 -o /dev/null --unix-socket vllm.sock http://localhost/health; do
+        if ! kill -0 $server 2>/dev/null; then
+          wait $server
+          export MESHNODE_FAILURE="vLLM ended with status $?: $(grep -m 1 -o '[A-Za-z.]*Error: .*' "$log" || tail -n 1 "$log")"
+          break
+        elif [ $SECONDS -ge 1800 ]; then
+          kill -KILL $server
+          export MESHNODE_FAILURE="vLLM did not answer within 30 minutes"
+          break
+        fi
         sleep 2
       done
+      # Half an hour before `drain_period` ends, a request brings the next job.
+      export MESHNODE_SUCCESSOR_AT=$(( $(date +%s) + 37800 ))
+      job=$BASHPID
+      (
+        [ -z "$MESHNODE_FAILURE" ] || sleep 60
+        while kill -0 $server 2>/dev/null; do sleep 1; done
+        kill $job
+      ) &

@@ -8,7 +8,7 @@ metadata:
   name: meshnode
   labels: { app.kubernetes.io/name: meshnode }
 data:
-  # After a change: kubectl exec meshnode-0 -- kill -HUP 1
+  # After a change, wait until the pod sees it, which takes a minute or two. Then: kubectl exec meshnode-0 -- kill -HUP 1
   node.json5: |
     {
       federation: "mesh.example.org", // CHANGE: as in the invitation

@@ -46,7 +46,11 @@ if [ "$1" -ge 1 ]; then systemctl try-restart meshnode.service >/dev/null 2>&1 |
 /usr/lib/systemd/system/meshnode.socket
 /usr/lib/sysusers.d/meshnode.conf
 /usr/lib/tmpfiles.d/meshnode.conf
-/usr/share/*
+/usr/share/doc/meshnode
+/usr/share/man/man1/meshnode*
+/usr/share/bash-completion/completions/meshnode
+/usr/share/zsh/site-functions/_meshnode
+/usr/share/fish/vendor_completions.d/meshnode.fish
 %dir %attr(0750, meshnode, meshnode) /etc/meshnode
 %config(noreplace) /etc/meshnode/example.json5
 /etc/meshnode/state

@@ -32,6 +32,17 @@ package enum NativeRedirect: String, CaseIterable, Sendable {
     case unavailable = "none"
 }
 
+/// An identity provider at which users log in with a browser.
+package struct OfferedLogin: Sendable {
+    package let name: String
+    package let title: String
+    package let flow: any WebLoginFlow
+
+    package init(name: String, title: String, flow: any WebLoginFlow) {
+        (self.name, self.title, self.flow) = (name, title, flow)
+    }
+}
+
 /// The authorization code flow as the `/login` page needs it (RFC 6749 §4.1, PKCE of RFC 7636).
 package protocol WebLoginFlow: Sendable {
     /// The URL to redirect the browser to.

@@ -1,3 +1,4 @@
+import CLinux
 import Dialects
 import Gossip
 import Host
@@ -24,7 +25,7 @@ extension NodeAPI {
         do throws(APIError) {
             try await perform(work, for: call)
         } catch {
-            await error.send(call.sink, call.dialect) { call.fields($0) }
+            await reject(call, error)
         }
         ended(call, work.route, isSecure: false)
     }
@@ -126,6 +127,19 @@ extension NodeAPI {
         quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens))
     }
 
+    /// Sends an error, and remembers it for the user if it ends an inference request that the router has not seen.
+    @inline(never)
+    func reject(_ call: Call, _ error: APIError) async {
+        if call.canonicalRoute ?? call.kind.inference != nil, !call.isRouted, call.batch == nil, let caller = call.caller {
+            router.recent.byUser.add(
+                UserFailures.Failure(
+                    requestID: call.requestID, at: mesh_realtime_ns() / 1_000_000, model: nil, key: caller.key?.id,
+                    status: error.status, code: error.code, reason: error.message),
+                of: caller.user.identity)
+        }
+        await error.send(call.sink, call.dialect) { call.fields($0) }
+    }
+
     /// Ends a finished inference request's trace, and reports it if it was rejected before routing.
     @inline(never)
     package func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
@@ -195,6 +209,7 @@ extension NodeAPI {
                 prompt: facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, router.choice)
         }
         needs.promptTokens = scan.estimatedPromptTokens
+        needs.bodyBytes = bytes.count
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
         let typicalTokens = router.lengths.upperEstimate(of: lengths)
         needs.answerTokens = min(
@@ -223,6 +238,7 @@ extension NodeAPI {
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .rejectWhenFull
         if call.batch != nil {
+            request.backlog = call.backlog
             request.isRetried = { [isLast = call.isLastTry] in BatchLineOutcome($0).retries(isLastTry: isLast) }
         }
         request.resumes = draft.resumes

@@ -36,6 +36,19 @@ extension NodeAPI {
         let prefix = "/v1/models/"
         let encoded = String(call.path.dropFirst(prefix.count))
         let name = decodePercent(encoded.utf8) ?? encoded
+        let (routes, needs) = try usableModel(name, for: call)
+        guard isListed(routes) else {
+            throw APIError(
+                404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) is currently reachable")
+        }
+        var writer = JSONWriter()
+        describe(
+            routes, needs, isAnthropicClient: call.isAnthropicClient, continuing: call.exchange.query("continues"), &writer)
+        await call.json(writer.text)
+    }
+
+    /// Finds a model by name, and throws unless the caller may use it at some site.
+    package func usableModel(_ name: String, for call: HTTPCall) throws(APIError) -> (ModelRoutes, RequestNeeds) {
         var needs = RequestNeeds(model: name)
         try admit(call.caller, &needs)
         let routes = try resolve(name, &needs, for: call)
@@ -49,14 +62,7 @@ extension NodeAPI {
         if refusals.count == routes.candidates.count, let refusal = router.policyFailure(routes, needs) {
             throw APIError(refusal)
         }
-        guard isListed(routes) else {
-            throw APIError(
-                404, code: "model_not_found", parameter: "model", "no site that has \(routes.id) is currently reachable")
-        }
-        var writer = JSONWriter()
-        describe(
-            routes, needs, isAnthropicClient: call.isAnthropicClient, continuing: call.exchange.query("continues"), &writer)
-        await call.json(writer.text)
+        return (routes, needs)
     }
 
     private func isListed(_ routes: ModelRoutes) -> Bool {
@@ -76,6 +82,25 @@ extension NodeAPI {
         }
     }
 
+    /// Writes what anyone may know of a model at a site. The public status of the users' page shows it too.
+    package func describeSite(_ site: String, _ candidates: [Candidate], _ writer: inout JSONWriter) {
+        writer.field("site", site)
+        writer.field("state", candidates.bestState.rawValue)
+        writer.field(of: router.view.mesh.maintenance(ofAll: candidates.map(\.node)))
+    }
+
+    /// Writes the start that a request would wait for, if there is one.
+    private func describeStart(_ routes: ModelRoutes, _ needs: RequestNeeds, _ writer: inout JSONWriter) {
+        guard let start = router.expectedStart(needs, routes) else { return }
+        let variant = routes.candidates.first { $0.node == start.node }?.variant
+        writer.object("start") {
+            $0.field("site", start.node.siteName)
+            $0.field("in_progress", start.isInFlight)
+            $0.field("eta_seconds", start.seconds)
+            $0.field("job", start.isInFlight && variant?.runsAsJobs == true ? variant?.stateReason : nil)
+        }
+    }
+
     private func describe(
         _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
@@ -91,19 +116,19 @@ extension NodeAPI {
             $0.field("display_name", routes.id)
             $0.field("created_at", Timestamp.text(seconds: settings.startedAt))
             $0.field("state", usable.bestState.rawValue)
-            let contextTokens = usable.compactMap { $0.variant.contextTokens.value }.min()
+            let contextTokens = usable.contextTokens
             $0.field("context_tokens", contextTokens)
             // vLLM's name for it.
             $0.field("max_model_len", contextTokens)
             // Anthropic's API defines `capabilities` as a different object.
             if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
             $0.fields(of: usable.retirement)
+            if usable.bestState != .running { describeStart(routes, needs, &$0) }
             $0.array("sites") { list in
                 // Users see all nodes of a site as one entry.
                 for (site, candidates) in usable.bySite {
                     list.object {
-                        $0.field("site", site)
-                        $0.field("state", candidates.bestState.rawValue)
+                        describeSite(site, candidates, &$0)
                         $0.field("data_classes", dataClasses(of: candidates, needs))
                         $0.fields(of: candidates.retirement)
                         guard let origin else { return }
@@ -130,7 +155,7 @@ extension [Candidate] {
     package var bestState: ModelState { best?.state ?? .unknown }
 
     /// The candidates grouped by site, in order of first appearance.
-    var bySite: [(site: String, candidates: [Candidate])] {
+    package var bySite: [(site: String, candidates: [Candidate])] {
         var found: [(site: String, candidates: [Candidate])] = []
         for candidate in self {
             if let index = found.firstIndex(where: { $0.site == candidate.node.siteName }) {
@@ -142,8 +167,11 @@ extension [Candidate] {
         return found
     }
 
+    /// The context length that every variant has; nil if none reports one.
+    package var contextTokens: Int? { compactMap { $0.variant.contextTokens.value }.min() }
+
     /// The union of the variants' capabilities.
-    var capabilityNames: [String] {
+    package var capabilityNames: [String] {
         reduce(into: Capabilities()) { $0.formUnion($1.capabilities ?? []) }.names
     }
 }

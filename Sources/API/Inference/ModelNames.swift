@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Host
 import Routing
 import Transport
 
@@ -151,5 +152,14 @@ extension JSONWriter {
     package mutating func fields(of retirement: Retirement?) {
         field("retires", retirement?.day)
         field("successor", retirement?.successor)
+    }
+
+    /// Writes nothing if none is announced.
+    package mutating func field(of maintenance: Maintenance?) {
+        guard let maintenance else { return }
+        object("maintenance") {
+            $0.field("from", Timestamp.text(seconds: maintenance.from))
+            $0.field("until", maintenance.until.map { Timestamp.text(seconds: $0) })
+        }
     }
 }

@@ -15,6 +15,7 @@ package struct OperationDescription: Sendable {
         case mesh = "The mesh"
         case operators = "For operators"
         case federation = "Federation"
+        case page = "The users' page"
         case login = "Login page"
         case callbacks = "Callbacks of Globus Compute functions"
     }

@@ -119,13 +119,17 @@ extension Schema {
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
         "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
         "retires": .maybe(.text), "successor": .maybe(.text),
+        "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
         "sites": [
             [
+                "maintenance": maintenance,
                 "site": .text, "state": modelState, "data_classes": [.text], "retires": .maybe(.text),
                 "successor": .maybe(.text),
             ]
         ],
     ]
+
+    package static let maintenance = Schema.optional(["from": .time, "until": .maybe(.time)])
 
     package static let seen: Schema = [
         "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),

@@ -123,6 +123,7 @@ extension AccessCapability {
     /// Enforces the current blocks. Requests are ended first, so that each gets an error, and then the connections to blocked peers.
     private func blocksChanged() async {
         let router = router
+        router.bodies.removeAll()
         for worker in workers {
             Task {
                 await worker.run { await router.enforceBlocks(on: $0) }

@@ -74,12 +74,12 @@ enum LoginPage {
             """)
     }
 
-    static func failed(_ message: String) -> String {
+    static func failed(_ message: String, retry: String = "/login") -> String {
         page(
             "Login failed",
             """
             <p class="bad">\(escaped(message))</p>
-            <p><a href="/login">Try again</a></p>
+            <p><a href="\(retry)">Try again</a></p>
             """)
     }
 

@@ -22,7 +22,21 @@ extension AccessCapability {
                 .login, "OAuth redirect endpoint",
                 query: ["state", "code", "error", "error_description"].map { .init(name: $0, text: "see RFC 6749") }
                     + [.init(name: "issuer", text: "the provider's name; none for Globus")],
-                responses: .pages))
+                responses: .pages + [.init(status: 302, type: "text/plain", schema: .text)]))
+        registry.route(
+            "loginPage", .get, "/login/page", role: nil, handler: startPageLogin,
+            .init(
+                .login, "Redirect to the identity provider, for a login at the users' page",
+                query: [.init(name: "issuer", text: "the provider's name", isRequired: true)],
+                responses: [
+                    .init(status: 302, type: "text/plain", schema: .text),
+                    .init(status: 503, type: "text/html", schema: .text),
+                ]))
+        registry.route(
+            "loginToken", .post, "/login/token", role: nil, handler: makePageToken,
+            .init(
+                .login, "Exchange a login's ticket for the page's token", body: .init(schema: ["ticket": .text]),
+                response: .pageSession, status: 201))
         registry.route(
             "loginKey", .post, "/login/key", role: nil, handler: makeKeyByForm,
             .init(
@@ -33,17 +47,14 @@ extension AccessCapability {
                 responses: .pages))
     }
 
-    private static let cookie = "meshnode_login"
     /// Maximum size of the key creation form.
     private static let maxFormBytes = 8192
 
-    private func webLogins() throws(APIError) -> [(name: String, title: String, flow: any WebLoginFlow)] {
-        var flows = api.issuers.compactMap { issuer in issuer.webLogin.map { (issuer.name, issuer.title, $0) } }
-        if let flow = access.webLogin { flows.insert((LoginStates.globus, "Globus", flow), at: 0) }
-        guard !flows.isEmpty, api.keys != nil else {
+    private func webLogins() throws(APIError) -> [OfferedLogin] {
+        guard !api.webLogins.isEmpty, api.keys != nil else {
             throw APIError(404, code: "no_login_page", "this node has no login page; use `meshnode login`")
         }
-        return flows
+        return api.webLogins
     }
 
     /// `GET /login`: sends the browser to the identity provider, or asks which one.
@@ -54,52 +65,96 @@ extension AccessCapability {
             let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: router.me.site)
             return await show(call, wanted == nil ? 200 : 400, page)
         }
-        let pending = logins.begin(issuer: login.name, nowSeconds: wallSeconds())
+        await redirect(call, to: login, for: .keyForm)
+    }
+
+    /// `GET /login/page`: starts a login that ends at the users' page.
+    func startPageLogin(_ call: HTTPCall) async throws(APIError) {
+        try api.requireUserPage()
+        let offered = try webLogins()
+        guard let login = offered.first(where: { $0.name == call.exchange.query("issuer") }) else {
+            throw .invalidParameter("issuer", "issuer takes one of \(offered.map(\.name).joined(separator: ", "))")
+        }
+        await redirect(call, to: login, for: .userPage)
+    }
+
+    private func redirect(_ call: HTTPCall, to login: OfferedLogin, for destination: LoginStates.Destination) async {
+        let pending = logins.begin(issuer: login.name, for: destination, nowSeconds: wallSeconds())
         let challenge = Base64.encodeURL(Digest.sha256(Array(pending.verifier.utf8)))
         let url: String
         do throws(AuthenticationRefusal) {
             url = try await login.flow.authorizationURL(state: pending.state, challenge: challenge)
-        } catch { return await show(call, error.status, LoginPage.failed(error.message)) }
-        await call.exchange.respond(status: 302, contentType: "text/plain; charset=utf-8", body: "continue at \(url)\n") {
+        } catch { return await fail(call, error.status, error.message, for: destination) }
+        let cookie = cookieText(pending.browser, seconds: LoginStates.lifetimeSeconds, for: destination)
+        await redirect(call, url, body: "continue at \(url)\n", cookie: cookie)
+    }
+
+    private func redirect(_ call: HTTPCall, _ url: String, body: String = "", cookie: String? = nil) async {
+        await call.exchange.respond(status: 302, contentType: "text/plain; charset=utf-8", body: body) {
             $0.field("Location", url)
-            $0.field("Set-Cookie", self.cookieText(pending.browser, seconds: LoginStates.lifetimeSeconds))
+            if let cookie { $0.field("Set-Cookie", cookie) }
             $0.field("Cache-Control", "no-store")
             $0.field("Referrer-Policy", "no-referrer")
             call.fields($0)
         }
     }
 
+    /// Says why a login failed, with a link back to where it began.
+    private func fail(_ call: HTTPCall, _ status: Int, _ message: String, for destination: LoginStates.Destination) async {
+        await show(call, status, LoginPage.failed(message, retry: destination == .userPage ? "../" : "/login"))
+    }
+
     /// `GET /login/callback`: the browser returns with a code or an error.
     func finishLogin(_ call: HTTPCall) async throws(APIError) {
         let exchange = call.exchange
         let issuer = exchange.query("issuer") ?? LoginStates.globus
-        guard let flow = try webLogins().first(where: { $0.name == issuer })?.flow, let browser = cookie(exchange),
-            let name = exchange.query("state"),
-            let verifier = logins.redeem(name, browser: browser, issuer: issuer, nowSeconds: wallSeconds())
+        let state = exchange.query("state") ?? ""
+        let destination = LoginStates.Destination(ofState: state)
+        guard let flow = try webLogins().first(where: { $0.name == issuer })?.flow,
+            let browser = cookie(exchange, for: destination),
+            let verifier = logins.redeem(state, browser: browser, issuer: issuer, nowSeconds: wallSeconds())
         else {
-            return await show(call, 400, LoginPage.failed("This login was not started in this browser, or has expired."))
+            return await fail(call, 400, "This login was not started in this browser, or has expired.", for: destination)
         }
         if let problem = exchange.query("error") {
             let errorDescription = exchange.query("error_description") ?? problem
-            return await show(call, 403, LoginPage.failed("The identity provider reported: \(errorDescription.prefix(300))"))
+            return await fail(call, 403, "The identity provider reported: \(errorDescription.prefix(300))", for: destination)
         }
         guard let code = exchange.query("code"), !code.isEmpty, code.utf8.count <= 4096 else {
-            return await show(call, 400, LoginPage.failed("The identity provider sent no code."))
+            return await fail(call, 400, "The identity provider sent no code.", for: destination)
         }
         switch await flow.identify(code: code, verifier: verifier) {
         case .refused(let refusal):
-            await show(call, refusal.status == 401 ? 403 : refusal.status, LoginPage.failed(refusal.message))
-        case .unavailable(_, let message): await show(call, 503, LoginPage.failed(message))
+            await fail(call, refusal.status == 401 ? 403 : refusal.status, refusal.message, for: destination)
+        case .unavailable(_, let message): await fail(call, 503, message, for: destination)
         case .active(let identity):
             let nowSeconds = wallSeconds()
             api.keys?.recordIdentity(identity, nowSeconds: nowSeconds)
             let ticket = logins.issueTicket(identity, browser: browser, nowSeconds: nowSeconds)
+            // The address is relative because of path prefixes. Browsers send a fragment to no server.
+            if destination == .userPage { return await redirect(call, "../#ticket=\(ticket)") }
             await show(
                 call, 200,
                 LoginPage.form(
                     user: identity.username, site: router.me.site, ticket: ticket,
                     maximumDays: api.keys?.settings.maximumDays ?? 1))
         }
+    }
+
+    /// `POST /login/token`: exchanges the ticket of a login for the page's token. The ticket must match the browser's cookie.
+    func makePageToken(_ call: HTTPCall) async throws(APIError) {
+        try api.requireUserPage()
+        let browser = cookie(call.exchange, for: .userPage)
+        let body = try? WireJSON.parse(try await call.body(limit: Self.maxFormBytes))
+        guard let browser, let ticket = body?["ticket"]?.text,
+            let identity = logins.redeemTicket(ticket, browser: browser, nowSeconds: wallSeconds())
+        else {
+            throw APIError(
+                400, code: "invalid_ticket", "this login was not started in this browser, or has expired: log in again")
+        }
+        let caller = Caller(user: RequestUser(identity), role: .user)
+        try api.checkBlocks(caller)
+        try await api.sendSession(for: caller, call)
     }
 
     /// `POST /login/key`: creates the key that the form asks for. The form's ticket must match the browser's cookie, so that no other page can
@@ -113,7 +168,7 @@ extension AccessCapability {
             range = try await exchange.readBody(limit: Self.maxFormBytes)
         } catch { throw APIError(error) }
         let form = Self.form(Array(exchange.headBytes[range]))
-        guard let browser = cookie(exchange), let ticket = form["ticket"],
+        guard let browser = cookie(exchange, for: .keyForm), let ticket = form["ticket"],
             let identity = logins.redeemTicket(ticket, browser: browser, nowSeconds: wallSeconds())
         else {
             return await show(call, 400, LoginPage.failed("This form was already used, or has expired."))
@@ -152,22 +207,24 @@ extension AccessCapability {
             $0.field("X-Content-Type-Options", "nosniff")
             $0.field("Referrer-Policy", "no-referrer")
             $0.field("Cache-Control", "no-store")
-            if endsLogin { $0.field("Set-Cookie", self.cookieText("", seconds: 0)) }
+            if endsLogin { $0.field("Set-Cookie", self.cookieText("", seconds: 0, for: .keyForm)) }
             call.fields($0)
         }
     }
 
     /// The login cookie: hidden from scripts and not sent with cross-site POST requests.
-    private func cookieText(_ value: String, seconds: UInt64) -> String {
+    private func cookieText(_ value: String, seconds: UInt64, for destination: LoginStates.Destination) -> String {
         let isSecure = api.settings.apiURL.hasPrefix("https://")
+        // Without a path, a cookie from `/login/page` is for `/login` below whatever prefix the browser sees (RFC 6265 §5.1.4).
+        let path = destination == .keyForm ? "; Path=/login" : ""
         return
-            "\(Self.cookie)=\(value); Path=/login; Max-Age=\(seconds); HttpOnly; SameSite=Lax\(isSecure ? "; Secure" : "")"
+            "\(destination.cookie)=\(value)\(path); Max-Age=\(seconds); HttpOnly; SameSite=Lax\(isSecure ? "; Secure" : "")"
     }
 
-    private func cookie(_ exchange: HTTPExchange) -> String? {
+    private func cookie(_ exchange: HTTPExchange, for destination: LoginStates.Destination) -> String? {
         for part in (exchange.text(.cookie) ?? "").split(separator: ";").prefix(64) {
             let pair = part.trimmed.split(separator: "=", maxSplits: 1)
-            if pair.count == 2, pair[0] == Self.cookie { return String(pair[1]) }
+            if pair.count == 2, pair[0] == destination.cookie { return String(pair[1]) }
         }
         return nil
     }

@@ -17,6 +17,18 @@ final class LoginStates: Sendable {
         let verifier: String
     }
 
+    /// Where a login ends. The state says so in its first byte.
+    enum Destination: UInt8 {
+        case keyForm, userPage
+
+        /// Reads a state without checking it.
+        init(ofState state: String) {
+            self = (try? Base64.decodeURL(String(state.prefix(4))))?.first.flatMap(Self.init) ?? .keyForm
+        }
+
+        var cookie: String { self == .keyForm ? "meshnode_login" : "meshnode_page_login" }
+    }
+
     private struct Ticket {
         let identity: UserIdentity
         let browser: SHA256Digest
@@ -37,9 +49,10 @@ final class LoginStates: Sendable {
     private let used = Locked(BoundedMap<Void>(capacity: maxUsedStates))
 
     /// - Parameter issuer: the provider's name; the state is valid for no other.
-    func begin(issuer: String = globus, nowSeconds: UInt64) -> PendingLogin {
+    func begin(issuer: String = globus, for destination: Destination = .keyForm, nowSeconds: UInt64) -> PendingLogin {
         let end = nowSeconds + Self.lifetimeSeconds
-        let content = withUnsafeBytes(of: end.bigEndian) { Array($0) } + Random.bytes(Self.nonceBytes)
+        let content =
+            [destination.rawValue] + withUnsafeBytes(of: end.bigEndian) { Array($0) } + Random.bytes(Self.nonceBytes)
         let state = Base64.encodeURL(content + mac("state \(issuer)", content))
         return PendingLogin(state: state, browser: secret("browser", state), verifier: secret("verifier", state))
     }
@@ -51,16 +64,16 @@ final class LoginStates: Sendable {
         guard state.utf8.count <= Self.stateBytes * 2, let bytes = try? Base64.decodeURL(state),
             bytes.count == Self.stateBytes
         else { return nil }
-        let content = Array(bytes.prefix(8 + Self.nonceBytes))
+        let content = Array(bytes.dropLast(32))
         guard constantTimeEqual(Array(bytes.suffix(32)), mac("state \(issuer)", content)) else { return nil }
-        let end = content.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        let end = content.dropFirst().prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         guard nowSeconds < end, used.withLock({ $0.put(SHA256Digest.of(state), ()) }),
             constantTimeEqual(Array(browser.utf8), Array(secret("browser", state).utf8))
         else { return nil }
         return secret("verifier", state)
     }
 
-    /// Issues a ticket that lets a logged-in user create a key.
+    /// Issues a ticket that lets a logged-in user create a key, or get the page's token.
     ///
     /// - Returns: the ticket's unguessable ID.
     func issueTicket(_ identity: UserIdentity, browser: String, nowSeconds: UInt64) -> String {
@@ -79,7 +92,7 @@ final class LoginStates: Sendable {
     }
 
     private static let nonceBytes = 16
-    private static let stateBytes = 8 + nonceBytes + 32
+    private static let stateBytes = 1 + 8 + nonceBytes + 32
 
     private func mac(_ purpose: String, _ content: [UInt8]) -> [UInt8] {
         Digest.hmac(Array(purpose.utf8) + [0] + content, key: key)

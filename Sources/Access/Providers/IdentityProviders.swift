@@ -85,7 +85,7 @@ struct IdentityProviders: Sendable {
                 // A redirect URI for each issuer, against mix-up attacks (RFC 9700 §4.4.2.2).
                 let flow = IssuerWebLogin(
                     issuer: issuer, scopes: configured.scopes.filter { $0 != "offline_access" },
-                    redirect: "\(apiURL)/login/callback?issuer=\(configured.name)")
+                    redirect: "\(configured.redirectURL ?? apiURL + "/login/callback")?issuer=\(configured.name)")
                 offered.webLogin = check.checked(flow)
             }
             return offered

@@ -137,11 +137,7 @@ extension GlobusConfiguration: ConfigurationSection {
         case (_?, _?): fields["secretEnvironment"].fail("conflicts with secretFile; allowed: one of the two")
         default: break
         }
-        if let url = redirectURL, WebAddress(url)?.path != "/login/callback" {
-            fields["redirectURL"].fail(
-                "found \(fields["redirectURL"].found); allowed: this node's address with the path /login/callback, as registered "
-                    + "with the client")
-        }
+        fields["redirectURL"].checkRedirect(redirectURL)
     }
 }
 
@@ -203,5 +199,13 @@ extension TokenConfiguration {
             names.claim(token.name, by: fields["name"])
             digests.claim(token.sha256, by: fields["sha256"])
         }
+    }
+}
+
+extension ConfigurationCursor {
+    /// Fails unless a redirect URL leads to the login's callback. A proxy may put a prefix before its path.
+    func checkRedirect(_ url: String?) {
+        guard let url, WebAddress(url)?.path.hasSuffix("/login/callback") != true else { return }
+        fail("found \(found); allowed: this node's address with the path /login/callback, as registered with the client")
     }
 }

@@ -20,6 +20,8 @@ package struct IssuerConfiguration: Equatable, Sendable {
     var scopes = defaultScopes
     var queriesUserinfo = false
     var hasLoginPage = false
+    /// This node's `/login/callback` as browsers reach it; nil for that of `advertise.api`.
+    var redirectURL: String?
     var sharedWith: [String] = []
     package var caFile: String?
     var cacheSeconds = 300.0
@@ -53,6 +55,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
         if scopes.isEmpty { scopes = Self.defaultScopes }
         table.flag("userinfo", &queriesUserinfo)
         table.flag("loginPage", &hasLoginPage)
+        table.text("redirectURL", &redirectURL) { $0.webAddress() }
         table.list("sharedWith", &sharedWith, atMost: Vouching.maxSites) { $0.label() }
         table.file("caFile", &caFile)
         table.seconds("cacheSeconds", &cacheSeconds, in: GlobusConfiguration.cacheSecondsRange)
@@ -73,6 +76,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
                 "is missing; allowed: audience, clientId or nativeClientId, to recognise this node's tokens")
         }
         if hasLoginPage, !hasSecret { fields["loginPage"].fail("needs clientId, and secretFile or secretEnvironment") }
+        fields["redirectURL"].checkRedirect(redirectURL)
         if rules.appendsDomain == true, !rules.mayAppendDomain {
             fields["appendsDomain"].fail("needs usernameClaim, and exactly one domain in domains")
         }

@@ -67,6 +67,11 @@ final class Callback: Sendable {
             body: OpenAIError.body(message, code: failure.code, status: failure.status), else: message)
     }
 
+    /// - Parameter value: the function's first frame, or its result.
+    func reportEndingJob(in value: WireValue) {
+        if let job = value["endingJob"]?.text { report(.jobIsEnding(printable(job.utf8))) }
+    }
+
     var failure: TaskFailure? { state.withLock { $0.failure } }
 
     /// Releases the waiting client because no worker has picked up the task.

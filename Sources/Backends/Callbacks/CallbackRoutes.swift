@@ -136,7 +136,8 @@ struct CallbackRoutes: Sendable {
         case .error:
             let message = value["message"]?.text ?? "the function failed"
             callback.fail(TaskFailure(functionCode: value["code"]?.text ?? "upstream_broken", message: message))
-        case .started, .data: break
+        case .started: callback.reportEndingJob(in: value)
+        case .data: break
         }
     }
 

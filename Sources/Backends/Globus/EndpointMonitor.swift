@@ -148,6 +148,7 @@ final class EndpointMonitor: Sendable {
         guard var report = found, age <= status.intervalSeconds * Self.reportIntervals + 120 else { return nil }
         report.walltimeRemainingSeconds = report.walltimeRemainingSeconds.map { max(0, $0 - age) }
         report.etaSeconds = report.etaSeconds.map { max(0, $0 - age) }
+        report.elapsedSeconds = report.elapsedSeconds.map { $0 + age }
         return report
     }
 
@@ -177,12 +178,29 @@ final class EndpointMonitor: Sendable {
             }
             if let found = await reports(from: function, status) {
                 let now = loop.now
+                recordFailedJobs(in: found, now: now)
                 polled.withLock {
                     $0.reports = found
                     $0.reportedAt = now
                 }
             }
             await alarm.sleep(nanoseconds: UInt64(status.intervalSeconds * 1e9))
+        }
+    }
+
+    /// Parsl tells its tasks of a failed job only while none has ever succeeded. Otherwise it submits the next in silence.
+    private func recordFailedJobs(in reports: [String: EndpointAssessment.Report], now: UInt64) {
+        for (model, backend) in models {
+            guard let new = reports[model.upstreamModel] ?? reports[model.id], new.hasCrashed,
+                let old = report(of: model, now: now)
+            else { continue }
+            // Another job than last time is an earlier one that is still listed, unless a task waits for one.
+            guard old.job == new.job ? old.state != .failed : backend.history.isStalled else { continue }
+            let message =
+                "its job ended\(backend.history.isStalled ? " before it took a task" : "") (\(new.reason ?? "failed"))"
+            log("a job failed: model=\(model.id) job=\(new.job ?? "unknown") reason=\(message)")
+            let failure = TaskFailure(status: 503, code: "globus_job_failed", message: message, fault: .setup)
+            backend.changeHistory { $0.on(.failed(failure), now: now) }
         }
     }
 
@@ -234,91 +252,15 @@ final class EndpointMonitor: Sendable {
             guard let id = item["id"]?.text, let state = item["state"]?.text.flatMap({ ModelState(rawValue: $0) }) else {
                 continue
             }
+            let job = item["job"]?.text
+            let listed = value["jobs"]?.items?.first { job != nil && $0["id"]?.text == job }
             found[id] = EndpointAssessment.Report(
                 state: state, etaSeconds: item["etaSeconds"]?.number.map { max(0, $0) },
                 walltimeRemainingSeconds: item["walltimeRemainingSeconds"]?.number.map { max(0, $0) },
-                reason: item["reason"]?.text.map { String($0.prefix(200)) })
+                reason: item["reason"]?.text.map { String($0.prefix(200)) }, job: job.map { printable($0.utf8) },
+                elapsedSeconds: listed?["elapsedSeconds"]?.number.map { max(0, $0) })
         }
         return found
-    }
-}
-
-/// Derives the state of a model behind a Globus Compute endpoint; a pure function.
-///
-/// There are three sources, none complete: the endpoint's heartbeat lags by a minute or two; the status function sees the scheduler but costs a
-/// task; our own requests are authoritative, when there are any.
-struct EndpointAssessment: Sendable {
-    /// The endpoint's status according to the service.
-    enum Endpoint: Sendable, Equatable {
-        /// The service could not be queried.
-        case unknown
-        case offline
-        /// `managers` is the number of engine nodes that are up; nil if not reported, as with templated endpoints.
-        case online(managers: Int?, waiting: Int)
-    }
-
-    /// What `status.py` reported for the model.
-    struct Report: Sendable, Equatable {
-        var state: ModelState
-        var etaSeconds: Double?
-        var walltimeRemainingSeconds: Double?
-        var reason: String?
-
-        /// The scheduler lists no job of the model.
-        static let noJob = Report(state: .stopped)
-    }
-
-    /// A worker seen within this many seconds overrides the other sources.
-    static let freshSeconds = 60.0
-
-    var endpoint: Endpoint
-    var report: Report?
-    /// The node count from a templated endpoint's console; nil if unknown.
-    var consoleNodes: Int?
-    var history = TaskHistory()
-    /// Whether one of this node's tasks is running there.
-    var isBusy = false
-    var jobIdleSeconds = 120.0
-    /// Monotonic nanoseconds.
-    var now: UInt64
-
-    var observation: Observation {
-        var observation = Observation(state: state)
-        if let report, report.state == observation.state {
-            observation.etaSeconds = report.etaSeconds
-            observation.reason = report.reason
-        }
-        if let failure = history.failure(now: now) {
-            observation.reason = failure
-            observation.endsStart = true
-        } else if history.isStalled, observation.reason == nil {
-            observation.reason = "no worker at the endpoint has picked up a task"
-            observation.endsStart = endpoint == .offline
-        }
-        if case .online(managers: nil, _) = endpoint { observation.startsForAnyone = report == nil || report == .noJob }
-        // Round to minutes, because every catalog change is gossiped to the whole federation.
-        observation.walltimeRemainingSeconds = report?.walltimeRemainingSeconds.map { ($0 / 60).rounded(.down) * 60 }
-        return observation
-    }
-
-    /// Whether the scheduler or the console says that no job runs.
-    var lacksJob: Bool { report.map { $0.state != .running && $0.state != .unknown } ?? (consoleNodes == 0) }
-
-    private var state: ModelState {
-        if history.failure(now: now) != nil { return .failed }
-        if history.sawWorker(withinSeconds: min(Self.freshSeconds, jobIdleSeconds), now: now) { return .running }
-        switch endpoint {
-        case .unknown: return .disconnected
-        case .offline: return .offline
-        case .online(let managers, let waiting):
-            if history.isStalled { return report?.state == .running || report?.state == .starting ? .starting : .queued }
-            if let report {
-                // `disconnected` is FIRST's term for a running job whose endpoint shows no node.
-                return report.state == .running && managers == 0 ? .disconnected : report.state
-            }
-            if let nodes = managers ?? consoleNodes { return nodes > 0 ? .running : waiting > 0 ? .queued : .stopped }
-            return isBusy || history.sawWorker(withinSeconds: jobIdleSeconds, now: now) ? .running : .stopped
-        }
     }
 }
 

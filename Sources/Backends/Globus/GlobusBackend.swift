@@ -46,6 +46,7 @@ package final class GlobusBackend: Sendable {
     let service: ComputeService
     let callbacks: CallbackTable
     let log: @Sendable (String) -> Void
+    let logEvent: @Sendable (String) -> Void
 
     private struct State {
         var function: String?
@@ -58,14 +59,16 @@ package final class GlobusBackend: Sendable {
     /// - Parameters:
     ///   - function: UUID of the registered function; nil until `useFunction`.
     ///   - log: Receives messages for operators; never secrets.
+    ///   - logEvent: The same for what is no fault.
     init(
         settings: GlobusBackendSettings, function: String?, service: ComputeService, callbacks: CallbackTable,
-        log: @escaping @Sendable (String) -> Void
+        log: @escaping @Sendable (String) -> Void, logEvent: @escaping @Sendable (String) -> Void
     ) {
         self.settings = settings
         self.service = service
         self.callbacks = callbacks
         self.log = log
+        self.logEvent = logEvent
         state = Locked(State(function: function))
     }
 
@@ -138,6 +141,7 @@ package final class GlobusBackend: Sendable {
         let fields = fields(request: request.requestID)
         let callback = callbacks.make(at: userEndpoint, fields: fields) { event in
             if case .failed(let failure) = event { self.log("a task failed: \(fields) reason=\(failure.message)") }
+            if case .jobIsEnding(let job) = event { self.requestSuccessor(of: job) }
             self.changeHistory { $0.on(event, now: mesh_monotonic_ns()) }
         }
         do throws(RoutingFailure) {

@@ -22,6 +22,8 @@ package final class GlobusSite: Sendable {
     private let callbackURL: String
     private let callbackCA: String?
     private let log: Logger
+    /// Held while the function for jobs is being registered, so that it gets one id.
+    let jobsRegistration = Locked(())
 
     /// - Parameter apiURL: the URL of this node's API, used for callbacks unless the configuration names another.
     package init(_ configuration: NodeConfiguration, _ compute: GlobusComputeConfiguration, apiURL: String, log: Logger)
@@ -78,7 +80,7 @@ package final class GlobusSite: Sendable {
                 log.warnThrottled(
                     "task \(model.id) \($0.prefix(14)) \($0.split(separator: " reason=").dropFirst().joined().prefix(60))",
                     $0)
-            })
+            }, logEvent: { log.info($0) })
     }
 
     /// The offer that lets other sites use the endpoint directly while this site's nodes are down.
@@ -116,7 +118,7 @@ package final class GlobusSite: Sendable {
         let log = log
         let backend = GlobusBackend(
             settings: settings, function: offer.function, service: service, callbacks: callbacks,
-            log: { log.warnThrottled("direct \($0.prefix(40))", $0) })
+            log: { log.warnThrottled("direct \($0.prefix(40))", $0) }, logEvent: { log.info($0) })
         let slots = min(max(offer.slots, 1), 1000)
         return LocalModel(
             declared: variant, upstreamModel: offer.upstreamModel, backend: .tasks(backend),
@@ -143,6 +145,8 @@ package final class GlobusSite: Sendable {
 
     /// Registers the functions that models need and that are not registered yet, retrying until it succeeds.
     func registerFunctions(for backends: [GlobusBackend], needsStatus: Bool, on worker: Worker) {
+        let used = (backends.isEmpty ? [] : [inference]) + (needsStatus ? [.status] : [])
+        for function in used where store.isOutdated(function) { log.warning(FunctionStore.outdatedNotice(function)) }
         let waiting = backends.filter { $0.function == nil }
         var others = needsStatus ? [FunctionStore.Function.status] : []
         if configuration.models.contains(where: \.needsBatchFunction) { others.append(.batch) }
@@ -193,7 +197,7 @@ package final class GlobusSite: Sendable {
         }
     }
 
-    private func registered(_ function: FunctionStore.Function) async throws -> String {
+    func registered(_ function: FunctionStore.Function) async throws -> String {
         if let known = store.identifier(of: function) { return known }
         let identifier = try await service.register(function.registration())
         try store.save(identifier, for: function)
@@ -216,21 +220,16 @@ package final class GlobusSite: Sendable {
         let servers = reachable.map { model in
             #"\#(Self.serverJSON(model.globus).dropLast()),"models":[\#(Quoting.json(model.name))]}"#
         }
-        let labels = models.map { Self.jobLabel(of: $0.id).replacing(".", with: "[.]") }.joined(separator: "|")
+        let labels = models.map { EndpointTemplates.label(of: $0.id).replacing(".", with: "[.]") }.joined(separator: "|")
         let names = models.map { Quoting.json($0.name) }.joined(separator: ",")
         let jobs = #"{"match":"^parsl[.](\#(labels))-HighThroughputExecutor[.]","models":[\#(names)]}"#
         return StatusRequest(
             endpoint: endpoint,
             function: { configuredFunction ?? store.identifier(of: .status) },
             requestJSON: globus.status.order
-                ?? #"{"version":1,"scheduler":"auto","jobs":[\#(jobs)],"servers":[\#(servers.joined(separator: ","))]}"#,
+                ?? #"{"version":1,"scheduler":"auto","ownJobs":true,"jobs":[\#(jobs)],"servers":[\#(servers.joined(separator: ","))]}"#,
             intervalSeconds: globus.status.intervalSeconds,
             isEndpointOfModels: configuration.models.contains { $0.runs(at: endpoint) })
-    }
-
-    /// The engine's `label`, which Parsl puts into the names of its jobs.
-    package static func jobLabel(of model: String) -> String {
-        String(model.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "." || $0 == "_") ? $0 : "-" })
     }
 }
 

@@ -44,6 +44,7 @@ extension GlobusBackend {
     private func isStalled(_ run: Run) async -> Bool {
         let (history, now) = (history, mesh_monotonic_ns())
         if history.sawWorker(withinSeconds: settings.startSeconds, now: now) { return false }
+        if history.hasAskedForSuccessor(withinSeconds: Self.maxHoldSeconds, now: now) { return false }
         if history.isStalled || run.isWarmUp { return true }
         // It may be queued behind other tasks.
         if expectsCallback, !callbacks.hasWorked(at: userEndpoint, withinSeconds: settings.startSeconds) { return true }

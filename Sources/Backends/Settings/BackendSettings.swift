@@ -15,7 +15,7 @@ package struct BackendSettings: CapabilitySettings {
         table.section("globusCompute", &globusCompute)
         ModelConfiguration.visit(&models, table)
         guard let fields = table.reading else { return }
-        if globusCompute == nil, models.contains(where: \.isBehindGlobus) {
+        if globusCompute == nil, models.contains(where: \.backend.needsGlobus) {
             fields["globusCompute"].fail(
                 "is missing, and a model has the backend globusCompute; allowed: globusCompute: { clientId: …, secretFile: … }"
             )
@@ -25,7 +25,7 @@ package struct BackendSettings: CapabilitySettings {
 
     package mutating func reload(from next: Self) { models = Self.models(from: models, to: next.models) }
 
-    /// Merges the model lists. Globus Compute models are set up at startup (functions, callbacks, offers to other sites), so a reload cannot add
+    /// Merges the model lists. Models whose requests are tasks are set up at startup (functions, callbacks, offers to other sites), so a reload cannot add
     /// or remove them.
     private static func models(from old: [ModelConfiguration], to new: [ModelConfiguration]) -> [ModelConfiguration] {
         let changed = new.compactMap { model -> ModelConfiguration? in

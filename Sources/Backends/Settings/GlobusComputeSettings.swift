@@ -133,9 +133,16 @@ package struct GlobusComputeBackend: Equatable, Sendable {
 extension GlobusComputeBackend: ConfigurationSection {
     package static var initial: Self { Self(endpoint: "") }
 
+    /// The values of `style`. The last stands for a `JobBackend`.
+    private enum WrittenStyle: String, CaseIterable { case meshnode, first, job }
+
+    package static func runsJobs(_ fields: ConfigurationFields) -> Bool {
+        fields["style"].enumeration(WrittenStyle.self, default: .meshnode) == .job
+    }
+
     package mutating func visit(_ table: SettingsTable) {
         table.order(first: ["endpoint", "style", "function"])
-        table.choice("style", &style)
+        table.custom("style", write: .text(style.rawValue)) { style = $0.holds(Style.first.rawValue) ? .first : .meshnode }
         table.written(if: style == .meshnode).object("server") { table in
             table.text("url", &serverURL) { $0.serverAddress() }
             table.text("keyEnvironment", &serverKeyEnvironment) { $0.environmentVariable() }

@@ -236,6 +236,9 @@ package struct AdmissionConfiguration: Equatable, Sendable {
     var queueSeconds: Double?
     /// The share of all tokens that batch requests get while interactive ones are queued.
     var batchShare: Double?
+    /// The share of the slots that other sites' users never hold.
+    var reserve: Double?
+    var weights = Gate.Weights()
     /// Whether concurrency adapts to the time to first token. If nil, it adapts only when the slot count is unknown.
     var feedback: Bool?
     /// Upper bound on adaptive concurrency when neither `slots` nor the server gives a slot count.
@@ -249,8 +252,26 @@ extension AdmissionConfiguration: ConfigurationSection {
         table.integer("queueRequests", &queueRequests, in: LimitConfiguration.queueRequestsRange)
         table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsRange)
         table.number("batchShare", &batchShare, in: 0...0.9)
+        table.number("reserve", &reserve, in: 0...0.9)
+        table.written(if: weights != Gate.Weights()).object("weights") { table in
+            Self.visit(&weights.sites, "sites", table) {
+                $0.split(separator: ":", maxSplits: 1).last.map { Names.isLabel(String($0)) } ?? false
+            }
+            Self.visit(&weights.projects, "projects", table, isName: Project.isName)
+        }
         table.boolean("feedback", &feedback)
         table.integer("mostSlots", &mostSlots, in: 1...100_000)
+    }
+
+    private static func visit(
+        _ weights: inout [String: Double], _ key: String, _ table: SettingsTable, isName: (String) -> Bool
+    ) {
+        table.written(if: !weights.isEmpty).object(key) { table in
+            let names = table.keys(weights.keys.sorted(), atMost: 1024, key) {
+                isName($0) ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: the names of \(key)"
+            }
+            for name in names { table.written(if: true).number(name, &weights[name, default: 1], in: 0.01...1000) }
+        }
     }
 }
 
@@ -261,6 +282,7 @@ extension Gate.Settings {
         queueLimit = admission.queueRequests ?? limits.queueRequests
         queueNanoseconds = nanoseconds(admission.queueSeconds ?? limits.queueSeconds)
         batchShare = admission.batchShare ?? batchShare
+        (reserve, weights) = (admission.reserve, admission.weights)
         mostSlots = admission.mostSlots ?? mostSlots
         switch admission.feedback {
         case true?: feedback = .on
@@ -282,7 +304,7 @@ extension Starter.Settings: ConfigurationSection {
         }
         table.list("groups", &groups, atMost: 64) { $0.group() }
         table.number("nodeHoursPerDay", &nodeHoursPerDay, in: 0...1_000_000)
-        table.number("nodeHours", &nodeHours, in: 0...1_000_000)
+        table.written(if: nodeHours != Self().nodeHours).number("nodeHours", &nodeHours, in: 0...1_000_000)
         table.seconds("expectedSeconds", &expectedSeconds, in: 1...604_800)
         table.seconds("walltimeSeconds", &walltimeSeconds, in: FirstBackend.walltimeSecondsRange)
         table.flag("keep", &isKept)
@@ -336,6 +358,7 @@ extension ServerCount {
     package static func check(_ fields: ConfigurationFields, for kind: BackendKind) {
         guard kind != .job, fields.holds("servers") else { return }
         fields["servers"].fail(
-            "is set, but only the backend job has a changing number of servers; for fixed ones, write backend.urls")
+            "is set, but only jobs (kind or style \"job\") have a changing number of servers; for fixed ones, write backend.urls"
+        )
     }
 }

@@ -7,7 +7,7 @@ import Routing
 package enum BackendConfiguration: Equatable, Sendable {
     /// Any server that speaks the OpenAI API: vLLM, llama.cpp, SGLang and others.
     case openAI(OpenAIBackend)
-    /// Such servers, run as jobs of Slurm or PBS.
+    /// Such servers, run as jobs of Slurm or PBS. Behind an endpoint, it is written as `globusCompute` with the style `job`.
     case job(JobBackend)
     /// A function on a Globus Compute endpoint, next to an inference server.
     case globusCompute(GlobusComputeBackend)
@@ -32,6 +32,8 @@ extension BackendConfiguration {
         }
     }
 
+    package var needsGlobus: Bool { if case .job(let job) = self { job.endpoint != nil } else { kind == .globusCompute } }
+
     /// The `backend` of a model. Its `kind` decides which table reads the other fields.
     /// - Parameter path: the `path` to write; `ModelDataConfiguration` reads and holds it.
     package mutating func visit(_ table: SettingsTable, path: DataPath?) {
@@ -43,7 +45,7 @@ extension BackendConfiguration {
         table.object("backend") { table in
             table.order(first: ["path", "kind"])
             table.custom("path", write: path.map { .text($0.rawValue) }) { _ in }
-            table.custom("kind", write: .text(kind.rawValue)) { _ in }
+            table.custom("kind", write: .text((needsGlobus ? .globusCompute : kind).rawValue)) { _ in }
             switch self {
             case .openAI(var server): server.visit(table)
             case .globusCompute(var globus): globus.visit(table)
@@ -66,12 +68,14 @@ extension BackendConfiguration {
         cursor.object { fields in
             let kind = fields["kind"]
             if cursor.isPresent, let choice = BackendKind.allCases.first(where: { kind.holds($0.rawValue) }) {
-                checkPath(fields, kind: choice)
+                let hasJobs = choice == .globusCompute && GlobusComputeBackend.runsJobs(fields)
+                checkPath(fields, kind: hasJobs ? .job : choice)
                 switch choice {
                 case .openai: return wrap(.openAI(OpenAIBackend.decode(fields)))
                 case .simulated: return simulated(fields)
                 case .globusCompute:
-                    return globusCompute?(fields) ?? wrap(.globusCompute(GlobusComputeBackend.decode(fields)))
+                    if let own = globusCompute?(fields) { return own }
+                    return wrap(hasJobs ? .job(.decode(atEndpoint: fields)) : .globusCompute(.decode(fields)))
                 case .first: return wrap(.first(FirstBackend.decode(fields)))
                 case .job: return wrap(.job(JobBackend.decode(fields)))
                 }

@@ -49,6 +49,8 @@ struct BatchLane: Sendable {
         }
     }
 
+    private var neededSlots: Double { run.slots(toFinishIn: Double(job.manifest.expiresAt) - Double(wallSeconds())) }
+
     private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async {
         var verdict = BatchLineOutcome.broken
         var result: (BatchRecord, [UInt8])?
@@ -57,7 +59,8 @@ struct BatchLane: Sendable {
             let customID = work.text[line.customID]
             do throws(TransportError) {
                 let response = try await caller.send(
-                    line, work.text, queuesWhenFull: queuesWhenFull, isLastTry: !run.canRetry(work), on: context
+                    line, work.text, queuesWhenFull: queuesWhenFull, isLastTry: !run.canRetry(work),
+                    neededSlots: neededSlots, on: context
                 ) {
                     [run] in run.isWanted(work)
                 }
@@ -129,10 +132,12 @@ final class BatchCaller: Sendable {
 
     /// - Parameters:
     ///   - text: the text that contains `line`.
+    ///   - neededSlots: what the batch needs to finish in its window.
     ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
     /// - Throws: the error that kept the request from a complete response.
     func send(
-        _ line: BatchLine, _ text: [UInt8], queuesWhenFull: Bool, isLastTry: Bool, on worker: WorkerContext,
+        _ line: BatchLine, _ text: [UInt8], queuesWhenFull: Bool, isLastTry: Bool, neededSlots: Double = 0,
+        on worker: WorkerContext,
         isWanted: @escaping () -> Bool
     ) async throws(TransportError) -> LineResponse {
         let cancellation = RequestCancellation(loop: worker.loop)
@@ -146,6 +151,7 @@ final class BatchCaller: Sendable {
         call.kind = RouteKind(line.route)
         call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
         call.isLastTry = isLastTry
+        call.backlog = Backlog(batch: job.id, slots: neededSlots)
         let ticker = Ticker(loop: worker.loop, every: Self.pollIntervalNanoseconds) {
             if isWanted() { return true }
             cancellation.receiverLeft()

@@ -249,6 +249,11 @@ final class BatchRun: Sendable {
         state.withLock { $0.failures[work.position.line, default: 0] + 1 < Self.maxAttempts }
     }
 
+    /// The lines that must run at once for the rest to finish with a quarter of the time to spare; 0 until a line's duration is known.
+    func slots(toFinishIn seconds: Double) -> Double {
+        state.withLock { Double($0.remaining) * min(Double($0.averageNanoseconds) * 1e-9 / max(0.75 * seconds, 1), 1) }
+    }
+
     // MARK: Results
 
     /// Takes the pending results. Returns nil if there are none, which ends the caller's turn as the writer.

@@ -130,7 +130,7 @@ extension CommandLineParser {
             let problem = "\(option.name) needs a value: \(option.name) \(option.placeholder)"
             if parts.count == 2 {
                 take(try check(parts[1], for: option), option)
-            } else if let value = rest.first, !value.hasPrefix("--") {
+            } else if let value = rest.first, !value.hasPrefix("--") || option.takesOptions {
                 rest.removeFirst()
                 take(try check(value, for: option), option)
             } else {

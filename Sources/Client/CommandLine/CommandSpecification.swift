@@ -149,11 +149,12 @@ extension CommandSpecification {
         CommandSpecification(
             name: .simulate, summary: "run scenarios and studies, and check their expectations",
             discussion: """
-                Runs real gossip on a virtual network, or real routing between virtual sites, in virtual time; the same \
+                Runs real gossip on a virtual network, or real routing or scaling at virtual sites, in virtual time; the same \
                 seed gives identical output. Exit 1 if an expectation fails: the last line names it, the step \
                 and the seed. docs/internals/simulation.md explains the files.
                 """,
-            positionals: [scenario], lastRepeats: true, options: [.simulationSeed, .simulationSeeds, .json, .trace]),
+            positionals: [scenario], lastRepeats: true,
+            options: [.simulationSeed, .simulationSeeds, .recordedRequests, .json, .trace]),
         CommandSpecification(
             name: .serve, summary: "run one node",
             discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),
@@ -329,8 +330,10 @@ extension CommandSpecification {
             options: [.signingDirectory, .signedSite, .signedNode, .vouchedDomain, .nodes, .seedNode, .out]),
         CommandSpecification(
             name: .drain, summary: "stop other nodes from sending requests to a node",
-            discussion: "Other sites serve its users until you run meshnode undrain. \(needsOperator)",
-            options: [.waitUntilDrained, .drainTimeout] + clientOptions),
+            discussion:
+                "Other sites serve its users until you run meshnode undrain. With --from or --until it is announced maintenance: "
+                + "other sites start its models in time, and its jobs are released. \(needsOperator)",
+            options: [.drainFrom, .drainUntil, .waitUntilDrained, .drainTimeout] + clientOptions),
         CommandSpecification(
             name: .undrain, summary: "let a node accept requests again", discussion: needsOperator, options: clientOptions),
         CommandSpecification(

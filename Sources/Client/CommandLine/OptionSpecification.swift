@@ -46,6 +46,8 @@ package struct OptionSpecification: Hashable, Sendable {
     package var fallback: String?
     /// A short alias, such as `-o`.
     var short: String?
+    /// Whether its value is options of another program, and so may begin with dashes.
+    var takesOptions = false
 }
 
 extension OptionSpecification {
@@ -83,6 +85,9 @@ extension OptionSpecification {
     package static let simulationSeeds = OptionSpecification(
         name: "--seeds", value: .range, placeholder: "A..B",
         summary: "run seeds A to B on all cores; the first failure is minimized")
+    package static let recordedRequests = OptionSpecification(
+        name: "--requests", value: .text, placeholder: "FILE",
+        summary: "for studies of scaling: take sizes and gaps from this CSV of times, input and output tokens")
     package static let trace = OptionSpecification(
         name: "--trace", value: .flag, summary: "print each event as a line of JSON")
 
@@ -430,6 +435,11 @@ extension OptionSpecification {
 
     static let waitUntilDrained = OptionSpecification(
         name: "--wait", value: .flag, summary: "wait until the node has no requests in flight")
+    static let drainFrom = OptionSpecification(
+        name: "--from", value: .text, placeholder: "TIME",
+        summary: "announce it for 2027-01-12T06:00:00-06:00, or in 90s, 30m, 2h, 7d from now")
+    static let drainUntil = OptionSpecification(
+        name: "--until", value: .text, placeholder: "TIME", summary: "end it at this time, given in the same way")
     static let drainTimeout = OptionSpecification(
         name: "--timeout-seconds", value: .number(1...86_400), placeholder: "SECONDS",
         summary: "with --wait: the maximum time to wait",
@@ -443,9 +453,22 @@ extension OptionSpecification {
 /// The options of `meshnode globus setup`.
 package enum GlobusSetupOptions {
     package static let clientID = OptionSpecification(
-        name: "--client-id", value: .uuid, placeholder: "UUID", summary: "the site's confidential client", isRequired: true)
+        name: "--client-id", value: .uuid, placeholder: "UUID", summary: "the site's client that checks users' tokens",
+        isRequired: true)
     package static let secretFile = OptionSpecification(
         name: "--secret-file", value: .text, placeholder: "FILE", summary: "its secret", isRequired: true)
+    package static let computeClientID = OptionSpecification(
+        name: "--compute-client-id", value: .uuid, placeholder: "UUID",
+        summary: "the service account that owns endpoints and tasks (default: the same client)")
+    package static let computeSecretFile = OptionSpecification(
+        name: "--compute-secret-file", value: .text, placeholder: "FILE", summary: "the service account's secret")
+    package static let style = OptionSpecification(
+        name: "--style", value: .choice(["job", "task"]), placeholder: "STYLE",
+        summary: "job: Globus only starts and stops servers; task (default): each request is a task")
+    package static let serverOptions = OptionSpecification(
+        name: "--server-options", value: .text, placeholder: "TEXT",
+        summary: "further options of vLLM; for tools, such as --enable-auto-tool-choice --tool-call-parser llama3_json",
+        takesOptions: true)
     package static let nativeClientID = OptionSpecification(
         name: "--native-client-id", value: .uuid, placeholder: "UUID", summary: "the client for logins, if there is one")
     package static let scheduler = OptionSpecification(
@@ -476,7 +499,7 @@ package enum GlobusSetupOptions {
             "Creates the scope and the client for logins, writes the endpoints' templates, and prints the remaining steps. "
             + "In a terminal it asks for what an endpoint needs. It can be run again, for example for another model.",
         options: [
-            clientID, secretFile, nativeClientID, scheduler, model, weights, account, queue, environment, gpus, walltime,
-            directory, authURL,
+            clientID, secretFile, computeClientID, computeSecretFile, nativeClientID, scheduler, style, model, weights,
+            serverOptions, account, queue, environment, gpus, walltime, directory, authURL,
         ])
 }

@@ -1,4 +1,5 @@
 import Base
+import Configuration
 import Host
 
 /// `meshnode models`: lists the available models and where they run.
@@ -23,6 +24,10 @@ package enum ModelsCommand {
         var notes = response.data.compactMap { model in
             model.retires.map { Finding.warn("model", "\(model.id) retires on \($0)", model.successor.map { "use \($0)" }) }
         }
+        let announced = Set(
+            response.data.flatMap(\.sites).compactMap { site in site.maintenance.map { "\(Quoting.cut(site.site)): \($0)\n" }
+            })
+        if !announced.isEmpty { Output.write("\n" + announced.sorted().joined()) }
         // Without the required role, this request would be audited as a refusal.
         if response.role ?? "user" != "user" {
             notes = ((try? StatusCommand.findings(client)) ?? []).filter { $0.model != nil } + notes

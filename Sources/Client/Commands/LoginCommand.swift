@@ -1,4 +1,5 @@
 import Base
+import API
 import Configuration
 import Glibc
 import Globus
@@ -104,7 +105,8 @@ package enum LoginCommand {
         let (code, redirect): (String, String)
         if invocation.flag(.local) {
             let receiver = try LoopbackReceiver()
-            redirect = receiver.redirect
+            // Globus allows any port only with this name.
+            redirect = receiver.redirect.replacing(NativeRedirect.address.rawValue, with: NativeRedirect.localhost.rawValue)
             show(url(redirect), invocation)
             Output.write("waiting for the browser on this machine; Ctrl-C cancels\n")
             code = try receiver.code(state: state)

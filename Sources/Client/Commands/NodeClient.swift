@@ -1,6 +1,5 @@
 import Base
 import Configuration
-import Dispatch
 import Gossip
 import Host
 import Transport
@@ -125,32 +124,5 @@ package enum BlockingHTTP {
             bypass == "*"
             ? bypass : ((bypass.map { [$0] } ?? []) + ["localhost", "127.0.0.1", "::1"]).joined(separator: ",")
         return settings
-    }
-}
-
-/// Runs asynchronous work from a synchronous command.
-package enum Blocking {
-    private final class Outcome<Value: Sendable, Failure: Error>: Sendable {
-        let result = Locked<Result<Value, Failure>?>(nil)
-        let finished = DispatchSemaphore(value: 0)
-    }
-
-    /// Runs `work` on the concurrency pool and waits for it. Call this only on the main thread, which the pool does not need.
-    package static func run<Value: Sendable, Failure: Error>(
-        _ work: @escaping @Sendable () async throws(Failure) -> Value
-    ) throws(Failure) -> Value {
-        let outcome = Outcome<Value, Failure>()
-        Task.detached {
-            let result: Result<Value, Failure>
-            do throws(Failure) {
-                result = .success(try await work())
-            } catch { result = .failure(error) }
-            outcome.result.withLock { $0 = result }
-            outcome.finished.signal()
-        }
-        while true {
-            outcome.finished.wait()
-            if let result = outcome.result.withLock({ $0 }) { return try result.get() }
-        }
     }
 }

@@ -1,3 +1,4 @@
+import Configuration
 import Host
 import Routing
 
@@ -11,6 +12,7 @@ package struct TopologyResponse: Decodable {
         package var node: String
         package var state: String
         var draining: Bool
+        var maintenance: AnnouncedMaintenance?
         package var api: String?
         package var mesh: String?
         package var via: [String]?
@@ -86,6 +88,8 @@ package struct HealthResponse: Decodable {
         var modelsBeyondRecord: Int?
         var unofferedModels: Int?
         var firstUnofferedModel: String?
+        var modelsWithoutScheduler: Int?
+        var firstSchedulerError: String?
         package var requests: Int?
         var failures: Int?
         package var lastFailure: String?
@@ -101,12 +105,20 @@ package struct HealthResponse: Decodable {
     package var findings: [Finding]?
 }
 
+struct AnnouncedMaintenance: Decodable, CustomStringConvertible {
+    var from: String
+    var until: String?
+
+    var description: String { Quoting.cut("maintenance from \(from)" + (until.map { " until \($0)" } ?? ""), scalars: 100) }
+}
+
 struct ModelsResponse: Decodable {
     /// The caller's role. Present only with `all=true`.
     var role: String?
     struct Site: Decodable {
         var site: String
         var state: String
+        var maintenance: AnnouncedMaintenance?
     }
     struct Model: Decodable {
         var id: String
@@ -150,6 +162,7 @@ struct RouteResponse: Decodable {
         var etaSeconds: Double?
     }
     var start: Start?
+    var scaling: String?
     var candidates: [Candidate]
 }
 

@@ -87,7 +87,7 @@ extension RouteResponse {
         }
         return """
             \(barChart(palette))
-            \(table.text(palette))
+            \(table.text(palette))\(scaling.map { "\n\(Quoting.cut($0, scalars: 2000))\n" } ?? "")
             CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. A site with a free slot of its own
             comes first; else the one that is expected to answer the soonest: round trip, and what a refusal would cost.
 

@@ -51,6 +51,10 @@ package enum StatusCommand {
         out += findings.isEmpty ? "\(palette.paint("ok", .good))    nothing is wrong\n" : ""
         out += findings.prefix(maxRows).map { $0.text(palette) }.joined()
         if findings.count > maxRows { out += "      and \(findings.count - maxRows) more: --wide shows them all\n" }
+        let announced = mesh.sites.flatMap { site in
+            site.nodes.compactMap { node in node.maintenance.map { "      \(site.site)/\(node.node): \($0)\n" } }
+        }
+        out += announced.prefix(maxRows).joined()
         return out + "\n" + sites(mesh, findings, palette, maxRows) + "\n" + models(mesh, findings, palette, maxRows)
     }
 
@@ -101,7 +105,7 @@ package enum StatusCommand {
 }
 
 /// Formats a count with its noun: `3 sites`, `1 site`.
-func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
+package func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
 /// Total slots and running and queued requests across running models.
 struct ModelLoads: Equatable {

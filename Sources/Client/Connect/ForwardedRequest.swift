@@ -145,6 +145,11 @@ final class ForwardedRequest {
                 if error.code == .limitExceeded, wasSent {
                     return APIError(502, type: "server_error", code: "upstream_event_too_large", error.message)
                 }
+                if error.code == .unresponsive, !mustStayAtHomeSite,
+                    chooser.nodes.contains(where: { $0 !== node && chooser.exclusion(of: $0) == nil })
+                {
+                    exhausted.insert(node.url)
+                }
                 // If only the connection broke, retry the same node: it knows the idempotency key.
                 if !wasSent || isSecondTry || error.code == .protocolViolation { chooser.recordFailure(node, error.message) }
                 connectionError = APIError(
@@ -178,6 +183,7 @@ final class ForwardedRequest {
             pool.release(connection, for: exchange.cancellation)
         }
         wasSent = true
+        if isRepeatable { connection.expect(.transport) }
         writeHead(to: connection, node, token, resumption)
         let status: Int
         if bodyRange == nil {

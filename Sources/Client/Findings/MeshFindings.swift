@@ -210,6 +210,14 @@ package struct MeshFindings {
                         "\(node.name) cannot offer \(counted(count, "model")), such as \(node.firstUnofferedModel ?? "")",
                         "see docs/models.md on adapters and the size of a catalog"))
             }
+            if let count = node.modelsWithoutScheduler {
+                findings.append(
+                    .warn(
+                        "scheduler",
+                        "\(node.name) cannot start servers of \(counted(count, "model")), such as \(node.firstSchedulerError ?? "")",
+                        "running servers keep answering, and new starts wait: check the scheduler, or Globus and its endpoint"
+                    ))
+            }
             if let count = node.modelsBeyondRecord, !older.isEmpty {
                 findings.append(
                     .warn(

@@ -17,6 +17,10 @@ package struct ClientTarget: Sendable {
     var key: String?
     /// A file with the roots by which the node is trusted; nil if the system's suffice.
     var rootsFile: String?
+    /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
+    var isOnThisMachine = true
+
+    func existingSettings(_ path: String) -> ExistingSettings { ExistingSettings(path, isRead: isOnThisMachine) }
 
     var api: String { "\(node)/v1" }
     /// The context length to configure if no site reports one.
@@ -36,7 +40,7 @@ package struct ClientTarget: Sendable {
     /// If both files exist, the client uses the `.jsonc` one.
     var opencodeFile: String {
         let file = "\(configHome)/opencode/opencode.json"
-        return FileText.exists("\(file)c") ? "\(file)c" : file
+        return isOnThisMachine && FileText.exists("\(file)c") ? "\(file)c" : file
     }
 }
 
@@ -111,6 +115,8 @@ package struct Client: Sendable {
     package var code: (@Sendable (ClientTarget) -> String)?
     /// Whether the client reads the key from the environment.
     var readsVariable = true
+    /// The variable that gives it the key where there is no key file.
+    var keyVariable = ClientKey.variable
     /// The command that starts it.
     package var start: @Sendable (ClientTarget) -> String = { _ in "" }
 
@@ -123,12 +129,12 @@ extension Client {
 
     private static let keyVariable = ClientKey.variable
 
-    private static let claudeCode = Client(
+    static let claudeCode = Client(
         name: "claude-code", api: .messages, needsTools: true, minContextTokens: 65_536,
         overrides: Overrides.claudeCode, rootVariables: [],
         files: { target in
             let folder = target.variable("CLAUDE_CONFIG_DIR") ?? "\(target.home)/.claude"
-            let existing = ExistingSettings("\(folder)/settings.json")
+            let existing = target.existingSettings("\(folder)/settings.json")
             // The file's variables replace the shell's.
             let emptied = Overrides.claudeVariables.filter {
                 (existing.json("env", $0)?.scalarText ?? target.variable($0))?.isEmpty == false
@@ -153,12 +159,13 @@ extension Client {
                         ],
                     ]
                 ).adding(emptied.map { Setting($0, "") } + roots, to: "env")
+            if !target.isOnThisMachine { file.settings.removeAll { $0.key == "apiKeyHelper" } }
             if !emptied.isEmpty { file.note = "it turns off what would take precedence: \(emptied.joined(separator: ", "))" }
             return [file]
         },
-        readsVariable: false, start: { _ in "claude" })
+        readsVariable: false, keyVariable: "ANTHROPIC_AUTH_TOKEN", start: { _ in "claude" })
 
-    private static let codex = Client(
+    static let codex = Client(
         name: "codex", api: .responses, needsTools: true, minContextTokens: 32_768,
         overrides: Overrides.codex,
         files: { target in
@@ -215,7 +222,7 @@ extension Client {
         },
         start: { _ in "crush" })
 
-    private static let opencode = Client(
+    static let opencode = Client(
         name: "opencode", api: .chat, needsTools: true, minContextTokens: 32_768,
         overrides: Overrides.opencode, rootVariables: ["NODE_EXTRA_CA_CERTS"],
         files: { target in
@@ -249,20 +256,21 @@ extension Client {
         },
         start: { _ in "opencode" })
 
-    private static let aider = Client(
+    static let aider = Client(
         name: "aider", api: .chat, minContextTokens: 8192, overrides: Overrides.aider,
         files: { target in
             // LiteLLM's provider for self-hosted servers. With "openai/" it would send OPENAI_API_KEY to the node.
             let name = "hosted_vllm/\(target.model)"
             let variables = "\(target.configHome)/meshnode/aider.env"
-            let existing = ExistingSettings("\(target.home)/.aider.conf.yml")
+            let existing = target.existingSettings("\(target.home)/.aider.conf.yml")
+            let variablesFile = target.isOnThisMachine ? [Setting("env-file", .text(variables))] : []
             // These write commit messages and edits, and default to the main model.
             let helpers = ["weak-model", "editor-model"].filter { existing.line($0) != nil }.map { Setting($0, .text(name)) }
             return [
                 ClientFile(
                     variables, .variables,
                     ["HOSTED_VLLM_API_BASE": .text(target.api), "HOSTED_VLLM_API_KEY": .text("${\(keyVariable)}")]),
-                ClientFile(existing.path, .yaml, ["model": .text(name), "env-file": .text(variables)]).adding(helpers),
+                ClientFile(existing.path, .yaml, ["model": .text(name)]).adding(variablesFile + helpers),
                 ClientFile(
                     "\(target.home)/.aider.model.metadata.json", .json,
                     [
@@ -298,7 +306,7 @@ extension Client {
         },
         readsVariable: false, start: { "llm -m \(shellQuoted("meshnode/\($0.model)"))" })
 
-    private static let openWebUI = Client(
+    static let openWebUI = Client(
         name: "open-webui", api: .chat, overrides: Overrides.openWebUI, rootVariables: [],
         files: { target in
             [
@@ -341,7 +349,7 @@ extension Client {
             """
         })
 
-    private static let openAI = Client(
+    static let openAI = Client(
         name: "openai", api: .chat,
         code: { target in
             """

@@ -9,9 +9,9 @@ struct ExistingSettings {
     let path: String
     private let text: [UInt8]
 
-    init(_ path: String) {
+    init(_ path: String, isRead: Bool = true) {
         self.path = path
-        text = (try? PublicFile.read(path)) ?? []
+        text = isRead ? (try? PublicFile.read(path)) ?? [] : []
     }
 
     func json(_ keys: String...) -> JSON5Value? {
@@ -122,7 +122,7 @@ enum Overrides {
 
     @Sendable
     static func opencode(_ target: ClientTarget) -> [String] {
-        let named = [target.opencodeFile, target.variable("OPENCODE_CONFIG")].compactMap { $0.map(ExistingSettings.init) }
+        let named = [target.opencodeFile, target.variable("OPENCODE_CONFIG")].compactMap { $0.map { ExistingSettings($0) } }
         let files =
             named
             + target.projectFiles("opencode.json", "opencode.jsonc", ".opencode/opencode.json", ".opencode/opencode.jsonc")

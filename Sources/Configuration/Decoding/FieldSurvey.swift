@@ -95,7 +95,10 @@ package final class FieldSurvey {
             let values = Set(matching.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
             guard !values.isEmpty, values != Set(matching.compactMap { $0.assumed[choice] }) else { continue }
             let name = choice.split(separator: ".").last.map(String.init) ?? choice
-            conditions.append("\(name): \(values.sorted().map { Quoting.json($0) }.joined(separator: ", "))")
+            // The field may also belong to objects that do not have this choice.
+            let isElsewhere = runs.contains { $0.found[path] != nil && $0.choices[choice] == nil }
+            let list = values.sorted().map { Quoting.json($0) }.joined(separator: ", ")
+            conditions.append("\(name): \(list)\(isElsewhere ? " or none" : "")")
         }
         return conditions
     }

@@ -13,13 +13,9 @@ package struct JobBackend: Equatable, Sendable {
     package var scheduler = Scheduler.slurm
     /// A command through which the scheduler's commands run, such as `ssh login1`.
     package var prefix: [String] = []
-    /// Shell commands that prepare the server's environment.
-    package var setup: String?
-    /// The server's program and arguments, with `{socket}` or `{port}`.
-    package var command: [String] = []
-    /// Arguments of `sbatch` or `qsub`.
-    package var options: [String] = []
-    package var walltimeSeconds = 14_400
+    package var recipe = JobRecipe()
+    /// The Globus Compute endpoint through which the scheduler is reached. It then has the three settings above itself.
+    package var endpoint: JobEndpoint?
     /// A job that cannot reach its node for this long ends itself.
     package var orphanSeconds = 600.0
     /// Where compute nodes reach the mesh port, if not at its advertised address.
@@ -32,30 +28,66 @@ package struct JobBackend: Equatable, Sendable {
     package var slots: Int?
 }
 
+/// A Globus Compute endpoint on a login node, whose tasks submit and follow jobs.
+package struct JobEndpoint: Codable, Hashable, Sendable {
+    package var id: String
+    /// The UUID of the registered function; nil if this node registers it.
+    package var function: String?
+    /// JSON objects for a templated endpoint.
+    package var endpointConfig: String?
+    package var userRuntime: String?
+
+    package init(id: String) { self.id = id }
+}
+
 extension JobBackend: ConfigurationSection {
     package static var initial: Self { Self() }
 
+    /// The `style` of the backend `globusCompute` that stands for jobs.
+    package static let globusStyle = "job"
+
+    /// Reads the backend `globusCompute` with that style.
+    package static func decode(atEndpoint fields: ConfigurationFields) -> Self {
+        var backend = Self()
+        backend.endpoint = JobEndpoint(id: "")
+        return SettingsTable.read(backend, from: fields) { $0.visit($1) }
+    }
+
     package mutating func visit(_ table: SettingsTable) {
-        table.custom("scheduler", write: .text(scheduler.rawValue)) { scheduler = $0.enumeration(Scheduler.self) ?? .slurm }
-        table.list("prefix", &prefix, atMost: 64) {
-            $0.string(length: 1...4096, allowed: "a program or one of its arguments")
+        if var found = endpoint {
+            table.custom("style", write: .text(Self.globusStyle)) { _ in }
+            table.text("endpoint", &found.id) { $0.uuid() }
+            table.text("function", &found.function) { $0.uuid() }
+            table.json("endpointConfig", &found.endpointConfig)
+            table.json("userRuntime", &found.userRuntime)
+            endpoint = found
+        } else {
+            visitScheduler(table)
         }
-        table.text("setup", &setup) { $0.script(length: 1...65_536, allowed: "shell commands") }
-        table.list("command", &command, atMost: 512) {
-            $0.script(length: 0...65_536, allowed: "the server's program or one of its arguments")
-        }
-        table.list("options", &options, atMost: 128) { [scheduler] cursor in
-            let option = cursor.string(length: 1...4096, allowed: "one argument of sbatch or qsub")
-            if let advice = Self.advice(on: option, scheduler) { cursor.fail("found \(cursor.found): \(advice)") }
-            return option
-        }
-        table.integer("walltimeSeconds", &walltimeSeconds, in: 60...31_536_000)
         table.seconds("orphanSeconds", &orphanSeconds, in: 10...86_400)
         table.text("nodeAddress", &nodeAddress) { $0.hostAndPort() }
         table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
+    }
+
+    private mutating func visitScheduler(_ table: SettingsTable) {
+        table.custom("scheduler", write: .text(scheduler.rawValue)) { scheduler = $0.enumeration(Scheduler.self) ?? .slurm }
+        table.list("prefix", &prefix, atMost: 64) {
+            $0.string(length: 1...4096, allowed: "a program or one of its arguments")
+        }
+        table.text("setup", &recipe.setup) { $0.script(length: 1...65_536, allowed: "shell commands") }
+        table.list("command", &recipe.command, atMost: 512) {
+            $0.script(length: 0...65_536, allowed: "the server's program or one of its arguments")
+        }
+        table.list("options", &recipe.options, atMost: 128) { [scheduler] cursor in
+            let option = cursor.string(length: 1...4096, allowed: "one argument of sbatch or qsub")
+            if let advice = Self.advice(on: option, scheduler) { cursor.fail("found \(cursor.found): \(advice)") }
+            return option
+        }
+        table.integer("walltimeSeconds", &recipe.walltimeSeconds, in: 60...31_536_000)
         guard let fields = table.reading else { return }
+        let command = recipe.command
         if command.isEmpty {
             if scheduler != .none { fields["command"].fail("is missing; allowed: the server's program and its arguments") }
         } else if !command.contains(where: { $0.contains("{socket}") || $0.contains("{port}") }) {

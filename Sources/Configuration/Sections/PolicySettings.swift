@@ -209,6 +209,7 @@ extension DataPolicy: ConfigurationSection {
                     $0.enumeration(DataPath.self) ?? .onSite
                 }
                 dataClass.paths = Set(paths)
+                table.written(if: dataClass.isCacheable).flag("cacheable", &dataClass.isCacheable)
                 table.text("description", &dataClass.description) { $0.string(length: 1...1024) }
             }
             return dataClass

@@ -1,21 +1,11 @@
 // Batches of this token's user.
 
+import { batchProgress, batchState } from "./batch.js";
 import { h } from "./dom.js";
-import { DASH, compact, count, duration, plural, relativeTime } from "./format.js";
-import { state } from "./marks.js";
+import { DASH, compact, duration, plural, relativeTime } from "./format.js";
 import { hasRoute, read } from "./node.js";
-import { bar, link, table } from "./parts.js";
+import { link, table } from "./parts.js";
 import { siteLink } from "./troubles.js";
-
-const STATES = { completed: "answered", failed: "failed", expired: "failed", cancelled: "stopped", cancelling: "stopped" };
-
-function progress(batch) {
-    const { lines = 0, done = 0, failed = 0 } = batch.mesh ?? {
-        lines: batch.request_counts?.total, done: batch.request_counts?.completed, failed: batch.request_counts?.failed,
-    };
-    return h("span", { class: "busy" }, bar((done + failed) / lines),
-        `${count(done)} of ${plural(lines, "line")}${failed ? `, ${count(failed)} failed` : ""}`);
-}
 
 const tokens = batch => batch.mesh ? compact((batch.mesh.tokens?.input ?? 0) + (batch.mesh.tokens?.output ?? 0)) : DASH;
 
@@ -33,8 +23,8 @@ export const batches = {
             h("p", { class: "lead" }, "Batches owned by this token's user."),
             table("Batches, the latest first", [
                 { title: "Batch", cell: batch => h("code", {}, batch.id) },
-                { title: "State", cell: batch => state(STATES[batch.status] ?? "starting", batch.status.replaceAll("_", " ")) },
-                { title: "Progress", cell: progress },
+                { title: "State", cell: batchState },
+                { title: "Progress", cell: batchProgress },
                 { title: "Time left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? duration(batch.mesh.etaSeconds) : DASH },
                 { title: "Tokens", isNumber: true, cell: tokens },
                 { title: "Runs at", isWide: true, cell: batch => batch.mesh?.sites?.length ? sites(batch) : DASH },

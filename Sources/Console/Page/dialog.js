@@ -1,8 +1,11 @@
 // Confirmation dialogs. Each change is described and confirmed once; the node then performs it and records who asked.
 
 import { h } from "./dom.js";
-import { notifyWatchers } from "./known.js";
-import { call } from "./node.js";
+import { call, onToken } from "./node.js";
+import { notifyWatchers } from "./watch.js";
+
+// A dialog would hide the login form.
+onToken(() => document.querySelector("dialog")?.close());
 
 /**
  * @param action the button label, naming the action

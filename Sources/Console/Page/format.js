@@ -1,7 +1,14 @@
 // Formats numbers and times for display. Unknown values are shown as a dash.
 
 import { h } from "./dom.js";
-import { now } from "./known.js";
+
+let clockOffset = 0;
+/** The node's clock, milliseconds since 1970: the browser's clock may be wrong. */
+export const now = () => Date.now() + clockOffset;
+
+export function setClock(time) {
+    clockOffset = Date.parse(time) - Date.now();
+}
 
 export const DASH = "–";
 const isKnown = value => value !== null && value !== undefined;

@@ -31,6 +31,6 @@ export const jobSection = plan => section("Jobs", h("p", {}, summary(plan)), tab
     { title: "Requests", isNumber: true, cell: job => job.running == null ? DASH : `${count(job.running)} of ${count(job.slots)}` },
     { title: "Time", cell: time },
     { title: "Node-hours", isNumber: true, cell: job => job.nodeHours.toFixed(2) },
-    { title: "Why", isWide: true, cell: job => job.detail ?? job.reason },
+    { title: "Why", isWide: true, cell: job => job.detail ?? (job.state === "serving" ? job.purpose : null) ?? job.reason },
     { title: "", cell: cancelButton },
 ], [...plan.jobs].reverse(), { key: job => job.name, empty: "No job has been submitted." }));

@@ -1,8 +1,10 @@
 // Client-side mesh state. Events signal a change, which triggers a fetch.
 
+import { now, setClock } from "./format.js";
 import { load } from "./mesh.js";
 import { call, hasToken, onToken, read } from "./node.js";
 import { events } from "./stream.js";
+import { notifyWatchers } from "./watch.js";
 
 const MAX_REQUESTS = 300;
 const MAX_EVENTS = 1000;
@@ -34,26 +36,9 @@ export const store = {
     problem: null,
 };
 
-const watchers = new Set();
 const requestWatchers = new Set();
-/** Calls `watcher` when the state changes. */
-export const watch = watcher => watchers.add(watcher);
 /** Calls `watcher` with each request that has just ended. */
 export const watchRequests = watcher => requestWatchers.add(watcher);
-
-let isNotifyScheduled = false;
-export function notifyWatchers() {
-    if (isNotifyScheduled) return;
-    isNotifyScheduled = true;
-    requestAnimationFrame(() => {
-        isNotifyScheduled = false;
-        for (const watcher of watchers) watcher();
-    });
-}
-
-let clockOffset = 0;
-/** The node's clock, milliseconds since 1970: the browser's clock may be wrong. */
-export const now = () => Date.now() + clockOffset;
 
 /** All tabs share six connections per node and each event stream holds one, so hidden tabs pause. */
 const isActive = () => hasToken() && !document.hidden;
@@ -79,7 +64,7 @@ async function readMesh() {
     shouldReadAgain = false;
     try {
         const mesh = await read("/mesh/topology");
-        clockOffset = Date.parse(mesh.at) - Date.now();
+        setClock(mesh.at);
         store.mesh = hasToken() ? mesh : null;
         store.problem = null;
         recordLoads(mesh);

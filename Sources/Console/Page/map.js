@@ -1,8 +1,8 @@
 // The mesh from this node's point of view, live.
 
 import { h, morph, registerOwner, s } from "./dom.js";
-import { duration, plural } from "./format.js";
-import { now, store, watchRequests } from "./known.js";
+import { duration, now, plural } from "./format.js";
+import { store, watchRequests } from "./known.js";
 import { isLocalSite, load, siteState } from "./mesh.js";
 import { layout } from "./places.js";
 import { findingsAbout, siteLink, worstStyle } from "./troubles.js";

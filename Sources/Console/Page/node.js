@@ -1,14 +1,16 @@
 // API client for the node that serves this page. The token is stored in this tab only.
 
-const KEY = "token";
+/** The console and the users' page have different tokens, and so have nodes below different prefixes of one host. */
+const KEY = `token ${new URL(".", import.meta.url).pathname}`;
 const listeners = new Set();
 
 export const hasToken = () => sessionStorage.getItem(KEY) !== null;
 
-export function setToken(token) {
+/** @param refusal the error that has ended the previous token */
+export function setToken(token, refusal = null) {
     if (token) sessionStorage.setItem(KEY, token);
     else sessionStorage.removeItem(KEY);
-    for (const listener of listeners) listener();
+    for (const listener of listeners) listener(refusal);
 }
 
 /** Calls `listener` when the token changes or is removed. */
@@ -22,35 +24,53 @@ export class ApiError extends Error {
     }
 }
 
-async function errorFrom(response) {
-    if (response.status === 401) return new ApiError(401, "This token is not known to this node, or has expired.");
+/** The error of a response. A 401 also ends the tab's token, if that was the one sent. */
+function errorFrom(status, text, token) {
     let message;
     try {
-        message = (await response.json()).error.message;
+        message = JSON.parse(text).error.message;
     } catch {
-        message = `The node returned HTTP ${response.status}.`;
+        message = `The node returned HTTP ${status}.`;
     }
-    return new ApiError(response.status, message);
+    const problem = new ApiError(status, status === 401 ? "This token is not known to this node, or has expired." : message);
+    if (status === 401 && token === sessionStorage.getItem(KEY)) setToken(null, problem);
+    return problem;
 }
 
-/** Sends a request with the token. Throws unless the response is successful. A proxy may serve the node below a path prefix. */
-export async function call(path, { method = "GET", body, headers, signal } = {}) {
-    const fields = { Authorization: `Bearer ${sessionStorage.getItem(KEY)}`, ...headers };
+/** A proxy may serve the node below a path prefix. */
+export const nodeURL = path => new URL(`../..${path}`, import.meta.url);
+
+/** Sends a request, by default with the tab's token. Throws unless the response is successful. */
+export async function call(path, { method = "GET", body, headers, signal, token = sessionStorage.getItem(KEY) } = {}) {
+    const fields = { ...token && { Authorization: `Bearer ${token}` }, ...headers };
     if (body !== undefined) fields["Content-Type"] = "application/json";
     let response;
     try {
-        response = await fetch(new URL(`../..${path}`, import.meta.url), {
+        response = await fetch(nodeURL(path), {
             method, headers: fields, body: body === undefined ? undefined : JSON.stringify(body), signal, cache: "no-store",
         });
     } catch (error) {
         if (error.name === "AbortError") throw error;
-        throw new ApiError(0, "This node is not responding.");
+        throw new ApiError(0, "This node is not responding. Check your connection, or try again in a minute.");
     }
     if (response.ok) return response;
-    const problem = await errorFrom(response);
-    if (response.status === 401) setToken(null);
-    throw problem;
+    throw errorFrom(response.status, await response.text().catch(() => ""), token);
 }
+
+/** Posts a form and returns the response's JSON. Unlike `fetch`, this reports the share that has been sent. */
+export const upload = (path, form, signal, onProgress) => new Promise((resolve, reject) => {
+    const token = sessionStorage.getItem(KEY);
+    const request = new XMLHttpRequest();
+    request.open("POST", nodeURL(path));
+    request.setRequestHeader("Authorization", `Bearer ${token}`);
+    request.upload.onprogress = event => onProgress(event.loaded / event.total);
+    request.onload = () => request.status === 200 ? resolve(request.responseText)
+        : reject(errorFrom(request.status, request.responseText, token));
+    request.onerror = () => reject(new ApiError(0, "The upload broke off. Check your connection, and send the file again."));
+    request.onabort = () => reject(signal.reason);
+    signal.onabort = () => request.abort();
+    request.send(form);
+}).then(JSON.parse);
 
 export const read = async (path, options) => (await call(path, options)).json();
 

@@ -5,24 +5,28 @@ import { count } from "./format.js";
 
 export const section = (title, ...content) => h("section", {}, h("h2", {}, title), content);
 
+export const errorMessage = problem => h("p", { class: "problem", role: "alert" }, problem.message);
+
 export const link = (target, text, properties) => h("a", { href: target, ...properties }, text);
 
 /**
  * @param caption describes the table for screen readers
  * @param columns `{ title, cell: row => content, isNumber, isWide }`
  * @param key identifies a row across renders
+ * @param isStacked whether a narrow screen shows each row as a block
  */
-export function table(caption, columns, rows, { key, empty = "None.", rowClass } = {}) {
+export function table(caption, columns, rows, { key, empty = "None.", rowClass, isStacked } = {}) {
     if (!rows.length) return h("p", { class: "none" }, empty);
     const name = column => [column.isNumber && "number", column.isWide && "wide"].filter(Boolean).join(" ") || null;
     // Focusable, so that a wide table can be scrolled with the keyboard.
-    return h("div", { class: "scroll", tabindex: 0 }, h("table", {},
+    return h("div", { class: "scroll", tabindex: 0 }, h("table", { class: isStacked && "stacked" },
         h("caption", { class: "unseen" }, caption),
-        h("thead", {}, h("tr", {}, columns.map(column => h("th", { scope: "col", class: name(column) }, column.title)))),
+        h("thead", {}, h("tr", {}, columns.map(column =>
+            h("th", { scope: "col", class: name(column) }, column.title || h("span", { class: "unseen" }, "Actions"))))),
         h("tbody", {}, rows.map(row => h("tr", { "data-key": key?.(row), class: rowClass?.(row) },
             columns.map((column, index) => index === 0
                 ? h("th", { scope: "row", class: name(column) }, column.cell(row))
-                : h("td", { class: name(column) }, column.cell(row))))))));
+                : h("td", { class: name(column), "data-title": isStacked && column.title }, column.cell(row))))))));
 }
 
 /** A definition list. Entries with unknown values are omitted. */

@@ -16,6 +16,8 @@ import { findingList, findingsAbout, modelLink } from "./troubles.js";
 const nodeTable = (mesh, site) => table("Nodes of the site", [
     { title: "Node", cell: node => node.node },
     { title: "State", cell: node => node.draining ? state("draining", `${node.state}, draining`) : state(node.state) },
+    ...site.nodes.some(node => node.maintenance) ? [{ title: "Maintenance", cell: node => !node.maintenance ? DASH
+        : `from ${node.maintenance.from}${node.maintenance.until ? ` until ${node.maintenance.until}` : ""}` }] : [],
     { title: "Version", cell: node => node.version ?? DASH },
     { title: "Last seen", cell: node => node.heardSecondsAgo ? `${duration(node.heardSecondsAgo)} ago` : "now" },
     { title: "Certificate expires", cell: node => relativeTime(node.certificateExpires) },

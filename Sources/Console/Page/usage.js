@@ -33,17 +33,35 @@ function limits(quotas) {
     });
 }
 
+/** This site's node-hours by the site whose users they served, and what each site has spent today for others alone. */
+function nodeHours(served, loads) {
+    const hours = { title: "Node-hours", isNumber: true, cell: row => row.hours.toFixed(2) };
+    const sites = [...new Set(served.filter(row => row.nodeHours != null).map(row => row.peer.split("/")[0]))].sort();
+    const spent = sites.map(site => ({ site, hours: sum(served.filter(row => row.peer.startsWith(`${site}/`)), row => row.nodeHours ?? 0) }));
+    const lent = loads.flatMap(({ site, node, models }) => models.filter(model => model.lentNodeHours > 0)
+        .map(model => ({ node: `${site}/${node}`, model: model.id, hours: model.lentNodeHours })));
+    return [
+        spent.length > 0 && section("Node-hours of this site", table("Node-hours by the users' site",
+            [{ title: "For users of", cell: row => row.site }, hours], spent, { key: row => row.site })),
+        lent.length > 0 && section("Lent today", table("Node-hours of jobs that ran for other sites alone, today in UTC",
+            [{ title: "Lent by", cell: row => row.node }, { title: "Model", cell: row => row.model }, hours],
+            lent, { key: row => `${row.node} ${row.model}` })),
+    ];
+}
+
 export const usage = {
     title: "Usage",
     every: 15,
     async load({ query }) {
         const [since, scope] = [query.get("since") ?? "7d", query.get("scope") ?? "entered"];
-        const [{ rows, more }, { rows: days }, { quotas }] = await Promise.all([
+        const [{ rows, more }, { rows: days }, { quotas }, { rows: served }, { sites: loads }] = await Promise.all([
             read(withQuery("/mesh/usage", { by: query.get("by") ?? "user", since, scope, limit: 50 })),
             read(withQuery("/mesh/usage", { by: "day", since, scope, limit: 40 })),
             read("/mesh/quotas"),
+            read(withQuery("/mesh/usage", { by: "peer", since, scope: "served" })),
+            read("/mesh/load"),
         ]);
-        return { rows, more, days, quotas };
+        return { rows, more, days, quotas, served, loads };
     },
     view(data, { query }) {
         const by = query.get("by") ?? "user";
@@ -65,6 +83,7 @@ export const usage = {
                     { title: "Failed", isNumber: true, cell: row => count(row.failures) },
                 ], data.rows, { key: row => row[by], empty: "No usage in this period." })),
                 data.more && h("p", { class: "muted" }, "More rows exist: run meshnode usage to list them all."),
+                nodeHours(data.served, data.loads),
                 section("Limits", limits(data.quotas)),
             ],
         ];

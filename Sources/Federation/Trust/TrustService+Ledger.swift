@@ -140,7 +140,9 @@ extension TrustService {
         let digest = ledger.digest
         let now = mesh_monotonic_ns()
         if nextExchangeAt.count > 4096 { nextExchangeAt.removeAll() }
-        for node in router.view.mesh.nodes.shuffled(using: &random).prefix(64) {
+        let nodes = router.view.mesh.nodes
+        for index in nodes.indices.shuffled(using: &random).prefix(64) {
+            let node = nodes[index]
             guard exchangesInFlight < Self.maxConcurrentExchanges else { return }
             guard node.id != me, node.state == .alive, let identity = node.identity,
                 identity.ledger ?? "" != digest, nextExchangeAt[node.id] ?? 0 <= now

@@ -11,7 +11,8 @@ The order:
                   "proxy": null | "http://proxy:3128" | "https://proxy:3129" | "environment" (its https_proxy)} | null,
      "timeouts": {"connectSeconds": 10, "firstByteSeconds": 300, "stallSeconds": 300, "totalSeconds": 3600},
      "resultBytes": 8388608}
-or {"version": 1, "probe": true}, with or without a callback, which only tries to reach the node.
+or {"version": 1, "probe": true}, with or without a callback, which only tries to reach the node;
+or {"version": 1, "holdSeconds": 3}, which occupies its worker until that long after the job's first such order.
 
 The node gets one chunked POST; each chunk is a frame: a kind (1 byte), a length (4 bytes, big-endian), a payload.
     S started {"host", "python", "function"}    H head {"status", "contentType", "retryAfter"}    D bytes of the answer
@@ -31,15 +32,18 @@ The server's key comes from the environment variable named; the proxy's credenti
 Where the endpoint's environment has MESHNODE_SERVERS, such as "http://127.0.0.1:8000 VLLM_API_KEY, http://127.0.0.1:8001", only these
 servers are asked, each with the key of its own variable: whoever may submit tasks could otherwise send any variable anywhere. The
 proxy's credentials then go to the proxy of https_proxy, or to one that stands in that list.
+
+A job whose server could not start says why in MESHNODE_FAILURE, and every order then fails with that text. From the time
+MESHNODE_SUCCESSOR_AT on, the frame S and a returned answer have "endingJob": "<id>", so that the node can ask for the next job.
 """
 
 
 def meshnode_inference(order):
     import base64, errno, http.client, io, json, os, platform, re, select, socket, ssl, struct, threading
-    from time import monotonic as now, sleep
+    from time import monotonic as now, sleep, time
     from urllib.parse import unquote, urlsplit
 
-    function_version = "1.1.0"
+    function_version = "1.2.0"
     receive_bytes = 65536  # Also the most in one frame.
     head_bytes = 65536
     # Globus Compute loses a result of more than 10485760 characters of serialized text; the rest is left for the envelope.
@@ -277,7 +281,7 @@ def meshnode_inference(order):
                     "Content-Type: application/vnd.meshnode.answer\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
                     % (path, host_field, function_version, callback["token"]))
             if not probing:  # Until the start is written, the node counts as not reached.
-                self.stream.send(head.encode("ascii") + self.chunk(b"S", identity()), deadline)
+                self.stream.send(head.encode("ascii") + self.chunk(b"S", {**identity(), **ending()}), deadline)
 
         def chunk(self, kind, payload):
             data = payload if isinstance(payload, bytes) else json.dumps(payload).encode("ascii")
@@ -441,7 +445,7 @@ def meshnode_inference(order):
             if len(whole) > limit_bytes:
                 raise Trouble("too_large", "the answer has more than %d bytes, and the node was not reached" % limit_bytes)
         result = {"version": 1, "status": "returned", "http": head["status"], "contentType": head["contentType"],
-                  "retryAfter": head["retryAfter"], "why": why}
+                  "retryAfter": head["retryAfter"], "why": why, **ending()}
         try:
             result["body"] = whole.decode("utf-8")
         except UnicodeDecodeError:
@@ -452,6 +456,18 @@ def meshnode_inference(order):
 
     def identity():
         return {"host": socket.gethostname(), "python": platform.python_version(), "function": function_version}
+
+    def ending():
+        moment = os.environ.get("MESHNODE_SUCCESSOR_AT", "")
+        job = os.environ.get("SLURM_JOB_ID") or os.environ.get("PBS_JOBID") or moment
+        return {"endingJob": job} if moment.isdigit() and time() >= int(moment) else {}
+
+    def hold(limit):
+        """All workers of a job have one folder, so they end together however many such orders each takes."""
+        if ending():
+            with open("meshnode-hold", "a") as file:
+                sleep(min(max(os.fstat(file.fileno()).st_mtime + limit - time(), 0), limit, 10))
+        return {"version": 1, "status": "held"}
 
     def failed(code, message):
         return {"version": 1, "status": "failed", "code": code, "message": message}
@@ -494,6 +510,10 @@ def meshnode_inference(order):
     try:
         if not isinstance(order, dict) or order.get("version") != 1:
             return failed("bad_order", "function %s knows version 1 of the protocol only" % function_version)
+        if os.environ.get("MESHNODE_FAILURE"):
+            return failed("server_failed", describe(os.environ["MESHNODE_FAILURE"]))
+        if "holdSeconds" in order:
+            return hold(seconds(order, "holdSeconds", 3))
         if order.get("callback") is not None:
             secrets.append(str(order["callback"].get("token")))
             if not re.match(r"[\x21-\x7e]+\Z", secrets[0]):

@@ -5,6 +5,7 @@ one function, imports too, because old workers run the source with separate glob
 
 The order, all of it optional:
     {"version": 1, "scheduler": "auto" | "pbs" | "slurm" | "none", "user": null | "<owner of the jobs>",
+     "ownJobs": false | true (without `user`: only those of the account that runs the task),
      "jobPattern": null | "<regular expression on job names; its group `model`, if any, names the model>",
      "jobs": [{"match": "<regular expression on job names>", "models": ["..."]}],
      "servers": [{"url": "http://127.0.0.1:8000" | "http://{host}:8000" | "unix:/path", "models": ["..."],
@@ -28,6 +29,7 @@ def meshnode_status(order=None):
     import http.client
     import json
     import os
+    import pwd
     import re
     import shutil
     import signal
@@ -205,7 +207,9 @@ def meshnode_status(order=None):
     def slurm_jobs():
         text = run("squeue", "--json")
         value = parsed(text, "squeue --json") if text is not None else None
-        if value is not None:
+        if value is not None and value.get("errors") and not value.get("jobs"):  # Slurm 22.05 ends with 0 all the same.
+            errors.append("squeue --json reported errors")
+        elif value is not None:
             for fields in value.get("jobs") or []:
                 if isinstance(fields, dict):
                     state = fields.get("job_state")
@@ -331,6 +335,12 @@ def meshnode_status(order=None):
 
     # Together.
 
+    def own_user():
+        try:
+            return pwd.getpwuid(os.getuid()).pw_name
+        except KeyError:
+            return os.environ.get("USER")
+
     def with_models(jobs, servers):
         """The jobs that matter, each with its models."""
         rules = [(pattern(rule.get("match")), names(rule.get("models")))
@@ -339,8 +349,9 @@ def meshnode_status(order=None):
         known = {model for _, models in rules for model in models}
         known |= {model for server in servers for model in names(server.get("models"))}
         kept = []
+        user = order.get("user") or (own_user() if order.get("ownJobs") is True else None)
         for job in jobs:
-            if order.get("user") and job["owner"] != order["user"]:
+            if user and job["owner"] != user:
                 continue
             named = wanted.search(job["name"]) if wanted else None
             if wanted and not named:

@@ -187,12 +187,14 @@ extension GossipMachine {
 }
 
 extension Load {
-    /// Whether any model was added or removed, changed its slots, or changed its running plus waiting requests by this fraction of its slots (or
-    /// of the previous count, if that is larger).
+    /// Whether any model was added or removed, changed its slots or its plans, or changed its running plus waiting requests by this fraction of
+    /// its slots (or of the previous count, if that is larger).
     func differs(from old: Load, by fraction: Double) -> Bool {
         guard models.count == old.models.count else { return true }
         return zip(models, old.models).contains { new, old in
-            guard new.id == old.id, new.slots == old.slots else { return true }
+            guard new.id == old.id, new.slots == old.slots, new.servers?.planned == old.servers?.planned,
+                new.servers?.asksUntil == old.servers?.asksUntil, new.servers?.promisedUntil == old.servers?.promisedUntil
+            else { return true }
             // As floating point, so that no number from a backend can overflow.
             let before = Double(old.running) + Double(old.waiting)
             let after = Double(new.running) + Double(new.waiting)

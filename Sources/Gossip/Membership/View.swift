@@ -50,6 +50,14 @@ public struct MeshView: Sendable, Equatable {
         index(of: id).flatMap { nodes[$0].identityRecord?.record.identity?.draining } ?? false
     }
 
+    /// The time in which all of these nodes are in announced maintenance; nil if there is none.
+    public func maintenance(ofAll ids: [NodeID]) -> Maintenance? {
+        let announced = ids.compactMap { self[$0]?.identity?.maintenance }
+        guard announced.count == ids.count, let from = announced.map(\.from).max() else { return nil }
+        let common = Maintenance(from: from, until: announced.compactMap(\.until).min())
+        return common.isOver(at: from) ? nil : common
+    }
+
     private func index(of id: NodeID) -> Int? {
         var low = 0
         var high = nodes.count

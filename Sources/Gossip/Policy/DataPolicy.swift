@@ -134,6 +134,8 @@ public struct DataClass: Sendable, Hashable {
     public var paths: Set<DataPath>
     /// A description that helps users choose a class.
     public var description: String?
+    /// Whether another node may get such data before it has accepted the request, and keep it in memory for some minutes.
+    public var isCacheable = false
 
     /// Maximum classes per site, classes per request, and bytes of a name.
     public static let allowed = 64
@@ -155,6 +157,8 @@ public struct DataRestrictions: Sendable, Hashable {
     public private(set) var paths: Set<DataPath>?
     /// Sites where this user's data may go; nil: any.
     public private(set) var sites: Set<String>?
+    /// Whether all of the classes are.
+    public private(set) var isCacheable = true
 
     public static let none = DataRestrictions()
 
@@ -164,6 +168,7 @@ public struct DataRestrictions: Sendable, Hashable {
 
     mutating func add(_ dataClass: DataClass) {
         classes.append(dataClass.name)
+        isCacheable = isCacheable && dataClass.isCacheable
         paths = paths?.intersection(dataClass.paths) ?? dataClass.paths
     }
 

@@ -7,6 +7,9 @@ public enum Bounds {
 
     /// Times, and rates per second.
     public static func seconds(_ value: Double) -> Double { value.isNaN ? 0 : min(max(value, 0), 1e9) }
+
+    /// Seconds since 1970.
+    public static func moment(_ value: Double) -> Double { value.isNaN ? 0 : min(max(value, 0), 1e11) }
 }
 
 extension ModelLoad {
@@ -14,7 +17,7 @@ extension ModelLoad {
     public init(from decoder: any Decoder) throws {
         enum Key: CodingKey {
             case id, slots, running, waiting, tokensPerSecond, queueSeconds, timeToFirstTokenSeconds,
-                walltimeRemainingSeconds
+                walltimeRemainingSeconds, servers
         }
         let container = try decoder.container(keyedBy: Key.self)
         func count(_ key: Key) throws -> Int { Bounds.count(try container.decode(Int.self, forKey: key)) }
@@ -27,5 +30,6 @@ extension ModelLoad {
             queueSeconds: try number(.queueSeconds),
             timeToFirstTokenSeconds: try number(.timeToFirstTokenSeconds),
             walltimeRemainingSeconds: try number(.walltimeRemainingSeconds))
+        servers = try container.decodeIfPresent(ServerReport.self, forKey: .servers)
     }
 }

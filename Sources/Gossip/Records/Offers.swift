@@ -9,6 +9,8 @@ public struct StartOffer: Codable, Sendable, Equatable {
 
     /// The other entry sites whose users may trigger a start; `*` for all.
     public var sites: [String]
+    /// Their users must be in one of these groups, if there are any.
+    public var groups: [String] = []
     /// The expected time from start to first response.
     public var seconds: Double
     /// Whether `seconds` is a guess, neither measured nor configured.
@@ -27,7 +29,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
     public var knownSeconds: Double? { isGuess ? nil : seconds }
 
     private enum Key: String, CodingKey {
-        case sites, seconds
+        case sites, groups, seconds
         case isGuess = "guess"
         case isKept = "kept"
     }
@@ -38,6 +40,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
     public init(from decoder: any Decoder) throws {
         let container = try decoder.container(keyedBy: Key.self)
         sites = try container.decode([String].self, forKey: .sites)
+        groups = Array(try container.decodeIfPresent([String].self, forKey: .groups)?.prefix(Self.maxSites) ?? [])
         seconds = try container.decode(Double.self, forKey: .seconds)
         isGuess = try container.decodeIfPresent(Bool.self, forKey: .isGuess) ?? false
         isKept = try container.decodeIfPresent(Bool.self, forKey: .isKept) ?? false
@@ -52,6 +55,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
     public func encode(to encoder: any Encoder) throws {
         var container = encoder.container(keyedBy: Key.self)
         try container.encode(sites, forKey: .sites)
+        if !groups.isEmpty { try container.encode(groups, forKey: .groups) }
         try container.encode(seconds, forKey: .seconds)
         if isGuess { try container.encode(true, forKey: .isGuess) }
         if isKept { try container.encode(true, forKey: .isKept) }

@@ -89,6 +89,11 @@ public struct Identity: Codable, Sendable, Equatable {
     public var bundle: UInt64?
     /// The highest gossip wire version that the node supports; nil means 1. Set by the machine when it signs.
     public var gossip: UInt8?
+    /// The version of its mesh port; nil means 1. From 2 on, it acknowledges requests, reads a body that it refuses, and takes differences.
+    /// Such a node also publishes its users' demand.
+    public var port: UInt8?
+    /// Its next or current maintenance. `draining` is set during it, which is all that older nodes see.
+    public var maintenance: Maintenance?
 
     public static let maxIssuers = 3
     public static let maxIssuerBytes = 8192
@@ -248,6 +253,8 @@ public struct Load: Codable, Sendable, Equatable {
     public var models: [ModelLoad]
     /// The audit log head, which other nodes store as witnesses; nil if the node keeps no audit log.
     public var audit: AuditHead?
+    /// What its users ask of the models that some site starts for others; nil if nothing.
+    public var demand: [ModelDemand]?
 
     public init(models: [ModelLoad], audit: AuditHead? = nil) {
         self.models = models
@@ -277,6 +284,8 @@ public struct ModelLoad: Codable, Sendable, Equatable {
     public var queueSeconds: Double?
     public var timeToFirstTokenSeconds: Double?
     public var walltimeRemainingSeconds: Double?
+    /// Set if the node runs the model as jobs, and starts them for other sites too.
+    public var servers: ServerReport?
 
     public init(
         id: String, slots: Int, running: Int, waiting: Int, tokensPerSecond: Double? = nil, queueSeconds: Double? = nil,

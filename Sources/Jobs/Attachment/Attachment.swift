@@ -63,7 +63,7 @@ struct AttachedServer {
     init(name: String, key: String?, of entry: JobModelEntry, host: any ServerHost, log: Logger) {
         let upstream = Upstream(target: HostPort(host: "localhost", port: 80), tls: nil, dialPath: .over(connections))
         server = InferenceServer(
-            upstream: upstream, basePath: "", kind: "openai", credential: key.map { Credential(fixed: $0) }
+            upstream: upstream, basePath: "", credential: key.map { Credential(fixed: $0) }
         ) {
             log.warnThrottled("server \(name) \($0.prefix(80))", "\($0); model=\(entry.model.id) job=\(name)")
         }

@@ -2,6 +2,7 @@ import API
 import Base
 import CJobFiles
 import Configuration
+import Planning
 
 /// How a job finds its node and knows it.
 struct NodeContact: Sendable {
@@ -11,6 +12,31 @@ struct NodeContact: Sendable {
     var uri: String
     /// The certificate that issued the node's, as PEM. A job trusts nothing else, so no other site's issuer can pass as this node.
     var issuer: String
+
+    /// The job's settings for attaching to this node, as JSON on one line.
+    func json(token: String, _ backend: JobBackend) -> String {
+        let (address, proxy) = (backend.nodeAddress ?? address, backend.proxy.flatMap { WebAddress($0) })
+        return JSONWriter.object {
+            $0.field("host", address.host)
+            $0.field("port", address.port)
+            $0.field("proxy_host", proxy?.host)
+            $0.field("proxy_port", proxy?.port ?? 0)
+            $0.field("node", uri)
+            $0.field("issuer", issuer)
+            $0.field("token", token)
+            $0.field("orphan_seconds", backend.orphanSeconds)
+        }
+    }
+}
+
+extension Submission {
+    /// A job without a token. It starts no server, and only logs whether it could do so and reach the mesh port.
+    package static func probe(named name: String, of model: String, _ backend: JobBackend, mesh: HostAndPort) -> Self {
+        let contact = NodeContact(address: mesh, uri: "", issuer: "").json(token: "", backend)
+        return Self(name: name, model: model, contact: contact, recipe: backend.recipe)
+    }
+
+    var script: String { JobScript.text(name: name, setup: recipe.setup, contact: contact, command: recipe.command) }
 }
 
 /// The script of a job: it runs the site's `setup`, and then `attach.py`.
@@ -18,7 +44,7 @@ enum JobScript {
     /// The folder of the jobs' logs, as a word of the shell.
     static let logFolder = #""$HOME"/.meshnode/jobs"#
 
-    static func text(name: String, token: String, _ backend: JobBackend, _ node: NodeContact) -> String {
+    static func text(name: String, setup: String?, contact: String, command: [String]) -> String {
         // The settings are in no argument and no variable, where other users or `set -x` would show the token.
         """
         #!/bin/bash -l
@@ -28,7 +54,7 @@ enum JobScript {
         find \(logFolder) -name '*.log' -mtime +14 -delete 2>/dev/null
         meshnode_python=$(command -v python3)
         if [ $# -eq 0 ]; then
-            eval \(shellQuoted(backend.setup ?? ":")) </dev/null >>"$meshnode_log" 2>&1 ||
+            eval \(shellQuoted(setup ?? ":")) </dev/null >>"$meshnode_log" 2>&1 ||
                 echo "meshnode: setup ended with exit code $?" >>"$meshnode_log"
             set +eux --
         fi
@@ -36,30 +62,15 @@ enum JobScript {
             "$meshnode_python" -I -c 'import ssl, sys; sys.exit(sys.version_info < (3, 9))' 2>/dev/null && break
         done
         if [ -z "$meshnode_python" ]; then
-            echo "meshnode: $(hostname) has no Python 3.9 or later: load one in backend.setup" | tee -a "$meshnode_log"
+            echo "meshnode: $(hostname) has no Python 3.9 or later: load one in setup" | tee -a "$meshnode_log"
             exit 1
         fi
         exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' <<'END_OF_PROGRAM'
-        \(settings(token: token, backend, node))
+        \(contact)
+        [\(command.map { jsonQuoted($0) }.joined(separator: ","))]
         END_OF_SETTINGS
         \(String(cString: job_attach_program))END_OF_PROGRAM
 
         """
-    }
-
-    /// JSON on one line.
-    private static func settings(token: String, _ backend: JobBackend, _ node: NodeContact) -> String {
-        let (address, proxy) = (backend.nodeAddress ?? node.address, backend.proxy.flatMap { WebAddress($0) })
-        return JSONWriter.object {
-            $0.field("host", address.host)
-            $0.field("port", address.port)
-            $0.field("proxy_host", proxy?.host)
-            $0.field("proxy_port", proxy?.port ?? 0)
-            $0.field("node", node.uri)
-            $0.field("issuer", node.issuer)
-            $0.field("token", token)
-            $0.field("command", backend.command)
-            $0.field("orphan_seconds", backend.orphanSeconds)
-        }
     }
 }

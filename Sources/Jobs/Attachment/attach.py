@@ -1,7 +1,8 @@
 """Runs an inference server in a job and attaches it to a MeshNode node. Needs Python 3.9 and its standard library.
 
-It reads its settings as JSON from descriptor 3. All connections go out to the node: one for reports, and spare ones on
-which the node later sends HTTP requests. Their bytes are passed to the server unread.
+It reads two lines of JSON from descriptor 3: its settings, and the server's command. All connections go out to the
+node: one for reports, and spare ones on which the node later sends HTTP requests. Their bytes are passed to the server
+unread. Without a token, it only tries whether it would work.
 
 Arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
 """
@@ -55,7 +56,6 @@ class Settings:
     node: str
     issuer: str
     token: str
-    command: list[str]
     orphan_seconds: float
 
 
@@ -112,14 +112,7 @@ class Node:
 
     def connect(self) -> ssl.SSLSocket:
         settings = self.settings
-        address = (settings.proxy_host, settings.proxy_port) if settings.proxy_host else (settings.host, settings.port)
-        with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            if settings.proxy_host:
-                host = f"[{settings.host}]" if ":" in settings.host else settings.host
-                exchange(plain, f"CONNECT {host}:{settings.port}", {"Host": f"{host}:{settings.port}"}, 200, "proxy")
-            connection = self.context.wrap_socket(plain)
+        connection = dial(settings, self.context)
         if ("URI", settings.node) not in (connection.getpeercert() or {}).get("subjectAltName", ()):
             connection.close()
             raise ssl.SSLCertVerificationError(f"the certificate is not that of {settings.node}")
@@ -153,6 +146,17 @@ class Node:
             self.trust(answer["issuer"])
         stop: str | None = answer["stop"]
         return stop
+
+
+def dial(settings: Settings, context: ssl.SSLContext) -> ssl.SSLSocket:
+    address = (settings.proxy_host, settings.proxy_port) if settings.proxy_host else (settings.host, settings.port)
+    with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if settings.proxy_host:
+            host = f"[{settings.host}]" if ":" in settings.host else settings.host
+            exchange(plain, f"CONNECT {host}:{settings.port}", {"Host": f"{host}:{settings.port}"}, 200, "proxy")
+        return context.wrap_socket(plain)
 
 
 def exchange(connection: socket.socket, line: str, fields: dict[str, str], expected: int, party: str) -> None:
@@ -518,14 +522,33 @@ class Job:
             time.sleep(RETRY_SECONDS if state == "loading" else 0.1)
 
 
+def probe(settings: Settings, command: list[str]) -> str:
+    """Says whether the server's program is there and the mesh port answers. It sends nothing, and trusts nobody."""
+    if shutil.which(command[0]) is None:
+        return f"probe failed: {command[0]} is not found after setup"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols([PROTOCOL])
+    route = f"{settings.host}:{settings.port} from {socket.gethostname()}"
+    try:
+        with dial(settings, context) as connection:
+            is_node = connection.selected_alpn_protocol() == PROTOCOL
+    except OSError as error:
+        return f"probe failed: cannot reach {route}: {error}"
+    return f"probe passed: reached {route}" if is_node else f"probe failed: no node's mesh port is at {route}"
+
+
 def main() -> int:
     with open(3, encoding="utf-8") as file:
-        settings = Settings(**json.load(file))
+        settings, command = Settings(**json.loads(file.readline())), json.loads(file.readline())
     log = Log(sys.argv[1])
+    if not settings.token:
+        log.say(probe(settings, command))
+        return 0
     # The path of a socket must be short, which a job's TMPDIR may not be.
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
     try:
-        return Job(settings, log).run(sys.argv[2:] or settings.command, folder)
+        return Job(settings, log).run(sys.argv[2:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")
         return 1

@@ -1,5 +1,4 @@
 import Base
-import Configuration
 import Planning
 import Routing
 
@@ -8,33 +7,11 @@ func shellQuoted(_ text: String) -> String {
     "'" + text.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
 }
 
-/// Where a scheduler's commands run. It is all that has to be known to find and cancel jobs, also those of a model that was removed.
-package struct SchedulerAccess: Codable, Hashable, Sendable {
-    var scheduler: JobBackend.Scheduler
-    var prefix: [String]
-    /// Variables that the commands get although they hold secrets.
-    var environment: [String]
-
-    package init(_ backend: JobBackend, _ start: Starter.Settings) {
-        (scheduler, prefix, environment) = (backend.scheduler, backend.prefix, start.commandEnvironment)
-    }
-
-    /// Nil if servers are attached by hand only.
-    package var launcher: (any ShellLauncher)? {
-        let shell = LoginShell(prefix: prefix, environment: environment)
-        return switch scheduler {
-        case .slurm: SlurmLauncher(shell: shell)
-        case .pbs: PBSLauncher(shell: shell)
-        case .none: nil
-        }
-    }
-}
-
 /// Runs commands on a cluster's login node.
 ///
 /// They go to the standard input of `sh`. So it makes no difference whether a prefix passes its arguments on as they are or joins them for another
 /// shell, as `ssh` does, and no job's script shows in the list of processes.
-package struct LoginShell: Sendable {
+struct LoginShell: Sendable {
     let prefix: [String]
     let environment: [String]
 
@@ -68,16 +45,12 @@ package struct LoginShell: Sendable {
 }
 
 /// A launcher that runs a scheduler's own commands.
-package protocol ShellLauncher: Launcher {
+protocol ShellLauncher: Launcher {
     var shell: LoginShell { get }
-    /// Asks the scheduler whether it would take a job, without submitting it.
-    ///
-    /// - Returns: its answer; nil if it has no way to be asked.
-    func rehearse(_ submission: Submission) throws(LaunchError) -> String?
 }
 
 extension ShellLauncher {
-    package func log(ofJobNamed name: String) throws(LaunchError) -> String {
+    func log(ofJobNamed name: String) throws(LaunchError) -> String {
         try shell.run("tail -c 16384 \(JobScript.logFolder)/\(shellQuoted(name)).log")
     }
 }

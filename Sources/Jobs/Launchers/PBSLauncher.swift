@@ -6,39 +6,43 @@ struct PBSLauncher: ShellLauncher {
     let shell: LoginShell
 
     func submit(_ submission: Submission) throws(LaunchError) -> String {
-        let output = try shell.run(["qsub"] + Self.options(submission), script: submission.script)
-        guard let id = output.split(separator: "\n").last(where: Self.isID) else {
-            throw LaunchError("qsub printed no job id: \(printable(output.utf8))")
-        }
-        return String(id)
+        try Self.id(in: shell.run(["qsub"] + Self.options(submission), script: submission.script))
     }
 
     func rehearse(_ submission: Submission) throws(LaunchError) -> String? { nil }
 
+    func list() throws(LaunchError) -> JobListing { JobListing(try Self.reports(shell.run(Self.listCommands))) }
+
+    func cancel(id: String) throws(LaunchError) { _ = try shell.run(Self.cancelCommands(id: id)) }
+
     /// The script keeps its own log. Without `-S`, PBS may give it to the user's login shell.
-    static func options(_ submission: Submission) -> [String] {
+    private static func options(_ submission: Submission) -> [String] {
+        let recipe = submission.recipe
         func unlessGiven(_ option: String, _ value: String) -> [String] {
-            submission.options.contains { $0.hasPrefix(option) } ? [] : [option, value]
+            recipe.options.contains { $0.hasPrefix(option) } ? [] : [option, value]
         }
-        return unlessGiven("-o", "/dev/null") + unlessGiven("-j", "oe") + unlessGiven("-S", "/bin/bash") + submission.options
-            + ["-N", submission.name, "-l", "walltime=\(schedulerClock(submission.walltimeSeconds))"]
+        return unlessGiven("-o", "/dev/null") + unlessGiven("-j", "oe") + unlessGiven("-S", "/bin/bash") + recipe.options
+            + ["-N", submission.name, "-l", "walltime=\(schedulerClock(recipe.walltimeSeconds))"]
     }
 
-    func list() throws(LaunchError) -> [JobReport] {
-        // qstat ends with 35 or 153 if a job has just finished. Its JSON is invalid with some values in a job's environment.
-        try Self.reports(
-            shell.run(
-                """
-                set -f
-                ids=$(qselect -u "$(id -un)") || exit
-                date +%s
-                [ -z "$ids" ] || TZ=UTC LC_ALL=C qstat -f -w $ids
-                status=$?
-                [ $status = 0 ] || [ $status = 35 ] || [ $status = 153 ]
-                """))
-    }
+    /// `qstat` ends with 35 or 153 if a job has just finished. Its JSON is invalid with some values in a job's environment.
+    static let listCommands = """
+        set -f
+        ids=$(qselect -u "$(id -un)") || exit
+        date +%s
+        [ -z "$ids" ] || TZ=UTC LC_ALL=C qstat -f -w $ids
+        status=$?
+        [ $status = 0 ] || [ $status = 35 ] || [ $status = 153 ]
+        """
 
-    func cancel(id: String) throws(LaunchError) { _ = try shell.run("qdel \(shellQuoted(id))") }
+    static func cancelCommands(id: String) -> String { "qdel \(shellQuoted(id))" }
+
+    static func id(in output: String) throws(LaunchError) -> String {
+        guard let id = output.split(separator: "\n").last(where: isID) else {
+            throw LaunchError("qsub printed no job id: \(printable(output.utf8))")
+        }
+        return String(id)
+    }
 
     /// Such as `123.server.example.org`.
     private static func isID(_ text: Substring) -> Bool { UInt64(text.prefix { $0 != "." }) != nil && !text.contains(" ") }

@@ -6,45 +6,53 @@ struct SlurmLauncher: ShellLauncher {
     let shell: LoginShell
 
     func submit(_ submission: Submission) throws(LaunchError) -> String {
-        let output = try shell.run(["sbatch"] + Self.options(submission), script: submission.script)
-        // The id may be followed by `;CLUSTER`, and a site's plugin may print before it.
-        let ids = output.split(separator: "\n").map { $0.prefix { $0 != ";" } }.filter { UInt64($0) != nil }
-        guard let id = ids.last else { throw LaunchError("sbatch printed no job id: \(printable(output.utf8))") }
-        return String(id)
+        try Self.id(in: shell.run(["sbatch"] + Self.options(submission), script: submission.script))
     }
 
     func rehearse(_ submission: Submission) throws(LaunchError) -> String? {
-        let command = (["sbatch", "--test-only"] + Self.options(submission)).map(shellQuoted).joined(separator: " ")
-        // It answers on its error output.
-        let output = try shell.run(
-            "if answer=$(echo '#!/bin/sh' | \(command) 2>&1); then echo \"$answer\"; else echo \"$answer\" >&2; exit 1; fi")
+        let arguments = Self.options(submission).map(shellQuoted).joined(separator: " ")
+        let output = try shell.run(Self.rehearsalCommands(arguments: arguments))
         return printable(output.split(separator: "\n").last?.utf8 ?? ""[...].utf8)
     }
 
+    func list() throws(LaunchError) -> JobListing { JobListing(try Self.reports(shell.run(Self.listCommands))) }
+
+    func cancel(id: String) throws(LaunchError) { _ = try shell.run(Self.cancelCommands(id: id)) }
+
     /// The last of two equal options counts. The script keeps its own log, because a job fails at once if Slurm cannot open its output.
-    static func options(_ submission: Submission) -> [String] {
-        ["--output=/dev/null"] + submission.options
-            + ["--parsable", "--job-name=\(submission.name)", "--time=\(schedulerClock(submission.walltimeSeconds))"]
+    private static func options(_ submission: Submission) -> [String] {
+        ["--output=/dev/null"] + submission.recipe.options
+            + ["--parsable", "--job-name=\(submission.name)", "--time=\(schedulerClock(submission.recipe.walltimeSeconds))"]
     }
 
-    func list() throws(LaunchError) -> [JobReport] {
-        // A profile's defaults for squeue would hide jobs.
-        try Self.reports(
-            shell.run(
-                """
-                unset SQUEUE_ACCOUNT SQUEUE_LICENSES SQUEUE_NAMES SQUEUE_PARTITION SQUEUE_QOS SQUEUE_FORMAT2
-                date +%s
-                SLURM_TIME_FORMAT=%s squeue --noheader --all --states=all --user="$(id -u)" --format='%i|%j|%T|%S|%e|%M|%D|%N|%r'
-                """))
+    /// `sbatch` answers on its error output.
+    static func rehearsalCommands(arguments: String) -> String {
+        """
+        if answer=$(echo '#!/bin/sh' | sbatch --test-only \(arguments) 2>&1)
+        then echo "$answer"; else echo "$answer" >&2; exit 1; fi
+        """
     }
 
-    func cancel(id: String) throws(LaunchError) {
-        // With defaults from a profile, scancel would skip the job, or ask.
-        _ = try shell.run(
-            """
-            unset SCANCEL_ACCOUNT SCANCEL_INTERACTIVE SCANCEL_NAME SCANCEL_PARTITION SCANCEL_QOS SCANCEL_STATE
-            scancel \(shellQuoted(id))
-            """)
+    /// A profile's defaults for `squeue` would hide jobs.
+    static let listCommands = """
+        unset SQUEUE_ACCOUNT SQUEUE_LICENSES SQUEUE_NAMES SQUEUE_PARTITION SQUEUE_QOS SQUEUE_FORMAT2
+        date +%s
+        SLURM_TIME_FORMAT=%s squeue --noheader --all --states=all --user="$(id -u)" --format='%i|%j|%T|%S|%e|%M|%D|%N|%r'
+        """
+
+    /// With defaults from a profile, `scancel` would skip the job, or ask.
+    static func cancelCommands(id: String) -> String {
+        """
+        unset SCANCEL_ACCOUNT SCANCEL_INTERACTIVE SCANCEL_NAME SCANCEL_PARTITION SCANCEL_QOS SCANCEL_STATE
+        scancel \(shellQuoted(id))
+        """
+    }
+
+    /// The id may be followed by `;CLUSTER`, and a site's plugin may print before it.
+    static func id(in output: String) throws(LaunchError) -> String {
+        let ids = output.split(separator: "\n").map { $0.prefix { $0 != ";" } }.filter { UInt64($0) != nil }
+        guard let id = ids.last else { throw LaunchError("sbatch printed no job id: \(printable(output.utf8))") }
+        return String(id)
     }
 
     /// - Parameter listing: the login node's time in seconds since 1970, then a line for each job.

@@ -22,10 +22,18 @@ package enum SimulateCommand {
         try refuse(options.seed != nil && hasSeedRange, "--seed and --seeds are both given; allowed: one of them")
         try refuse(options.isTraced && hasSeedRange, "--trace requires one --seed, not --seeds")
         try refuse(options.isTraced && options.isJSON, "--trace and --json are both given; allowed: one of them")
+        let recorded = try invocation.text(.recordedRequests).map(TracedRequest.load)
         var files: [SimulatedFile] = []
         for path in [invocation.positional(CommandSpecification.scenario) ?? ""] + invocation.more {
-            let file = try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
-            if case .study = file { try refuse(options.isTraced, "--trace requires a scenario, not a study") }
+            var file = try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
+            let isScenario = if case .scenario = file { true } else { false }
+            try refuse(options.isTraced && !isScenario, "--trace requires a scenario, not a study")
+            if case .scaling(var study) = file {
+                study.trace = recorded ?? []
+                file = .scaling(study)
+            } else {
+                try refuse(recorded != nil, "--requests requires a study of scaling")
+            }
             files.append(file)
         }
         Signals.unblock()
@@ -37,6 +45,7 @@ package enum SimulateCommand {
                 switch file {
                 case .scenario(let scenario): run(scenario, options)
                 case .study(let study): run(study, options)
+                case .scaling(let study): run(study, options)
                 }
             if let failure { failures.append(failure) }
         }
@@ -75,6 +84,13 @@ package enum SimulateCommand {
             options.range ?? options.seed.map { SeedRange(first: $0, last: $0) }
             ?? SeedRange(first: 1, last: UInt64(study.seeds))
         let report = StudyReport(table: StudyRuns.run(study, range), range: range)
+        Output.write(options.isJSON ? report.json : report.text)
+        return report.failure.map { "\(study.name): \($0)" }
+    }
+
+    private static func run(_ study: ScalingStudy, _ options: Options) -> String? {
+        let first = options.seed ?? UInt64.random(in: 1...999_999)
+        let report = ScalingReport(study, options.range ?? SeedRange(first: first, last: options.seed ?? first + 3))
         Output.write(options.isJSON ? report.json : report.text)
         return report.failure.map { "\(study.name): \($0)" }
     }

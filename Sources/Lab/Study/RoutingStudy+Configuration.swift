@@ -194,11 +194,13 @@ extension Workload.Prefixes {
 enum SimulatedFile: Sendable {
     case scenario(Scenario)
     case study(RoutingStudy)
+    case scaling(ScalingStudy)
 
-    /// Loads a file and infers its kind from its keys: a study has `study`.
+    /// Loads a file and infers its kind from its keys: a study has `study` or `scaling`.
     static func load(path: String) throws(ConfigurationErrors) -> SimulatedFile {
         try Decoding.decode(path: path, validatingFiles: false) { fields in
-            fields.holds("study") ? .study(RoutingStudy.decode(fields)) : .scenario(Scenario.decode(fields))
+            if fields.holds("scaling") { return .scaling(ScalingStudy.decode(fields)) }
+            return fields.holds("study") ? .study(RoutingStudy.decode(fields)) : .scenario(Scenario.decode(fields))
         }
     }
 }

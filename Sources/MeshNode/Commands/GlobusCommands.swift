@@ -3,6 +3,7 @@ import Client
 import Configuration
 import Globus
 import Host
+import Jobs
 import Trust
 
 /// `meshnode globus register`: registers our functions with Globus Compute once and stores their ids for the node.
@@ -27,10 +28,15 @@ enum GlobusRegisterCommand {
         var rows: [Registered] = []
         let isOffered = configuration.models.contains(where: \.isOffered)
         let needsBatch = configuration.models.contains(where: \.needsBatchFunction)
-        for kind in [FunctionStore.Function.inference, .status] + (needsBatch ? [.batch] : []) {
+        let jobs = configuration.models.filter { $0.job?.endpoint != nil }
+        var kinds: [FunctionStore.Function] = jobs.isEmpty ? [] : [.jobs(source: GlobusLauncher.functionSource)]
+        if jobs.isEmpty || configuration.models.contains(where: { $0.backend.kind == .globusCompute }) {
+            kinds = [.inference, .status] + (needsBatch ? [.batch] : []) + kinds
+        }
+        for kind in kinds {
             // Register the same variant as the node would, so that the node finds this registration.
             let function = isPublic || isOffered && kind.name == FunctionStore.Function.inference.name ? kind.opened : kind
-            if !invocation.flag(.force), let existingID = store.identifier(of: function) {
+            if !invocation.flag(.force), !store.isOutdated(function), let existingID = store.identifier(of: function) {
                 rows.append(Registered(name: function.name, id: existingID, new: false))
                 continue
             }
@@ -83,7 +89,12 @@ enum GlobusCheckCommand {
         guard succeeded else {
             throw CommandFailure(exitCode: 1, message: "\(failed) of \(steps.count) steps failed")
         }
-        if models.isEmpty { Output.note("no model of this configuration is behind Globus Compute") }
+        if !configuration.models.contains(where: \.backend.needsGlobus) {
+            Output.note("no model of this configuration is behind Globus Compute")
+        }
+        for function in [site.inference, .status] where !models.isEmpty && site.store.isOutdated(function) {
+            Output.note(FunctionStore.outdatedNotice(function))
+        }
     }
 }
 

@@ -114,7 +114,8 @@ enum DemoCommand {
         let pidOfSite = files.nodes.dropFirst().compactMap { node in
             pids[node.id].map { "/^X-Mesh-Site: \(node.id.site)/ {print \($0)}" }
         }
-        var text = "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only"
+        var text = "\nOpen \(a.api)/ in a browser, and enter the token \(files.tokens.user)\n"
+        text += "\nThree sites are up: argonne (A), oakridge (B), nersc (C). \(model) is at B and C only"
         text += real == nil ? ", simulated.\n" : ", a real model.\n"
         if hasPython {
             text +=

@@ -16,12 +16,15 @@ extension Doctor {
         let service = ServiceSandbox.find()
         for (model, backend) in models {
             add(Self.address(backend, of: model.id, configuration))
-            guard let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher else { continue }
+            // `globus check` tries the scheduler behind an endpoint.
+            guard let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher(client: nil) else {
+                continue
+            }
             add([Self.submission(backend, of: model.id, launcher)] + (service?.findings(backend, of: model.id) ?? []))
         }
     }
 
-    private static func submission(_ backend: JobBackend, of model: String, _ launcher: any ShellLauncher) -> Finding {
+    private static func submission(_ backend: JobBackend, of model: String, _ launcher: any Launcher) -> Finding {
         do throws(LaunchError) { _ = try launcher.list() } catch {
             return .fail(
                 "scheduler", "the jobs of \(model) cannot be listed: \(error.message)",
@@ -29,7 +32,7 @@ extension Doctor {
         }
         do throws(LaunchError) {
             let submission = Submission(
-                name: "meshnode-doctor", script: "", options: backend.options, walltimeSeconds: backend.walltimeSeconds)
+                name: "meshnode-doctor", model: model, contact: "", recipe: backend.recipe)
             guard let answer = try launcher.rehearse(submission) else {
                 return .ok("scheduler", "the scheduler of \(model) answers; it cannot try a job without running it")
             }

@@ -22,7 +22,21 @@ extension GlobusCheck {
         case let reason?:
             reachability = "the node is NOT reached from there, so responses are not streamed: \(reason) (\(callback))"
         }
-        return "Python \(python) on \(value["host"]?.text ?? "?"), submitted after \(queueTime); \(reachability)"
+        return "Python \(python) on \(value["host"]?.text ?? "?"), submitted after \(queueTime); \(reachability); "
+            + (try await styles(model))
+    }
+
+    /// Says whether the site could use the style `job` too, which needs a way from compute nodes to the mesh port.
+    private func styles(_ model: Model) async throws(CheckFailure) -> String {
+        guard let mesh = meshAddress else { return "the style job was not tested: the mesh port is not fixed" }
+        var settings = model.backend.settings
+        settings.callbackURL = "http://\(mesh)"
+        let target = callbackJSON(settings, name: "probe", token: "none")
+        let (value, _) = try await result(
+            of: #"{"version":1,"probe":true,"callback":\#(target)}"#, function: try function(of: model), model)
+        return value["callback"]?.text == "reachable"
+            ? "it reaches the mesh port \(mesh), so this site can use both styles"
+            : "it does not reach the mesh port \(mesh), so this site cannot use the style job"
     }
 
     private func callbackJSON(_ settings: GlobusBackendSettings, name: String, token: String) -> String {
@@ -116,7 +130,7 @@ extension GlobusCheck {
             throw CheckFailure(
                 "no job of this model was found\(errors.isEmpty ? "" : ": \(errors)")",
                 advice:
-                    "set engine.label in the endpoint's template to \(GlobusSite.jobLabel(of: model.model.id)), or set status.order"
+                    "set engine.label in the endpoint's template to \(EndpointTemplates.label(of: model.model.id)), or set status.order"
             )
         }
         let job = found["job"]?.text.map { ", job \($0)" } ?? ""
@@ -164,7 +178,7 @@ extension GlobusCheck {
         try requireRegistered(model.backend.function)
     }
 
-    private func requireRegistered(_ function: String?) throws(CheckFailure) -> String {
+    func requireRegistered(_ function: String?) throws(CheckFailure) -> String {
         if let function { return function }
         throw CheckFailure(
             "our function is not registered yet", advice: "run: meshnode globus register --config FILE (or start the node)")
@@ -225,7 +239,9 @@ extension GlobusCheck {
         guard value["status"]?.text == "failed" else { return CheckFailure("the function returned an unexpected result") }
         let code = value["code"]?.text ?? ""
         let advice =
-            code.hasPrefix("upstream") ? "is the inference server running there? see server of the model's backend" : nil
+            code.hasPrefix("upstream")
+            ? "is the inference server running there? see server of the model's backend"
+            : code == "server_failed" ? "see worker_init in the endpoint's template, and the job's log vllm-ID.log" : nil
         return CheckFailure(value["message"]?.text ?? "the function failed: \(code)", advice: advice)
     }
 }

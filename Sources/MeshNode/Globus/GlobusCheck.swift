@@ -5,11 +5,12 @@ import Client
 import Configuration
 import Globus
 import Host
+import Jobs
 import Logins
 import Transport
 
 /// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a
-/// no-op task, one token from each model through the callback, and the status and batch functions.
+/// no-op task, one token from each model through the callback, and the status and batch functions. For the style `job`: the scheduler, and a short job.
 struct GlobusCheck: Sendable {
     let site: GlobusSite
     let compute: GlobusComputeConfiguration
@@ -75,12 +76,45 @@ struct GlobusCheck: Sendable {
             }
             if !succeeded { failed.insert("batches \(batchEndpoint)") }
         }
-        return failed.isEmpty
+        return runJobSteps(report) && failed.isEmpty
+    }
+
+    private func runJobSteps(_ report: (CheckStep) -> Void) -> Bool {
+        var isUsable: [JobEndpoint: Bool] = [:]
+        var succeeded = true
+        for model in site.configuration.models {
+            guard let backend = model.job, let endpoint = backend.endpoint else { continue }
+            let function = endpoint.function ?? site.store.identifier(of: .jobs(source: GlobusLauncher.functionSource))
+            isUsable[endpoint] =
+                isUsable[endpoint]
+                ?? (step("endpoint", endpoint.id, report) { () async throws(CheckFailure) in try await state(of: endpoint.id)
+                }
+                    && step("functions", endpoint.id, report) { () async throws(CheckFailure) in
+                        try await checkAllowedFunctions(of: endpoint.id, [try requireRegistered(function)])
+                    })
+            let launcher = GlobusLauncher(endpoint, client: site)
+            let works =
+                isUsable[endpoint] == true
+                && blockingStep("scheduler", model.id, report) { () throws(CheckFailure) in
+                    try scheduler(of: model.id, launcher)
+                }
+                && blockingStep("job", model.id, report) { () throws(CheckFailure) in
+                    try probeJob(of: model.id, backend, launcher)
+                }
+            succeeded = succeeded && works
+        }
+        return succeeded
     }
 
     private func step(
         _ name: String, _ subject: String, _ report: (CheckStep) -> Void,
         _ body: @escaping @Sendable () async throws(CheckFailure) -> String
+    ) -> Bool {
+        blockingStep(name, subject, report) { () throws(CheckFailure) in try Blocking.run(body) }
+    }
+
+    private func blockingStep(
+        _ name: String, _ subject: String, _ report: (CheckStep) -> Void, _ body: () throws(CheckFailure) -> String
     ) -> Bool {
         let startedAt = mesh_monotonic_ns()
         func finish(_ ok: Bool, _ summary: String, _ advice: String?) -> Bool {
@@ -91,7 +125,7 @@ struct GlobusCheck: Sendable {
             return ok
         }
         do throws(CheckFailure) {
-            return finish(true, try Blocking.run(body), nil)
+            return finish(true, try body(), nil)
         } catch { return finish(false, error.message, error.advice) }
     }
 
@@ -122,6 +156,16 @@ extension GlobusCheck {
         let summary = "\(login.requiredScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
         guard found.readsGroups || !login.groups else {
             throw CheckFailure("\(summary), so users' groups cannot be read", advice: advice)
+        }
+        guard login.groups else { return summary }
+        let mayReadGroups: Bool
+        do throws(ServiceError) { mayReadGroups = try await registration.mayActForUsers() } catch {
+            throw CheckFailure(error.message)
+        }
+        guard mayReadGroups else {
+            throw CheckFailure(
+                "\(summary), but this client may not act for users, so their groups cannot be read",
+                advice: "register a service API for authentication.globus; a service account suits only globusCompute")
         }
         return summary
     }
@@ -203,7 +247,7 @@ extension GlobusComputeConfiguration {
 
 /// The result of one step of `meshnode globus check`.
 struct CheckStep: Encodable, Equatable, Sendable {
-    /// `token`, `scope`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`.
+    /// `token`, `scope`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`, `scheduler`, `job`.
     var step: String
     /// The name of the client, endpoint or model that was checked.
     var of: String

@@ -1,4 +1,3 @@
-import Backends
 import Client
 import Configuration
 import FoundationEssentials
@@ -12,11 +11,19 @@ import Trust
 enum GlobusSetupCommand {
     private typealias Options = GlobusSetupOptions
 
-    /// The name of the endpoint that queries the scheduler.
-    static let loginEndpoint = "meshnode-status"
+    private static let styleAdvice = """
+        job:  Globus only starts and stops servers. Choose it if compute nodes can reach this node's mesh port, directly or by a proxy.
+              It has no gap at a walltime, adds servers under load, takes audio, and no prompt passes Globus.
+        task: each request is a Globus task. Choose it if they cannot, or if other sites are to submit directly.
+
+        """
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let endpoint = try endpointFiles(invocation)
+        guard (invocation.text(Options.computeClientID) == nil) == (invocation.text(Options.computeSecretFile) == nil) else {
+            throw CommandFailure(
+                exitCode: 2, message: "globus setup: --compute-client-id and --compute-secret-file need each other")
+        }
         let (client, auth) = (invocation.text(Options.clientID) ?? "", invocation.text(Options.authURL) ?? "")
         guard let address = WebAddress(auth), address.scheme == "https" || address.isLoopback else {
             throw CommandFailure(exitCode: 2, message: "invalid --auth-url \(Quoting.excerpt(auth)): the secret needs https")
@@ -33,22 +40,54 @@ enum GlobusSetupCommand {
         let credentials = "clientId: \"\(client)\", secretFile: \(Quoting.json(secret))"
         var lines = "  authentication: { globus: { \(credentials), nativeClientId: \"\(native)\" } },\n"
         if let endpoint {
-            var commands =
-                "  export GLOBUS_COMPUTE_CLIENT_ID=\(client)\n  export GLOBUS_COMPUTE_CLIENT_SECRET=$(cat \(shellWord(secret)))\n"
-            for (name, template) in [(endpoint.label, endpoint.template), (loginEndpoint, EndpointTemplates.login)] {
-                let path = "\(folder)/\(name).yaml.j2"
-                try write(template, to: path)
-                commands +=
-                    "  globus-compute-endpoint configure --multi-user false --template-config \(shellWord(path)) \(name)\n"
-                commands += "  globus-compute-endpoint start --detach \(name)\n"
-            }
+            let account = invocation.text(Options.computeClientID) ?? client
+            let accountSecret = invocation.text(Options.computeSecretFile).map(absolute) ?? secret
+            let commands = try write(endpoint, in: folder, account: account, secret: accountSecret)
             Output.write(
-                "\nOn a login node, as the user whose jobs these are:\n\n\(commands)  grep endpoint_id ~/.globus_compute/*/endpoint.json\n"
-            )
-            lines += "  globusCompute: { \(credentials) },\n" + endpoint.configuration
+                "\nOn a login node, as the user whose jobs these are (skip an endpoint that runs already):\n\n\(commands)")
+            lines += "  globusCompute: { clientId: \"\(account)\", secretFile: \(Quoting.json(accountSecret)) },\n"
+            lines += endpoint.configuration
         }
         Output.write("\nInto node.json5:\n\n\(lines)\nThen restart the node")
         Output.write(endpoint == nil ? ".\n" : " and run: meshnode globus check --config node.json5\n")
+        if let endpoint, !endpoint.serverOptions.contains("--enable-auto-tool-choice") {
+            Output.note(
+                "without --enable-auto-tool-choice and --tool-call-parser in --server-options, most models serve no coding agent"
+            )
+        }
+    }
+
+    /// Writes an endpoint's files.
+    ///
+    /// - Returns: the commands that install them and start it.
+    private static func write(_ files: EndpointFiles, in folder: String, account: String, secret: String)
+        throws(CommandFailure) -> String
+    {
+        var commands = [
+            "export GLOBUS_COMPUTE_CLIENT_ID=\(account)", "export GLOBUS_COMPUTE_CLIENT_SECRET=$(cat \(shellWord(secret)))",
+        ]
+        if let recipe = files.recipe {
+            let name = "\(files.label).json"
+            try write(recipe, to: "\(folder)/\(name)")
+            commands.append("install -D -m 644 \(shellWord("\(folder)/\(name)")) ~/.meshnode/models/\(name)")
+        }
+        let environment = "\(folder)/user_environment.yaml"
+        try write(EndpointTemplates.userEnvironment, to: environment)
+        for (name, template) in files.endpoints {
+            let path = "\(folder)/\(name).yaml.j2"
+            try write(template, to: path)
+            commands += [
+                "globus-compute-endpoint configure --multi-user false --template-config \(shellWord(path)) "
+                    + "--user-env-config \(shellWord(environment)) \(name)",
+                "globus-compute-endpoint start --detach \(name)",
+            ]
+        }
+        commands.append("unset GLOBUS_COMPUTE_CLIENT_SECRET")
+        // An endpoint registers itself after `start` has returned.
+        commands += files.endpoints.map {
+            "timeout 60 sh -c 'until grep -Hs endpoint_id ~/.globus_compute/\($0.name)/endpoint.json; do sleep 1; done'"
+        }
+        return commands.map { "  \($0)\n" }.joined()
     }
 
     /// - Returns: the id of the client for logins.
@@ -76,20 +115,21 @@ enum GlobusSetupCommand {
     /// Returns nil if no endpoint was requested.
     private static func endpointFiles(_ invocation: Invocation) throws(CommandFailure) -> EndpointFiles? {
         guard let kind = invocation.text(Options.scheduler) else {
-            guard
-                let option = [Options.model, Options.weights, Options.account, Options.queue, Options.environment].first(
-                    where: { invocation.text($0) != nil })
-            else { return nil }
+            let dependent = [
+                Options.style, Options.model, Options.weights, Options.serverOptions, Options.account, Options.queue,
+                Options.environment, Options.computeClientID,
+            ]
+            guard let option = dependent.first(where: { invocation.text($0) != nil }) else { return nil }
             throw CommandFailure(
                 exitCode: 2, message: "globus setup: \(option.name) needs --scheduler slurm or --scheduler pbs")
         }
+        func ask(_ question: String) -> String? {
+            guard isatty(0) == 1 else { return nil }
+            Output.write("\(question)? ")
+            return readLine()
+        }
         func requiredValue(_ option: OptionSpecification, default fallback: String? = nil) throws(CommandFailure) -> String {
-            var value = invocation.text(option) ?? fallback
-            if value == nil, isatty(0) == 1 {
-                Output.write("\(option.summary)? ")
-                value = readLine()
-            }
-            guard let value else {
+            guard let value = invocation.text(option) ?? fallback ?? ask(option.summary) else {
                 throw CommandFailure(exitCode: 2, message: "globus setup: \(option.name) is missing: \(option.summary)")
             }
             guard EndpointFiles.needsNoQuoting(value) else {
@@ -100,12 +140,25 @@ enum GlobusSetupCommand {
             }
             return value
         }
+        let style = invocation.text(Options.style) ?? ask(styleAdvice + "job or task") ?? "task"
+        guard style == "job" || style == "task" else {
+            throw CommandFailure(
+                exitCode: 2, message: "globus setup: invalid style \(Quoting.excerpt(style)): use job or task")
+        }
         let id = try requiredValue(Options.model)
+        let line = invocation.text(Options.serverOptions) ?? ask(Options.serverOptions.summary) ?? ""
+        guard let serverOptions = EndpointFiles.words(of: line) else {
+            throw CommandFailure(
+                exitCode: 2,
+                message:
+                    "globus setup: invalid --server-options \(Quoting.excerpt(line)): write them as for a shell, and close each quotation"
+            )
+        }
         return EndpointFiles(
-            isSlurm: kind == "slurm", model: id, weights: try requiredValue(Options.weights, default: id),
-            account: try requiredValue(Options.account),
-            queue: try requiredValue(Options.queue), environment: try requiredValue(Options.environment),
-            gpus: invocation.integer(Options.gpus) ?? 4,
+            runsJobs: style == "job", isSlurm: kind == "slurm", model: id,
+            weights: try requiredValue(Options.weights, default: id), serverOptions: serverOptions,
+            account: try requiredValue(Options.account), queue: try requiredValue(Options.queue),
+            environment: try requiredValue(Options.environment), gpus: invocation.integer(Options.gpus) ?? 4,
             walltimeHours: invocation.integer(Options.walltime) ?? 12)
     }
 
@@ -127,64 +180,5 @@ enum GlobusSetupCommand {
 
     private static func shellWord(_ text: String) -> String {
         EndpointFiles.needsNoQuoting(text) ? text : shellQuoted(text)
-    }
-}
-
-/// One model's endpoint: the template of `deploy/globus` filled in, and the model's entry for the node's configuration.
-struct EndpointFiles {
-    var isSlurm: Bool
-    var model: String
-    /// What `vllm serve` loads: a repository or a path.
-    var weights: String
-    var account: String
-    var queue: String
-    /// The Python environment that has vLLM and the endpoint's agent.
-    var environment: String
-    var gpus: Int
-    var walltimeHours: Int
-
-    /// Whether a value needs no quoting in YAML, Jinja or the shell.
-    static func needsNoQuoting(_ value: String) -> Bool {
-        !value.isEmpty && value.first != "-"
-            && value.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "._-/:@+,~".contains($0)) }
-    }
-
-    var label: String { GlobusSite.jobLabel(of: model) }
-
-    var template: String {
-        let seconds = walltimeHours * 3600
-        let replacements = [
-            (#""LABEL""#, #""\#(label)""#), (#"account: "ACCOUNT""#, #"account: "\#(account)""#),
-            (#"partition: "PARTITION""#, #"partition: "\#(queue)""#), (#"queue: "QUEUE""#, #"queue: "\#(queue)""#),
-            ("source ENVIRONMENT", "source \(environment)"),
-            ("serve MODEL", "serve \(weights) --served-model-name \(model)"),
-            ("gpus_per_node: 4", "gpus_per_node: \(gpus)"), ("ngpus=4", "ngpus=\(gpus)"),
-            ("--tensor-parallel-size 4", "--tensor-parallel-size \(gpus)"),
-            (#"walltime: "12:"#, #"walltime: "\#(walltimeHours):"#),
-            ("drain_period: 39600", "drain_period: \(max(seconds - 3600, seconds / 3))"),
-        ]
-        return replacements.reduce(isSlurm ? EndpointTemplates.slurm : EndpointTemplates.pbs) {
-            $0.replacing($1.0, with: $1.1)
-        }
-    }
-
-    /// The `models` of a node's configuration.
-    var configuration: String {
-        """
-          models: [{
-            id: "\(model)",
-            backend: {
-              kind: "globusCompute",
-              endpoint: "UUID of \(label)",
-              server: { url: "http://127.0.0.1:8000", keyEnvironment: "VLLM_API_KEY" },
-              slots: 32,
-              jobIdleSeconds: 7200,
-              status: { endpoint: "UUID of \(GlobusSetupCommand.loginEndpoint)" },
-            },
-            // Other sites whose users may start a job; "*": all.
-            start: { sites: [] },
-          }],
-
-        """
     }
 }

@@ -11,12 +11,13 @@ import NodeCore
 import Operations
 import Quotas
 import Usage
+import UserPage
 
 /// Every capability of a node. A new one is added here, and to Package.swift.
 struct CapabilityList: Sendable {
     /// The settings that the capabilities add to `node.json5`, with their defaults.
     static let settings: [any CapabilitySettings] = [
-        AccessSettings(), QuotaSettings(), UsageSettings(), BatchSettings(), BackendSettings(),
+        AccessSettings(), QuotaSettings(), UsageSettings(), BatchSettings(), PageSettings(), BackendSettings(),
     ]
 
     let federation: FederationCapability
@@ -46,6 +47,7 @@ struct CapabilityList: Sendable {
             BatchesCapability(node),
             FirstCapability(node: node, siteBatches: parts.siteBatches()),
             OperationsCapability(node),
+            UserPageCapability(node),
         ]
         node.api.register(in: &registry)
         for capability in all { capability.register(in: &registry) }

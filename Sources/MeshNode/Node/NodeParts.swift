@@ -46,7 +46,7 @@ struct NodeParts {
         local = try LocalBackends(environment, apiURL: ports.apiURL, proxy: links.proxy)
         let choice = Choice()
         recorder = try UsageRecorder(environment, choice: choice, proxy: links.proxy)
-        let router = Self.router(environment, choice, trust, access, quotas, recorder)
+        let router = Self.router(environment, choice, trust, access, quotas, recorder, ports.memory)
         let (memory, remembered) = KnownPeerWriter.open(
             directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
         recovery = Recovery(configuration, remembered: remembered, dialPath: links.dialPath)
@@ -57,10 +57,11 @@ struct NodeParts {
             settings: configuration.gossip, seeds: configuration.seeds.map(\.description), remembered: remembered,
             random: UInt64.random(in: 0 ... .max), now: Instant(nanoseconds: mesh_monotonic_ns()), wallSeconds: wallSeconds()
         )
-        let identity = Identity(
+        var identity = Identity(
             api: ports.apiURL, mesh: ports.meshURL, certificate: Base64.encode(trust.current.certificate.der),
             certificateExpires: UInt64(max(0, trust.current.certificate.notAfter)), software: Version.text,
             scope: access.login?.scope, via: configuration.outbound == nil ? nil : [])
+        identity.port = MeshPort.version
         let mesh = MeshShell(
             MeshShell.Parts(
                 machine: machine, authority: RecordSigner(trust), router: router, local: local.backends.models,
@@ -78,7 +79,7 @@ struct NodeParts {
 
     private static func router(
         _ environment: NodeEnvironment, _ choice: Choice, _ trust: MeshTrust, _ access: NodeAccess, _ quotas: QuotaService,
-        _ recorder: UsageRecorder
+        _ recorder: UsageRecorder, _ memory: MemoryBudget
     ) -> Router {
         let (configuration, me, log) = (environment.configuration, environment.me, environment.log)
         return Router(
@@ -92,7 +93,7 @@ struct NodeParts {
             blocks: access.blocks.blocks, policies: configuration.routing,
             quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
             log: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
-            tracer: recorder.tracer(configuration.tracing),
+            tracer: recorder.tracer(configuration.tracing), bodies: BodyCache(within: memory),
             cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), seed: UInt64.random(in: 0 ... .max))
     }
 

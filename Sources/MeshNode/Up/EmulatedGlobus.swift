@@ -1,5 +1,10 @@
+import Backends
+import Client
+import Emulation
 import FoundationEssentials
+import Globus
 import Host
+import Planning
 import Trust
 
 /// The configuration of the Globus emulation that `up` starts: one client per site, and one endpoint per model behind Globus.
@@ -16,6 +21,8 @@ struct EmulatedGlobus {
     let internalSecret = Random.token()
     private let endpoints: [EndpointFile]
     private let functions: [FunctionFile]
+    /// What the jobs behind an endpoint run, by the endpoint's id.
+    private var recipes: [String: (model: String, recipe: JobRecipe)] = [:]
 
     /// Returns nil if no model of the topology is behind an emulated endpoint.
     ///
@@ -26,7 +33,19 @@ struct EmulatedGlobus {
         var endpoints: [EndpointFile] = []
         for site in topology.sites {
             for model in site.models {
-                guard case .emulatedGlobus(let emulated) = model.backend else { continue }
+                let id = Self.endpoint(topology.federation, site.site, model.id)
+                let emulated: EmulatedEndpoint
+                switch model.backend {
+                case .emulatedGlobus(let endpoint): emulated = endpoint
+                case .emulatedJobs(let server):
+                    emulated = EmulatedEndpoint(server: .simulated(server), backend: .initial)
+                    var recipe = JobRecipe()
+                    recipe.command =
+                        [ChildProcess.executablePath, "emulate", "inference", "--port", "{port}", "--model", model.id]
+                        + server.arguments
+                    recipes[id] = (model.id, recipe)
+                case .external, .simulated: continue
+                }
                 if clients.last?.site != site.site {
                     let id = Self.identifier("client", topology.federation, site.site)
                     clients.append(Client(site: site.site, id: id, secret: Random.token()))
@@ -47,7 +66,7 @@ struct EmulatedGlobus {
                 }
                 endpoints.append(
                     EndpointFile(
-                        id: Self.endpoint(topology.federation, site.site, model.id), name: "\(site.site) \(model.id)",
+                        id: id, name: "\(site.site) \(model.id)",
                         workers: emulated.workers, agent: emulated.agent, state: "online", managers: 1,
                         environment: environment))
             }
@@ -90,11 +109,42 @@ struct EmulatedGlobus {
     }
 
     /// Writes the emulation's configuration, readable only by its owner because it contains secrets.
-    func write(_ path: String) throws(CommandFailure) {
-        let file = File(
+    ///
+    /// - Parameter directory: gets a folder for each endpoint that runs jobs.
+    func write(_ path: String, clustersIn directory: String) throws(CommandFailure) {
+        var file = File(
             clients: clients.map { ClientFile(id: $0.id, secret: $0.secret, kind: "confidential") }, users: [],
             endpoints: endpoints, functions: functions)
+        for (index, endpoint) in endpoints.enumerated() {
+            guard let (model, recipe) = recipes[endpoint.id] else { continue }
+            file.endpoints[index].environment = try Self.makeCluster(
+                in: "\(directory)/cluster-\(endpoint.id)", model, recipe)
+        }
         try orFail { try SecretFile.write(path, Array(try JSONEncoder().encode(file))) }
+    }
+
+    /// Installs the stand-in for Slurm and a model's recipe.
+    ///
+    /// - Returns: the variables of the endpoint.
+    private static func makeCluster(in folder: String, _ model: String, _ recipe: JobRecipe) throws(CommandFailure)
+        -> [String: String]
+    {
+        // Tasks change their directory.
+        let home = folder.hasPrefix("/") ? folder : "\(FileManager.default.currentDirectoryPath)/\(folder)"
+        try orFail {
+            try SecretFile.makeDirectory(home)
+            try SecretFile.write(
+                "\(home)/\(EndpointTemplates.label(of: model)).json", Array(try JSONEncoder().encode(recipe)))
+            for command in SchedulerStandIn.commands {
+                try SecretFile.write("\(home)/\(command)", SchedulerStandIn.program)
+                try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: "\(home)/\(command)")
+            }
+        }
+        return [
+            "HOME": home, "TMPDIR": home, "PATH": "\(home):\(Environment.value("PATH") ?? "/usr/bin:/bin")",
+            "MESHNODE_JOBS": home, "MESHNODE_SCHEDULER": "slurm",
+            "EMULATION_PID": "\(ProcessInfo.processInfo.processIdentifier)",
+        ]
     }
 
     private struct File: Encodable {

@@ -3,6 +3,7 @@ import Access
 import Backends
 import Base
 import Batches
+import Client
 import Configuration
 import Glibc
 import Gossip
@@ -153,6 +154,11 @@ struct FederationFiles {
                     globus.batch?.function = EmulatedGlobus.batchFunction(topology.federation, site.site, model.id)
                 }
                 backend = .globusCompute(globus)
+            case .emulatedJobs(let server):
+                var job = JobBackend.initial
+                job.endpoint = JobEndpoint(id: EmulatedGlobus.endpoint(topology.federation, site.site, model.id))
+                job.slots = server.slots
+                backend = .job(job)
             }
             var created = ModelConfiguration.model(model.id, on: backend)
             (created.aliases, created.description, created.retirement) = (model.aliases, model.description, model.retirement)
@@ -184,6 +190,8 @@ struct FederationFiles {
         )
         (configuration.limits, configuration.routing) = (topology.limits, topology.routing)
         (configuration.timeouts, configuration.health) = (topology.timing.timeouts, topology.timing.health)
+        configuration.gossip.periodSeconds *= Double(gossipSlowdown)
+        configuration.gossip.probeTimeoutSeconds *= Double(gossipSlowdown)
         (configuration.log, configuration.tracing) = (topology.log, topology.tracing)
         (configuration.receipts, configuration.accounts) = (topology.receipts, topology.accounts)
         (configuration.responses, configuration.batches) = (topology.responses, topology.batches)
@@ -229,6 +237,9 @@ struct FederationFiles {
             return endpoints.isEmpty ? nil : GlobusComputeConfiguration.DirectPeer(site: other.site, endpoints: endpoints)
         }
     }
+
+    /// By how much gossip is slowed down. Nodes that wait for a core would otherwise suspect each other, and spend what is left on that.
+    var gossipSlowdown: Int { min(max(nodes.count / (4 * max(sysconf(Int32(_SC_NPROCESSORS_ONLN)), 1)), 1), 16) }
 
     /// The JSON that `up --ready-file` writes once all nodes are ready: their addresses and processes, tokens, and the authority.
     func readyText(pids: [NodeID: pid_t]) -> String {

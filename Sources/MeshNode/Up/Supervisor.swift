@@ -67,6 +67,9 @@ final class Supervisor {
     /// Starts everything and waits until it is ready.
     func start() throws(CommandFailure) {
         do throws(CommandFailure) {
+            if case let factor = files.gossipSlowdown, factor > 1 {
+                logLine("\(files.nodes.count) nodes share this machine's cores, so they gossip \(factor) times more slowly")
+            }
             if let globus = files.globus { globusURL = try startGlobus(globus) }
             for first in stride(from: 0, to: files.nodes.count, by: Self.nodesPerStep) {
                 for node in files.nodes[..<first].suffix(Self.nodesPerStep) { try waitUntilReady(node, allStarted: false) }
@@ -95,7 +98,7 @@ final class Supervisor {
             case .emulatedGlobus(let emulated):
                 guard case .simulated(let server) = emulated.server else { continue }
                 urls[model.id] = try startServer(model, server, node)
-            case .external: continue
+            case .external, .emulatedJobs: continue
             }
         }
         let configuration = try files.writeConfiguration(of: node, servers: urls, globusURL: globusURL)
@@ -121,7 +124,7 @@ final class Supervisor {
     /// Starts the Globus emulation and returns its URL.
     private func startGlobus(_ globus: EmulatedGlobus) throws(CommandFailure) -> String {
         let file = directory + "/globus-emulation.json"
-        try globus.write(file)
+        try globus.write(file, clustersIn: directory)
         let ready = directory + "/globus-emulation.ready"
         unlink(ready)
         let arguments = ["emulate", "globus", "--port", "0", "--ready-file", ready, "--config", file]
@@ -131,7 +134,7 @@ final class Supervisor {
     /// Starts an emulator, waits until it listens, and returns its address.
     private func startServer(_ name: String, _ arguments: [String], _ ready: String) throws(CommandFailure) -> String {
         let pid = try start(.server(name: name, arguments: arguments))
-        for _ in 0..<1000 {
+        for _ in 0..<Self.readyTimeoutSeconds * 100 {
             if let text = try? SecretFile.read(ready) {
                 let address = String(decoding: text, as: UTF8.self).split(separator: "\n").first.map(String.init) ?? ""
                 // A restarted server must use the same port.

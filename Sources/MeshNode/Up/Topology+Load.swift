@@ -139,7 +139,14 @@ extension Topology.Model {
             let backend: Topology.Backend = BackendConfiguration.decode(
                 fields["backend"], { .external($0) },
                 simulated: { .simulated(SimulatedServerOptions.decode($0, contextTokens: description.contextTokens)) },
-                globusCompute: { EmulatedEndpoint.decode($0, description).map { .emulatedGlobus($0) } })
+                globusCompute: { fields in
+                    guard fields.holds("emulated"), GlobusComputeBackend.runsJobs(fields) else {
+                        return EmulatedEndpoint.decode(fields, description).map { .emulatedGlobus($0) }
+                    }
+                    return fields["emulated"].object {
+                        $0["simulated"].object { .emulatedJobs(.decode($0, contextTokens: description.contextTokens)) }
+                    }
+                })
             ServerCount.check(fields, for: backend.kind)
             return Topology.Model(
                 id: fields["id"].modelName(among: names),
@@ -239,6 +246,7 @@ extension Topology.Backend {
         switch self {
         case .external(let backend): backend.kind
         case .emulatedGlobus: .globusCompute
+        case .emulatedJobs: .job
         case .simulated: .simulated
         }
     }

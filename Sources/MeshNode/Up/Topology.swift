@@ -118,6 +118,8 @@ struct Topology: Equatable, Sendable {
         case simulated(SimulatedServerOptions)
         /// An endpoint of the Globus emulation that `up` starts beside the nodes.
         case emulatedGlobus(EmulatedEndpoint)
+        /// Simulated servers as jobs of a stand-in for Slurm, behind such an endpoint.
+        case emulatedJobs(SimulatedServerOptions)
     }
 }
 

@@ -18,6 +18,7 @@ package struct MeshCapability: Capability {
 
     package func register(in registry: inout Registry) {
         registry.metrics.append(addMetrics)
+        registry.personalData.append(CachedBodies(cache: router.bodies))
         registry.peerRoutes.append(mesh.catalogRoute)
         registry.healthReports.append { health in
             let gaps = mesh.catalogGaps.withLock { $0 }
@@ -29,17 +30,28 @@ package struct MeshCapability: Capability {
     private func addMetrics(to page: inout MetricsPage) async {
         await mesh.metrics.add(to: &page)
         links.metrics.add(to: &page)
+        router.bodies.add(to: &page)
     }
 
     package func start() {
         FederationLinks(configuration.links, trust: node.trust, links: links, mesh: mesh, log: log, loop: workers[0].loop)
             .start()
+        let bodies = router.bodies
+        workers[0].spawn { context in
+            let alarm = Alarm(loop: context.loop)
+            while true {
+                await alarm.sleep(nanoseconds: 5_000_000_000)
+                bodies.removeExpired(now: context.loop.now)
+            }
+        }
     }
 
     /// Starts keeping links to other nodes warm and, if this node accepts no inbound connections, maintains reverse connections to its relays.
     package func maintainLinks(_ meshService: HTTPService) {
         let log = log
-        let warmer = LinkWarmer(router: router, keepWarmPolicy: links.keepWarmPolicy) { log.debug($0) }
+        let warmer = LinkWarmer(router: router, keepWarmPolicy: links.keepWarmPolicy, workerCount: workers.count) {
+            log.debug($0)
+        }
         for worker in workers { warmer.start(on: worker) }
         guard let outbound = configuration.outbound else { return }
         var settings = ReverseConnectionPool.Settings()
@@ -63,4 +75,12 @@ package struct MeshCapability: Capability {
         links.metrics.watch(reversePool)
         reversePool.start()
     }
+}
+
+private struct CachedBodies: PersonalStore {
+    let cache: BodyCache
+
+    var storeName: String { "cachedBodies" }
+
+    func purge(user: String) async throws -> Int { cache.remove(user: user) }
 }

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Host
+import Planning
 import Routing
 import Storage
 import Transport
@@ -105,6 +106,10 @@ package actor MeshShell {
     /// What others cannot see of this node's catalog, for its health report.
     package nonisolated let catalogGaps = Locked(CatalogGaps())
     var nextUsesReportAt = Instant(nanoseconds: 0)
+    private var nextDemandSampleAt = Instant(nanoseconds: 0)
+    private var shortages: [String: ShortageWatch] = [:]
+    /// Whether an operator has drained the node apart from any maintenance.
+    private var isDrainedByHand = false
 
     /// Maximum interval between samples of our own load. The state machine decides what is worth publishing.
     private static let maxSleepNanoseconds: UInt64 = 500_000_000
@@ -148,6 +153,8 @@ package actor MeshShell {
         perform(publish(.identity(identity)))
         publishCatalog()
         while isRunning {
+            if identity.maintenance != nil { applyDrain(identity.maintenance) }
+            followDemand()
             publishLoad()
             if activeBlocks != publishedBlocks { publishCatalog() }
             checkAdmission()
@@ -158,6 +165,12 @@ package actor MeshShell {
             reportDirectUses()
             await sleep()
         }
+    }
+
+    private func followDemand() {
+        guard now >= nextDemandSampleAt else { return }
+        nextDemandSampleAt = now.adding(seconds: 0.9)
+        router.followDemand(&shortages)
     }
 
     private func sleep() async {
@@ -210,8 +223,10 @@ extension MeshShell {
         let auditHead = AuditHead(sequence: head.sequence, hash: head.hash.hex)
         // An adapter has the load of its parent.
         let loads = local.filter { !$0.isAdapter }.map(\.loadReport)
-        let fitting = publication?.parts.loads(loads, recordBytes: machine.settings.maximumRecordBytes) ?? loads
-        perform(publish(.load(Load(models: fitting, audit: auditHead))))
+        let recordBytes = machine.settings.maximumRecordBytes
+        var load = Load(models: publication?.parts.loads(loads, recordBytes: recordBytes) ?? loads, audit: auditHead)
+        load.demand = CatalogPublication.demands(router.demand.demands, beside: load.models, recordBytes: recordBytes)
+        perform(publish(.load(load)))
     }
 
     /// The active blocks that our catalog depends on. They expire with time.
@@ -259,7 +274,21 @@ extension MeshShell {
     }
 
     /// Tells the federation to stop or resume sending us requests.
-    package func setDraining(_ draining: Bool) { update { $0.draining = draining } }
+    package func setDraining(_ draining: Bool) {
+        isDrainedByHand = draining
+        applyDrain(identity.maintenance)
+    }
+
+    /// Announces when this node will be drained, or withdraws that.
+    package func setMaintenance(_ maintenance: Maintenance?) { applyDrain(maintenance) }
+
+    private func applyDrain(_ announced: Maintenance?) {
+        let seconds = wallSeconds
+        let maintenance = announced.flatMap { $0.isOver(at: seconds) ? nil : $0 }
+        let isDraining = isDrainedByHand || maintenance?.contains(seconds) == true
+        guard isDraining != identity.draining || maintenance != identity.maintenance else { return }
+        update { ($0.draining, $0.maintenance) = (isDraining, maintenance) }
+    }
 
     /// Changes this node's identity record and publishes it.
     package func update(_ change: @Sendable (inout Identity) -> Void) {

@@ -105,13 +105,25 @@ struct CatalogPublication {
         var room = Self.contentBytes(inRecordOf: recordBytes)
         return Array(
             (all.filter { ids.contains($0.id) } + all.filter { !ids.contains($0.id) }).prefix {
-                room -= 2 * $0.id.utf8.count + Self.maxLoadBytes
+                room -= Self.maxBytes(of: $0)
                 return room >= 0
             })
     }
 
-    /// The size of a model's load without its ID.
-    private static let maxLoadBytes = 220
+    /// The first of the demands that fit into a record beside the loads; nil if none does.
+    static func demands(_ all: [ModelDemand], beside loads: [ModelLoad], recordBytes: Int) -> [ModelDemand]? {
+        guard !all.isEmpty else { return nil }
+        var room = loads.reduce(contentBytes(inRecordOf: recordBytes)) { $0 - maxBytes(of: $1) }
+        let fitting = all.prefix { demand in
+            room -= (demand.sites + demand.unfunded).reduce(2 * demand.id.utf8.count + 180) { $0 + $1.utf8.count + 3 }
+            return room >= 0
+        }
+        return fitting.isEmpty ? nil : Array(fitting)
+    }
+
+    private static func maxBytes(of load: ModelLoad) -> Int {
+        2 * load.id.utf8.count + 220 + (load.servers == nil ? 0 : 240)
+    }
 
     /// A record is in base64, and has a header, a signature, and names of up to 63 bytes.
     private static func contentBytes(inRecordOf bytes: Int) -> Int { (bytes - 300) * 3 / 4 - 480 }

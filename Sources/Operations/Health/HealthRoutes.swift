@@ -167,6 +167,8 @@ extension HealthResult {
         writer.field("modelsBeyondRecord", health?.modelsBeyondRecord)
         writer.field("unofferedModels", health?.unofferedModels)
         writer.field("firstUnofferedModel", health?.firstUnofferedModel.map { String($0.unicodeScalars.prefix(300)) })
+        writer.field("modelsWithoutScheduler", health?.modelsWithoutScheduler)
+        writer.field("firstSchedulerError", health?.firstSchedulerError.map { String($0.unicodeScalars.prefix(300)) })
         writer.field("inOutcomes", health?.outcomes != nil)
         writer.objects(
             "wrongClocks",
@@ -191,6 +193,7 @@ extension Schema {
                 "wrongClocks": [["node": .text, "aheadSeconds": .maybe(.number)]], "inOutcomes": .boolean,
                 "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
                 "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
+                "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
             ]
         ],
         "outcomes": [

@@ -60,6 +60,7 @@ extension OperationsCapability {
             $0.field("dataClasses", variant.dataClasses)
             $0.field("path", variant.path?.rawValue)
             $0.fields(of: variant.retirement)
+            $0.field(of: node?.identity?.maintenance)
             $0.object("version") {
                 $0.field("generation", node?.catalogVersion?.generation)
                 $0.field("sequence", node?.catalogVersion?.sequence)
@@ -119,6 +120,7 @@ extension OperationsCapability {
                 $0.field("queueSeconds", reported?.queueSeconds)
                 $0.field("timeToFirstTokenSeconds", reported?.timeToFirstTokenSeconds)
                 $0.field("walltimeRemainingSeconds", reported?.walltimeRemainingSeconds)
+                $0.field("lentNodeHours", reported?.servers?.lentNodeHours)
             }
         }
     }
@@ -135,6 +137,7 @@ extension Schema {
                         "site": .text, "node": .text, "state": modelState, "stateReason": .maybe(.text), "backend": .text,
                         "aliases": [.text], "contextTokens": .maybe(.integer), "capabilities": [.text],
                         "policy": .maybe(.text), "retires": .maybe(.text), "successor": .maybe(.text),
+                        "maintenance": maintenance,
                         "version": ["generation": .maybe(.integer), "sequence": .maybe(.integer)],
                         "ageSeconds": .maybe(.number),
                     ]
@@ -153,6 +156,7 @@ extension Schema {
                         "id": .text, "state": .text, "slots": .integer, "running": .integer, "waiting": .integer,
                         "tokensPerSecond": .maybe(.number), "queueSeconds": .maybe(.number),
                         "timeToFirstTokenSeconds": .maybe(.number), "walltimeRemainingSeconds": .maybe(.number),
+                        "lentNodeHours": .maybe(.number),
                     ]
                 ],
             ]

@@ -44,7 +44,7 @@ extension OperationsCapability {
             model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
             reason: step?.reason, queues: step?.queues,
             start: step == nil ? router.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
-            candidates: candidates)
+            scaling: router.explainScaling(routes), candidates: candidates)
         guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
         await call.json(text)
     }
@@ -69,6 +69,8 @@ private struct RouteExplanation: Encodable {
     var queues: Bool?
     /// If the model runs nowhere, the node that is starting it or would start it.
     var start: Start?
+    /// Where a server is being added, or why none is.
+    var scaling: String
     var candidates: [Receipt.Seen]
 
     struct Start: Encodable {
@@ -86,7 +88,7 @@ private struct RouteExplanation: Encodable {
     }
 
     private enum CodingKeys: String, CodingKey {
-        case model, chosen, node, reason, queues, start, candidates
+        case model, chosen, node, reason, queues, start, scaling, candidates
     }
 
     func encode(to encoder: any Encoder) throws {
@@ -97,6 +99,7 @@ private struct RouteExplanation: Encodable {
         try fields.encode(reason, forKey: .reason)
         try fields.encode(queues, forKey: .queues)
         try fields.encode(start, forKey: .start)
+        try fields.encode(scaling, forKey: .scaling)
         try fields.encode(candidates, forKey: .candidates)
     }
 }
@@ -106,6 +109,6 @@ extension Schema {
         "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.enumeration(RouteReason.self)),
         "queues": .maybe(.boolean),
         "start": .maybe(["site": .text, "node": .text, "underWay": .boolean, "etaSeconds": .optional(.number)]),
-        "candidates": [seen],
+        "scaling": .text, "candidates": [seen],
     ]
 }

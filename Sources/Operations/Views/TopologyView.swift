@@ -52,6 +52,7 @@ extension OperationsCapability {
             $0.field("node", node.id.node)
             $0.field("state", node.state.rawValue)
             $0.field("draining", node.identity?.draining ?? false)
+            $0.field(of: node.identity?.maintenance)
             $0.field("generation", node.generation)
             $0.field("api", node.identity?.api)
             $0.field("mesh", node.identity?.mesh)
@@ -123,7 +124,8 @@ extension Schema {
                 "site": .text,
                 "nodes": [
                     [
-                        "node": .text, "state": nodeState, "draining": .boolean, "generation": .integer,
+                        "node": .text, "state": nodeState, "draining": .boolean, "maintenance": maintenance,
+                        "generation": .integer,
                         "api": .maybe(.text),
                         "mesh": .maybe(.text), "via": .maybe([.text]), "version": .maybe(.text),
                         "heardSecondsAgo": .maybe(.number), "certificateExpires": .maybe(.time),

@@ -80,6 +80,7 @@ public final class RecentRequests: Sendable {
     static let usersPerMinute = 256
     private static let minutes: UInt64 = 15
     private let state = Locked(State())
+    public let byUser = UserFailures()
 
     /// Counts the answered requests among `records` whose entry node is `entry`.
     public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {

@@ -93,7 +93,10 @@ extension Router {
             user: request.user, subject: request.needs.user?.identity.subject ?? request.user, key: request.key,
             project: request.project, model: routes.id, route: request.route, entry: me, server: nil, outcome: outcome,
             status: status)
-        if let failure { labels.failedSite = slot.trail.failedSite(failure) }
+        if outcome != .answered {
+            if let failure { labels.failedSite = slot.trail.failedSite(failure) }
+            rememberFailure(of: request, labels, failure, slot)
+        }
         let at = slot.trail.at / 1_000_000
         let parts = request.inFlight.parts
         guard !parts.isEmpty else {

@@ -7,11 +7,17 @@ public enum Priority: String, Sendable, CaseIterable {
 }
 
 /// The request metadata that a gate uses for admission. It contains nothing of the body.
-public struct AdmissionRequest: Sendable, Equatable {
+public struct AdmissionRequest: Sendable {
     public var priority: Priority
     /// The entry site and the user at that site, hashed with `key`.
     public var entry: UInt64
     public var user: UInt64
+    /// The project, if it has a weight of its own; otherwise 0.
+    var project: UInt64 = 0
+    /// What a token counts in the turns of the site, and of the project. A higher weight makes it count less.
+    var prices = (site: 1.0, project: 1.0)
+    /// Whether it gives way to the site's own users.
+    var isGuest = false
     /// Expected number of tokens, prompt and response together.
     public var tokens: Int
     /// When the client stops waiting for a response, in monotonic nanoseconds.
@@ -39,10 +45,35 @@ extension InferenceRequest {
     /// The request as a gate sees it.
     ///
     /// - Parameter entry: the entry site.
-    func admission(at entry: String) -> AdmissionRequest {
-        AdmissionRequest(
+    func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
+        var admission = AdmissionRequest(
             priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
             tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
+        admission.isGuest = isGuest
+        admission.weigh(site: entry, project: project, by: weights)
+        return admission
+    }
+}
+
+extension Gate {
+    /// The shares of sites, and of projects within a site, while requests queue. Any other has a weight of one.
+    public struct Weights: Sendable, Equatable {
+        public var sites: [String: Double] = [:]
+        /// The projects that are not listed have a weight of one together.
+        public var projects: [String: Double] = [:]
+
+        public init() {}
+    }
+}
+
+extension AdmissionRequest {
+    mutating func weigh(site: String, project name: String?, by weights: Gate.Weights) {
+        func price(_ weight: Double?, among all: [String: Double]) -> Double {
+            max(all.values.max() ?? 1, 1) / (weight ?? 1)
+        }
+        let weight = name.flatMap { weights.projects[$0] }
+        if let name, weight != nil { project = Self.key(name) }
+        prices = (price(weights.sites[site], among: weights.sites), price(weight, among: weights.projects))
     }
 }
 

@@ -1,4 +1,4 @@
-/// The queue in front of a backend. Interactive requests go before batch requests, and each priority is shared fairly between sites and users.
+/// The queue in front of a backend. Interactive requests go before batch requests, and each priority is shared fairly between sites, projects and users.
 ///
 /// While both priorities are queued, batch gets exactly `batchShare` of the tokens, so it never starves. Each interactive request adds batch
 /// credit in proportion to its cost, and a batch request is served once the credit covers it. If only one priority is queued, it is served
@@ -9,6 +9,9 @@ struct FairQueue<Element> {
         var capacity = 256
         /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
         var batchShare = 0.125
+        /// Whether a full queue still takes the requests of a site or project that has few in it. Otherwise the one that sends most would
+        /// fill it, whatever its weight.
+        var leavesRoom = false
     }
 
     struct Ticket: Equatable {
@@ -40,13 +43,17 @@ struct FairQueue<Element> {
 
     /// Returns nil if the queue is full.
     mutating func add(_ element: Element, _ request: AdmissionRequest) -> Ticket? {
-        guard count < settings.capacity else { return nil }
+        guard count < settings.capacity || hasRoomLeft(for: request) else { return nil }
         let cost = Self.cost(request.tokens)
         let ticket =
             request.priority == .batch
-            ? batch.add(element, entry: request.entry, user: request.user, cost: cost)
-            : interactive.add(element, entry: request.entry, user: request.user, cost: cost)
+            ? batch.add(element, request, cost: cost) : interactive.add(element, request, cost: cost)
         return Ticket(priority: request.priority, ticket: ticket)
+    }
+
+    private func hasRoomLeft(for request: AdmissionRequest) -> Bool {
+        settings.leavesRoom && count < 2 * settings.capacity
+            && interactive.count(like: request) + batch.count(like: request) < (settings.capacity + 3) / 4
     }
 
     /// Dequeues the next request, or returns nil if the queue is empty.
@@ -81,13 +88,13 @@ struct FairQueue<Element> {
     /// Approximate number of requests that would be served before this one if it arrived now.
     func ahead(of request: AdmissionRequest) -> Int {
         switch request.priority {
-        case .interactive: interactive.ahead(entry: request.entry, user: request.user)
-        case .batch: interactive.count + batch.ahead(entry: request.entry, user: request.user)
+        case .interactive: interactive.ahead(of: request)
+        case .batch: interactive.count + batch.ahead(of: request)
         }
     }
 }
 
-/// The queued requests of one priority, served round robin across entry sites and, within a site, across users.
+/// The queued requests of one priority, served round robin across entry sites, within a site across projects, and within those across users.
 struct RoundRobinQueue<Element> {
     struct Ticket: Equatable {
         fileprivate let index: Int
@@ -98,7 +105,9 @@ struct RoundRobinQueue<Element> {
         /// Nil if the entry is unused.
         var element: Element?
         var cost: Int
+        var prices: (site: Double, project: Double)
         var site: Int
+        var project: Int
         var user: Int
         var previous: Int
         var next: Int
@@ -113,8 +122,9 @@ struct RoundRobinQueue<Element> {
         var isWaiting: Bool { count > 0 }
     }
 
-    private struct Site: ScheduledFlow {
-        var users: DeficitRing<User>
+    /// A site with its projects, or a project with its users.
+    private struct Group<Member: ScheduledFlow>: ScheduledFlow {
+        var members: DeficitRing<Member>
         var count = 0
         var isWaiting: Bool { count > 0 }
     }
@@ -123,7 +133,7 @@ struct RoundRobinQueue<Element> {
     static var maxDebtors: Int { 256 }
 
     private let quantum: Int
-    private var sites: DeficitRing<Site>
+    private var sites: DeficitRing<Group<Group<User>>>
     private var entries: [Entry] = []
     private var free: [Int] = []
     private var serial: UInt64 = 0
@@ -134,13 +144,28 @@ struct RoundRobinQueue<Element> {
         sites = DeficitRing(quantum: quantum)
     }
 
-    mutating func add(_ element: Element, entry: UInt64, user: UInt64, cost: Int) -> Ticket {
-        let site = sites.index(of: entry) ?? sites.insert(entry, Site(users: DeficitRing(quantum: quantum)))
-        let userIndex = sites[site].users.index(of: user) ?? sites[site].users.insert(user, User())
+    private subscript(user entry: Entry) -> User {
+        get { sites[entry.site].members[entry.project].members[entry.user] }
+        set { sites[entry.site].members[entry.project].members[entry.user] = newValue }
+    }
+
+    private mutating func count(_ change: Int, for entry: Entry) {
+        self[user: entry].count += change
+        sites[entry.site].members[entry.project].count += change
+        sites[entry.site].count += change
+        count += change
+    }
+
+    mutating func add(_ element: Element, _ request: AdmissionRequest, cost: Int) -> Ticket {
+        let quantum = quantum
+        let site = sites.index(of: request.entry, orInsert: Group(members: DeficitRing(quantum: quantum)))
+        let project = sites[site].members.index(of: request.project, orInsert: Group(members: DeficitRing(quantum: quantum)))
+        let user = sites[site].members[project].members.index(of: request.user, orInsert: User())
         serial += 1
-        let last = sites[site].users[userIndex].last
+        let last = sites[site].members[project].members[user].last
         let newEntry = Entry(
-            element: element, cost: cost, site: site, user: userIndex, previous: last, next: -1, serial: serial)
+            element: element, cost: cost, prices: request.prices, site: site, project: project, user: user, previous: last,
+            next: -1, serial: serial)
         let index: Int
         if let reused = free.popLast() {
             index = reused
@@ -149,24 +174,21 @@ struct RoundRobinQueue<Element> {
             index = entries.count
             entries.append(newEntry)
         }
-        if last >= 0 { entries[last].next = index } else { sites[site].users[userIndex].first = index }
-        sites[site].users[userIndex].last = index
-        sites[site].users[userIndex].count += 1
-        sites[site].count += 1
-        count += 1
+        if last >= 0 { entries[last].next = index } else { self[user: newEntry].first = index }
+        self[user: newEntry].last = index
+        count(1, for: newEntry)
         return Ticket(index: index, serial: serial)
     }
 
     /// The cost of the next request, or nil if the queue is empty.
-    mutating func nextCost() -> Int? {
-        guard let (_, _, index) = pick() else { return nil }
-        return entries[index].cost
-    }
+    mutating func nextCost() -> Int? { pick().map { entries[$0].cost } }
 
     mutating func next() -> Element? {
-        guard let (site, user, index) = pick() else { return nil }
-        sites[site].users.charge(user, entries[index].cost)
-        sites.charge(site, entries[index].cost)
+        guard let index = pick() else { return nil }
+        let entry = entries[index]
+        sites[entry.site].members[entry.project].members.charge(entry.user, entry.cost)
+        sites[entry.site].members.charge(entry.project, Int(Double(entry.cost) * entry.prices.project))
+        sites.charge(entry.site, Int(Double(entry.cost) * entry.prices.site))
         return take(index)
     }
 
@@ -179,47 +201,51 @@ struct RoundRobinQueue<Element> {
         return true
     }
 
-    /// Number of requests that would be served before a new one from this user, assuming similar costs.
-    func ahead(entry: UInt64, user: UInt64) -> Int {
-        let site = sites.index(of: entry).map { sites[$0] }
-        let queuedByUser = site.flatMap { site in site.users.index(of: user).map { site.users[$0].count } } ?? 0
-        let others = max((site?.users.count ?? 0) - (queuedByUser > 0 ? 1 : 0), 0)
-        // Each of this user's turns follows one turn of every other user that has enough requests.
-        let inSite = min(site?.count ?? 0, queuedByUser + (queuedByUser + 1) * others)
-        let otherSites = max(sites.count - (site == nil ? 0 : 1), 0)
-        return min(count, inSite + (inSite + 1) * otherSites)
+    /// The queued requests of a request's site and project.
+    func count(like request: AdmissionRequest) -> Int {
+        sites.flow(of: request.entry)?.members.flow(of: request.project)?.count ?? 0
     }
 
-    private mutating func pick() -> (site: Int, user: Int, index: Int)? {
-        guard count > 0, let site = sites.turn(), let user = sites[site].users.turn() else { return nil }
-        return (site, user, sites[site].users[user].first)
+    /// Number of requests that would be served before a new one from this user, assuming similar costs and equal weights.
+    func ahead(of request: AdmissionRequest) -> Int {
+        let site = sites.flow(of: request.entry)
+        let project = site?.members.flow(of: request.project)
+        let user = project?.members.flow(of: request.user)
+        // Each of a flow's turns follows one turn of every other flow that has enough requests.
+        func among(_ flows: Int?, isOne: Bool, total: Int?, inFlow: Int) -> Int {
+            min(total ?? 0, inFlow + (inFlow + 1) * max((flows ?? 0) - (isOne ? 1 : 0), 0))
+        }
+        let inProject = among(
+            project?.members.count, isOne: user?.isWaiting == true, total: project?.count, inFlow: user?.count ?? 0)
+        let inSite = among(site?.members.count, isOne: project != nil, total: site?.count, inFlow: inProject)
+        return among(sites.count, isOne: site != nil, total: count, inFlow: inSite)
+    }
+
+    private mutating func pick() -> Int? {
+        guard count > 0, let site = sites.turn(), let project = sites[site].members.turn(),
+            let user = sites[site].members[project].members.turn()
+        else { return nil }
+        return sites[site].members[project].members[user].first
     }
 
     private mutating func take(_ index: Int) -> Element? {
         let entry = entries[index]
         let element = entries[index].element
         entries[index].element = nil
-        if entry.previous >= 0 {
-            entries[entry.previous].next = entry.next
-        } else {
-            sites[entry.site].users[entry.user].first = entry.next
-        }
-        if entry.next >= 0 {
-            entries[entry.next].previous = entry.previous
-        } else {
-            sites[entry.site].users[entry.user].last = entry.previous
-        }
+        if entry.previous >= 0 { entries[entry.previous].next = entry.next } else { self[user: entry].first = entry.next }
+        if entry.next >= 0 { entries[entry.next].previous = entry.previous } else { self[user: entry].last = entry.previous }
         free.append(index)
-        count -= 1
-        sites[entry.site].users[entry.user].count -= 1
-        sites[entry.site].count -= 1
+        count(-1, for: entry)
         guard count > 0 else {
             // All debts are cleared when the queue empties.
             self = RoundRobinQueue(quantum: quantum, serial: serial)
             return element
         }
-        if !sites[entry.site].users[entry.user].isWaiting {
-            sites[entry.site].users.removeIfNotInDebt(entry.user, keeping: Self.maxDebtors)
+        if !self[user: entry].isWaiting {
+            sites[entry.site].members[entry.project].members.removeIfNotInDebt(entry.user, keeping: Self.maxDebtors)
+        }
+        if !sites[entry.site].members[entry.project].isWaiting {
+            sites[entry.site].members.removeIfNotInDebt(entry.project, keeping: Self.maxDebtors)
         }
         if !sites[entry.site].isWaiting { sites.removeIfNotInDebt(entry.site, keeping: Self.maxDebtors) }
         return element
@@ -228,130 +254,5 @@ struct RoundRobinQueue<Element> {
     private init(quantum: Int, serial: UInt64) {
         self.init(quantum: quantum)
         self.serial = serial
-    }
-}
-
-/// A flow that is scheduled by a `DeficitRing`.
-protocol ScheduledFlow {
-    /// Whether the flow has queued work.
-    var isWaiting: Bool { get }
-}
-
-/// A deficit round robin scheduler, in the variant that lets a turn overdraw its credit and repay it later (surplus round robin: Adiseshu,
-/// Parulkar, Varghese 1996; FQ-CoDel, RFC 8290 §4.2, does the same).
-///
-/// Invariant: the service of any two continuously backlogged flows differs by at most one quantum plus the largest cost. A flow that goes idle in
-/// debt stays until the debt is repaid or all flows are idle. Otherwise a flow that sends large requests one at a time would never pay.
-struct DeficitRing<Flow: ScheduledFlow> {
-    private struct Node {
-        var key: UInt64
-        var flow: Flow
-        var deficit: Int
-        var previous: Int
-        var next: Int
-    }
-
-    let quantum: Int
-    private var nodes: [Node] = []
-    private var free: [Int] = []
-    private var indexByKey: [UInt64: Int] = [:]
-    /// Index of the flow whose turn it is, or -1 if the ring is empty.
-    private var current = -1
-
-    init(quantum: Int) {
-        precondition(quantum > 0, "the quantum must be positive")
-        self.quantum = quantum
-    }
-
-    /// Number of flows that are backlogged or in debt.
-    var count: Int { indexByKey.count }
-
-    func index(of key: UInt64) -> Int? { indexByKey[key] }
-
-    subscript(index: Int) -> Flow {
-        get { nodes[index].flow }
-        _modify { yield &nodes[index].flow }
-    }
-
-    /// Adds a flow at the end of the round.
-    mutating func insert(_ key: UInt64, _ flow: Flow) -> Int {
-        precondition(indexByKey[key] == nil, "the key is already in the ring")
-        var node = Node(key: key, flow: flow, deficit: quantum, previous: 0, next: 0)
-        let index: Int
-        if let reused = free.popLast() {
-            index = reused
-            nodes[index] = node
-        } else {
-            index = nodes.count
-            nodes.append(node)
-        }
-        if current < 0 {
-            node.previous = index
-            node.next = index
-            current = index
-        } else {
-            node.previous = nodes[current].previous
-            node.next = current
-            nodes[node.previous].next = index
-            nodes[current].previous = index
-        }
-        nodes[index] = node
-        indexByKey[key] = index
-        return index
-    }
-
-    /// Returns the flow whose turn it is, or nil if all are idle. Returns the same flow until `charge` is called.
-    mutating func turn() -> Int? {
-        var visited = 0
-        while current >= 0 {
-            if nodes[current].deficit > 0 {
-                if nodes[current].flow.isWaiting { return current }
-                // The flow is idle and has no debt.
-                remove(current)
-                continue
-            }
-            nodes[current].deficit += quantum
-            current = nodes[current].next
-            visited += 1
-            // After a round in which no flow could be served, skip all further such rounds in one step.
-            if visited >= count {
-                skipRounds()
-                visited = 0
-            }
-        }
-        return nil
-    }
-
-    /// Advances by as many rounds as it takes for a backlogged flow to repay its debt.
-    private mutating func skipRounds() {
-        var rounds = Int.max
-        for index in indexByKey.values where nodes[index].flow.isWaiting {
-            let deficit = nodes[index].deficit
-            rounds = min(rounds, deficit > 0 ? 0 : -deficit / quantum + 1)
-        }
-        guard rounds > 0, rounds < Int.max else { return }
-        for index in indexByKey.values { nodes[index].deficit += rounds * quantum }
-    }
-
-    /// Charges a flow for the work served in its turn.
-    mutating func charge(_ index: Int, _ cost: Int) { nodes[index].deficit -= cost }
-
-    /// Removes a flow that went idle, unless it is in debt and there is room to remember that.
-    mutating func removeIfNotInDebt(_ index: Int, keeping maximum: Int) {
-        precondition(!nodes[index].flow.isWaiting, "cannot settle a flow with queued work")
-        if nodes[index].deficit > 0 || count > maximum { remove(index) }
-    }
-
-    private mutating func remove(_ index: Int) {
-        let node = nodes[index]
-        indexByKey[node.key] = nil
-        free.append(index)
-        if node.next == index {
-            current = -1
-            return
-        }
-        nodes[node.previous].next = node.next
-        nodes[node.next].previous = node.previous
-        if current == index { current = node.next }
     }
 }

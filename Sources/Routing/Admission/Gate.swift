@@ -1,5 +1,7 @@
 import Base
 import CLinux
+import Planning
+import Synchronization
 import Transport
 
 /// Node-wide admission control for one model's backend: its slots and the queue in front of them. This is the only place that decides whether a
@@ -39,6 +41,10 @@ public final class Gate: Sendable {
         /// Arrival time of the last interactive request in monotonic nanoseconds, or 0 if there was none.
         var interactiveAt: UInt64 = 0
         var queue: FairQueue<OneShotWaiter>
+        /// Nil unless the site's own users come first. Other sites' users then have a queue of their own.
+        var reserve: OwnerReserve?
+        var guestQueue: FairQueue<OneShotWaiter>
+        var runningGuests = 0
         var rate = ServiceRate()
         var statistics = AdmissionStatistics()
 
@@ -53,9 +59,47 @@ public final class Gate: Sendable {
             }
             return hasRoom && running < slots - max(1, slots / Gate.reservedSlotDivisor)
         }
+
+        var waiting: Int { queue.count + guestQueue.count }
+
+        func hasRoomForGuest(now: UInt64) -> Bool {
+            hasRoom
+                && reserve?.admitsGuest(slots: slots, running: running, guests: runningGuests, now: Double(now) * 1e-9)
+                    ?? true
+        }
+
+        /// Whether a new request would pass nobody that it should wait for.
+        func isNext(isGuest: Bool, _ priority: Priority, now: UInt64) -> Bool {
+            guard queue.isEmpty else { return false }
+            return isGuest ? guestQueue.isEmpty && hasRoomForGuest(now: now) : priority == .interactive || guestQueue.isEmpty
+        }
+
+        /// Gives the free slots to queued requests.
+        mutating func admitQueued(now: UInt64) -> [(waiter: OneShotWaiter, isGuest: Bool)] {
+            var admitted: [(waiter: OneShotWaiter, isGuest: Bool)] = []
+            while hasRoom, waiting > 0 {
+                let isGuest = queue.isEmpty
+                guard let next = isGuest ? hasRoomForGuest(now: now) ? guestQueue.next() : nil : queue.next() else { break }
+                (running, runningGuests) = (running + 1, runningGuests + (isGuest ? 1 : 0))
+                admitted.append((next, isGuest))
+            }
+            return admitted
+        }
+
+        @inline(never)
+        mutating func noteOwner(isBlocked: Bool, now: UInt64) {
+            reserve?.onOwnRequest(now: Double(now) * 1e-9)
+            guard isBlocked else { return }
+            let position = queue.count(.interactive) + 1
+            let (seconds, slots, guests) = (rate.seconds(for: position, slots: slots, now: now), slots, runningGuests)
+            reserve?.onOwnerBlocked(
+                position: position, seconds: seconds, slots: slots, guests: guests)
+        }
     }
 
     public let settings: Settings
+    /// Whether `State.reserve` is set, without the lock.
+    private let hasReserve = Atomic(false)
     let state: Locked<State>
     /// The model's measured speed.
     let speed = GenerationSpeed()
@@ -71,8 +115,22 @@ public final class Gate: Sendable {
         queue.batchShare = settings.batchShare
         let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
         let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
-        state = Locked(State(cap: cap, isMeasured: isMeasured, queue: FairQueue(settings: queue)))
+        queue.leavesRoom = settings.weights != Weights()
+        state = Locked(
+            State(
+                cap: cap, isMeasured: isMeasured, queue: FairQueue(settings: queue),
+                guestQueue: FairQueue(settings: queue)))
         state.withLock { report($0) }
+        setLending(settings.isLending)
+    }
+
+    var putsOwnersFirst: Bool { hasReserve.load(ordering: .relaxed) }
+
+    /// A site that starts servers for others puts its own users first, even without a configured reserve.
+    func setLending(_ isLending: Bool) {
+        let isWanted = isLending || settings.reserve != nil
+        state.withLock { $0.reserve = isWanted ? $0.reserve ?? OwnerReserve(share: settings.reserve ?? 0) : nil }
+        hasReserve.store(isWanted, ordering: .relaxed)
     }
 
     /// Sets the concurrency limit. Raising it admits queued requests.
@@ -99,27 +157,23 @@ public final class Gate: Sendable {
     func takeDemand() -> Demand {
         state.withLock { state in
             defer { state.wasFull = false }
-            return Demand(running: state.running, queued: state.queue.count, wasFull: state.wasFull || !state.queue.isEmpty)
+            return Demand(running: state.running, queued: state.waiting, wasFull: state.wasFull || state.waiting > 0)
         }
     }
 
     /// Applies a change to the concurrency limit and admits queued requests up to it.
     private func change(_ body: (inout State) -> Void) {
         let now = mesh_monotonic_ns()
-        let freed: [OneShotWaiter] = state.withLock { state in
+        let admitted: [(waiter: OneShotWaiter, isGuest: Bool)] = state.withLock { state in
             let before = state.slots
             body(&state)
             guard state.slots != before else { return [] }
-            var freed: [OneShotWaiter] = []
-            while state.hasRoom, let next = state.queue.next() {
-                state.running += 1
-                freed.append(next)
-            }
+            let admitted = state.admitQueued(now: now)
             state.rate.capacityChanged(isFull: !state.hasRoom, now: now)
             report(state)
-            return freed
+            return admitted
         }
-        for waiter in freed where !waiter.grant() { leave() }
+        for (waiter, isGuest) in admitted where !waiter.grant() { leave(isGuest: isGuest) }
     }
 
     /// How long after an interactive request the model counts as in interactive use.
@@ -132,23 +186,27 @@ public final class Gate: Sendable {
     /// - Parameters:
     ///   - priority: a batch request leaves some slots free while the model is in interactive use.
     ///   - rejectWhenFull: whether the caller tries another node on failure, instead of queueing.
-    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true) -> Bool {
+    ///   - isGuest: whether it is another site's user's, at a gate that puts owners first.
+    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true, isGuest: Bool = false) -> Bool {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
             if priority == .interactive { state.interactiveAt = now }
-            guard priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom, state.queue.isEmpty
-            else {
+            let hasRoom = priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom
+            let mayEnter = hasRoom && state.isNext(isGuest: isGuest, priority, now: now)
+            if putsOwnersFirst, !isGuest, priority == .interactive { state.noteOwner(isBlocked: !mayEnter, now: now) }
+            guard mayEnter else {
                 state.wasFull = true
                 if rejectWhenFull { state.statistics.refused[.full, default: 0] += 1 }
                 return false
             }
-            enter(&state)
+            enter(&state, isGuest: isGuest)
             return true
         }
     }
 
-    private func enter(_ state: inout State) {
+    private func enter(_ state: inout State, isGuest: Bool) {
         state.running += 1
+        if isGuest { state.runningGuests += 1 }
         state.statistics.admittedImmediately += 1
         if !state.hasRoom { state.rate.becameFull(now: mesh_monotonic_ns()) }
         report(state)
@@ -165,8 +223,8 @@ public final class Gate: Sendable {
             defer { if request.priority == .interactive { interactiveLeftQueue() } }
             switch await waiter.wait(for: client, deadline: limit) {
             case .granted: entered(after: client.loop.now &- startedAt)
-            case .timedOut: throw abandon(ticket, .timedOut)
-            case .clientGone: throw abandon(ticket, .clientGone)
+            case .timedOut: throw abandon(ticket, isGuest: request.isGuest, .timedOut)
+            case .clientGone: throw abandon(ticket, isGuest: request.isGuest, .clientGone)
             }
         }
     }
@@ -180,8 +238,9 @@ public final class Gate: Sendable {
     /// - Parameter limit: the deadline for queueing, in monotonic nanoseconds.
     private func step(_ request: AdmissionRequest, _ limit: UInt64, now: UInt64) -> Step {
         state.withLock { state in
-            if state.hasRoom, state.queue.isEmpty {
-                enter(&state)
+            // An owner's batch request that queued behind a free slot might never be woken.
+            if state.hasRoom, state.isNext(isGuest: request.isGuest, .interactive, now: now) {
+                enter(&state, isGuest: request.isGuest)
                 return .entered
             }
             if state.isClosed {
@@ -193,7 +252,8 @@ public final class Gate: Sendable {
                 return .refused(.late)
             }
             let waiter = OneShotWaiter()
-            guard let ticket = state.queue.add(waiter, request) else {
+            guard let ticket = request.isGuest ? state.guestQueue.add(waiter, request) : state.queue.add(waiter, request)
+            else {
                 state.statistics.refused[.queueFull, default: 0] += 1
                 return .refused(.queueFull)
             }
@@ -213,7 +273,8 @@ public final class Gate: Sendable {
         guard limit > now else { return true }
         // Batch requests are preempted for interactive ones, so their duration does not matter.
         if request.priority == .interactive, state.preemptible > state.interactiveQueued { return false }
-        let turn = state.queue.ahead(of: request) + 1
+        let turn =
+            (request.isGuest ? state.queue.count + state.guestQueue.ahead(of: request) : state.queue.ahead(of: request)) + 1
         guard let seconds = state.rate.seconds(for: turn, slots: state.slots, now: now) else { return false }
         return seconds * 1e9 > Double(limit - now)
     }
@@ -222,32 +283,34 @@ public final class Gate: Sendable {
         state.withLock { $0.statistics.waited.add(Double(nanoseconds) * 1e-9) }
     }
 
-    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, _ refusal: Refusal) -> Refusal {
+    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, isGuest: Bool, _ refusal: Refusal) -> Refusal {
         state.withLock {
             $0.statistics.refused[refusal, default: 0] += 1
-            if $0.queue.remove(ticket) { report($0) }
+            if isGuest ? $0.guestQueue.remove(ticket) : $0.queue.remove(ticket) { report($0) }
         }
         return refusal
     }
 
     /// Releases a slot, handing it to the next queued request if there is one.
-    public func leave() {
+    public func leave(isGuest: Bool = false) {
+        // If a request has given up in the meantime, its slot goes to the next.
+        var admitted = release(isGuest: isGuest)
+        while let (waiter, isGuest) = admitted.popLast() {
+            if !waiter.grant() { admitted += release(isGuest: isGuest) }
+        }
+    }
+
+    private func release(isGuest: Bool) -> [(waiter: OneShotWaiter, isGuest: Bool)] {
         let now = mesh_monotonic_ns()
-        while true {
-            let successor: OneShotWaiter? = state.withLock { state in
-                if state.running <= state.slots, let next = state.queue.next() {
-                    state.rate.slotReleased(slots: state.slots, isFull: true, now: now)
-                    report(state)
-                    return next
-                }
-                state.running -= 1
-                precondition(state.running >= 0, "a slot was released twice")
-                state.rate.slotReleased(slots: state.slots, isFull: !state.hasRoom, now: now)
-                report(state)
-                return nil
-            }
-            // If that request has given up in the meantime, try the next.
-            guard let successor, !successor.grant() else { return }
+        return state.withLock { state in
+            state.running -= 1
+            precondition(state.running >= 0, "a slot was released twice")
+            if isGuest { state.runningGuests -= 1 }
+            let isAwaited = state.waiting > 0
+            let admitted = isAwaited ? state.admitQueued(now: now) : []
+            state.rate.slotReleased(slots: state.slots, isFull: isAwaited || !state.hasRoom, now: now)
+            report(state)
+            return admitted
         }
     }
 
@@ -283,7 +346,7 @@ public final class Gate: Sendable {
     /// Rejects all further requests. Returns false and stays open if a request is running or queued.
     func closeIfIdle() -> Bool {
         state.withLock { state in
-            guard state.running == 0, state.queue.isEmpty else { return false }
+            guard state.running == 0, state.waiting == 0 else { return false }
             state.isClosed = true
             return true
         }
@@ -293,12 +356,13 @@ public final class Gate: Sendable {
 
     var isClosed: Bool { state.withLock { $0.isClosed } }
 
+    /// This node's own requests do not wait behind guests.
     private func report(_ state: borrowing State) {
         load.set(slots: state.slots, running: state.running, waiting: state.queue.count)
     }
 
     public var counts: (slots: Int, running: Int, waiting: Int) {
-        state.withLock { ($0.slots, $0.running, $0.queue.count) }
+        state.withLock { ($0.slots, $0.running, $0.waiting) }
     }
 }
 
@@ -317,6 +381,11 @@ extension Gate {
         public var queueNanoseconds: UInt64 = 30_000_000_000
         /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
         public var batchShare = 0.125
+        /// The share of the slots that other sites' users never hold.
+        public var reserve: Double?
+        /// Whether the site starts the model for other sites too.
+        public var isLending = false
+        public var weights = Weights()
         public var feedback = Feedback.off
         /// Concurrency limit if none is given or measured: what a small vLLM handles comfortably.
         public var assumedSlots = 32
@@ -327,61 +396,4 @@ extension Gate {
 
         public init() {}
     }
-
-    /// Seconds after which a rejected request may find a slot: the time to drain the queue, clamped to 1...120, or 5 if unknown.
-    public var retryAfterSeconds: Int {
-        let now = mesh_monotonic_ns()
-        let seconds = state.withLock { $0.rate.seconds(for: $0.queue.count + 1, slots: $0.slots, now: now) }
-        guard let seconds else { return 5 }
-        return Int(min(max(seconds.rounded(.up), 1), 120))
-    }
-
-    /// The current state of the gate.
-    public var snapshot: AdmissionState {
-        let now = mesh_monotonic_ns()
-        return state.withLock { state in
-            let isFree = state.hasRoom && state.queue.isEmpty
-            let newRequest = AdmissionRequest(entry: 0, user: 0)
-            return AdmissionState(
-                configuredSlots: state.cap, slots: state.slots, running: state.running,
-                interactive: state.queue.count(.interactive), batch: state.queue.count(.batch),
-                expectedSeconds: isFree
-                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newRequest) + 1, slots: state.slots, now: now),
-                statistics: state.statistics)
-        }
-    }
-}
-
-/// Counters of a gate since it was created.
-public struct AdmissionStatistics: Sendable, Equatable {
-    /// Requests that got a slot immediately.
-    public internal(set) var admittedImmediately = 0
-    /// Queue times, in seconds, of the requests that got a slot after waiting.
-    var waited = HistogramCounts(bounds: HistogramBounds.waits)
-    /// Rejected requests, by cause.
-    public internal(set) var refused: [Gate.Refusal: Int] = [:]
-
-    /// Requests that got a slot, immediately or after waiting.
-    public var entered: Int { admittedImmediately + waited.counts.reduce(0, +) }
-
-    /// Queue times, in seconds, of all requests that got a slot.
-    public var waits: HistogramCounts {
-        var waits = waited
-        waits.add(0, times: admittedImmediately)
-        return waits
-    }
-}
-
-/// A snapshot of a gate.
-public struct AdmissionState: Sendable, Equatable {
-    /// The concurrency limit as configured or reported by the server, and the effective limit, which measurement may lower.
-    public var configuredSlots: Int
-    public var slots: Int
-    public var running: Int
-    /// Queued requests, by priority.
-    public var interactive: Int
-    public var batch: Int
-    /// Expected queue time of a request from a new user, or nil if unknown.
-    public var expectedSeconds: Double?
-    public var statistics: AdmissionStatistics
 }

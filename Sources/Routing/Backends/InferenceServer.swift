@@ -7,8 +7,6 @@ public final class InferenceServer: Sendable {
     public let upstream: Upstream
     /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
     public let basePath: String
-    /// `openai`, `first` or `simulated`.
-    public let kind: String
     /// The credential sent to the server; nil without a key.
     package let credential: Credential?
     /// Set where the server is a FIRST gateway.
@@ -24,12 +22,11 @@ public final class InferenceServer: Sendable {
 
     /// - Parameter log: Receives operator messages about the server, on every occurrence.
     public init(
-        upstream: Upstream, basePath: String, kind: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
+        upstream: Upstream, basePath: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         self.upstream = upstream
         self.basePath = basePath
-        self.kind = kind
         self.credential = credential
         self.gateway = gateway
         self.log = log

@@ -309,6 +309,7 @@ public final class LocalModel: Sendable {
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
+        load.servers = pool?.supplier?.report
         if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load
     }
@@ -318,11 +319,12 @@ public final class LocalModel: Sendable {
 public struct Slot: ~Copyable, Sendable {
     /// nil if the request needs no slot.
     private let gate: Gate?
+    private let isGuest: Bool
 
     /// - Parameter gate: The gate that the caller has entered; nil if it needs none.
-    init(of gate: Gate?) { self.gate = gate }
+    init(of gate: Gate?, isGuest: Bool = false) { (self.gate, self.isGuest) = (gate, isGuest) }
 
-    deinit { gate?.leave() }
+    deinit { gate?.leave(isGuest: isGuest) }
 }
 
 extension InferenceRoute {

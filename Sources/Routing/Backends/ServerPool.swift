@@ -7,6 +7,8 @@ import Planning
 package protocol ServerSupplier: Sendable {
     /// The start offer for the catalog; nil if this node does not start the model.
     var offer: StartOffer? { get }
+    /// Its servers and plans for gossip; nil unless it starts them for other sites too.
+    var report: ServerReport? { get }
     /// The state of the model while no server takes requests.
     var vacancy: Observation { get }
     func requestStart(by requester: Requester) -> Planner.StartAnswer
@@ -90,6 +92,7 @@ package final class ServerPool: Sendable {
     /// - Parameter consent: which other sites' users may cause jobs.
     package func setSupplier(_ supplier: any ServerSupplier, consent: Starter.Settings) {
         state.withLock { ($0.supplier, $0.consent) = (supplier, consent) }
+        gate.setLending(!consent.sites.isEmpty)
     }
 
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
@@ -266,6 +269,7 @@ package final class ServerPool: Sendable {
             let refused = min(turnedAway - state.turnedAway, load.slotsPerServer)
             load.running = max(admission.running - atServers, 0)
             load.waiting = admission.interactive + admission.batch + min(atServers, admission.running) + refused
+            load.waitingBatch = admission.batch
             (load.arrivals, state.arrivals, state.turnedAway) = (state.arrivals, Arrivals(), turnedAway)
             return load
         }

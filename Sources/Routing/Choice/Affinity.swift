@@ -48,7 +48,7 @@ public enum AffinityKey {
     }
 
     /// Eight bytes at a time, each mixed in by a multiplication.
-    private static func hash(_ bytes: UnsafeRawBufferPointer, _ seed: UInt64) -> UInt64 {
+    static func hash(_ bytes: UnsafeRawBufferPointer, _ seed: UInt64) -> UInt64 {
         var state = seed &* 0x9e37_79b9_7f4a_7c15 ^ UInt64(bytes.count)
         var at = bytes.count & ~7
         for word in 0..<bytes.count / 8 {

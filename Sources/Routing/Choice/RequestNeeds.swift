@@ -9,6 +9,8 @@ public struct RequestNeeds: Sendable {
     public var contextTokens: Int
     /// Tokens of the prompt, as estimated.
     public var promptTokens = 0
+    /// Size of the body.
+    public var bodyBytes = 0
     /// Expected number of output tokens.
     public var answerTokens = 0
     /// The request's `AffinityKey`, or 0 if it has none.
@@ -44,6 +46,12 @@ public struct RequestNeeds: Sendable {
 }
 
 extension RequestNeeds {
+    /// What TCP sends at once on a connection that has been idle (RFC 6928).
+    private static let firstFlightBytes = 14_000
+
+    /// The round trips that sending the whole body takes. Each carries twice as much as the one before.
+    var roundTrips: Int { Int.bitWidth - (max(bodyBytes, 0) / Self.firstFlightBytes + 1).leadingZeroBitCount }
+
     /// Shared by copies; replaced as a whole.
     private final class Pins: Sendable {
         struct Values: Sendable, Equatable {

@@ -67,7 +67,7 @@ struct Shortlist {
 /// The estimates for one candidate, computed once per selection.
 struct CandidateEstimate {
     var tag: UInt32
-    /// The round-trip time, in seconds.
+    /// The time for the request's way there and the first byte's way back, in seconds.
     var roundTrip: Double
     /// Probability of a free slot.
     var chance = 0.0
@@ -93,6 +93,7 @@ extension Choice {
         var own: UInt64 = 0
         var home: Int?
         var filter = EligibilityFilter(needs)
+        let roundTrips = Double(needs.roundTrips)
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
             candidates.withUnretained(index) { candidate in
                 guard filter.admits(candidate, needs, self) else { return }
@@ -106,9 +107,10 @@ extension Choice {
                 }
                 if candidate.isOwn { own |= bit }
                 if candidate.isLocal, home == nil { home = index }
+                // The node that had the conversation's last turn gets only the difference.
+                let trips = candidate.isLocal ? 0 : candidate.tag == needs.servedBy ? 1 : roundTrips
                 estimates.initializeElement(
-                    at: index,
-                    to: CandidateEstimate(tag: candidate.tag, roundTrip: candidate.isLocal ? 0 : roundTrip(loads[index])))
+                    at: index, to: CandidateEstimate(tag: candidate.tag, roundTrip: trips * roundTrip(loads[index])))
             }
         }
         guard eligible != 0 else { return nil }

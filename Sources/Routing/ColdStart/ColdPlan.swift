@@ -39,7 +39,7 @@ enum ColdPlan: Equatable {
             case .stopped:
                 guard let offer = variant.start, isFor(site, candidate, offer) else { continue }
                 let minutes = Int(offer.seconds / 60)
-                let weight = Choice.mix(key(variant.id) ^ UInt64(candidate.tag) &* 0x9e37_79b9_7f4a_7c15)
+                let weight = weight(of: candidate)
                 if let best = elected, (best.minutes, best.weight) <= (minutes, weight) { continue }
                 elected = (index, offer.knownSeconds, minutes, weight)
             default: continue
@@ -63,7 +63,11 @@ enum ColdPlan: Equatable {
         candidate.isLocal || (candidate.node.federation == nil && candidate.node.site == site) || offer.isFor(site)
     }
 
-    private static func key(_ model: String) -> UInt64 { UInt64(AffinityKey.tag(model)) &* 0xff51_afd7_ed55_8ccd }
+    /// The rendezvous hash that breaks ties.
+    static func weight(of candidate: Candidate) -> UInt64 {
+        let key = UInt64(AffinityKey.tag(candidate.variant.id)) &* 0xff51_afd7_ed55_8ccd
+        return Choice.mix(key ^ UInt64(candidate.tag) &* 0x9e37_79b9_7f4a_7c15)
+    }
 }
 
 extension Variant {
@@ -72,8 +76,11 @@ extension Variant {
 
     /// Whether the model's tasks are waiting at a Globus Compute endpoint, with no estimate of how long.
     var awaitsWorker: Bool {
-        backend == "globusCompute" && state.isStartPending && stateReason != nil && (etaSeconds ?? 0) == 0
+        backend == "globusCompute" && state == .queued && stateReason != nil && (etaSeconds ?? 0) == 0
     }
+
+    /// Whether the job behind a Globus Compute endpoint runs, and is loading the model.
+    var isLoadingAtEndpoint: Bool { backend == "globusCompute" && state == .starting && stateReason != nil }
 }
 
 /// The state of one request's wait for a model that is not running: which nodes refused to start it, and which are late.

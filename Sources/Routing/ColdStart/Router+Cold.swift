@@ -74,7 +74,7 @@ extension Router {
     ) async -> RoutingFailure? {
         let loop = request.loop
         var wait = ColdWait(startEstimates, model: model)
-        var hasAsked = false
+        var (hasAsked, hasHadEstimate) = (false, false)
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -100,13 +100,16 @@ extension Router {
                     continue
                 }
             }
-            hasAsked = true
+            (hasAsked, hasHadEstimate) = (true, hasHadEstimate || seconds != nil)
             let site = candidates[index].node.siteName
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let variant = candidates[index].variant
             let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
             if variant.awaitsWorker {
                 left = max(ColdPlan.defaultSeconds - waited, 0)
+            } else if seconds == nil, variant.isLoadingAtEndpoint || variant.state == .starting && hasHadEstimate {
+                // The job has its nodes, so the worst is over. Only an estimate is a reason to give up now.
+                left = 0
             } else if variant.backend == "globusCompute",
                 variant.state == .stopped || variant.state == .starting && variant.stateReason == nil,
                 waited < Self.warmUpSeconds
@@ -177,7 +180,7 @@ extension Router {
     /// Asks a candidate to start a model.
     ///
     /// - Returns: nil if it will, otherwise the reason why not.
-    private func requestStart(
+    func requestStart(
         _ routes: ModelRoutes, _ index: Int, _ request: InferenceRequest
     ) async -> String? {
         let candidate = routes.candidates[index]

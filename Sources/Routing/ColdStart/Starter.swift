@@ -57,6 +57,8 @@ public final class Starter: Sendable {
         var startsForAnyone = false
         /// When a start by command was given up whose job may still be waiting; 0 if there is none.
         var abandonedAt: UInt64 = 0
+        /// Whether the server has run since `stop` last did. If it is gone, its scheduler may have requeued its job.
+        var hasRunSinceStop = false
         /// Starts in a row that have timed out. Each doubles the time for the next.
         var timeouts = 0
         /// Whether the last timeout has yet to be logged.
@@ -161,8 +163,8 @@ public final class Starter: Sendable {
     /// Whether an earlier start's job may still exist, and has to be stopped before the next.
     func takeLeftover() -> Bool {
         state.withLock { state in
-            defer { state.abandonedAt = 0 }
-            return state.abandonedAt != 0
+            defer { (state.abandonedAt, state.hasRunSinceStop) = (0, false) }
+            return state.abandonedAt != 0 || state.hasRunSinceStop
         }
     }
 
@@ -191,7 +193,7 @@ public final class Starter: Sendable {
             switch state.phase {
             case .none:
                 if observation.state == .running {
-                    (state.abandonedAt, state.timeouts) = (0, 0)
+                    (state.abandonedAt, state.timeouts, state.hasRunSinceStop) = (0, 0, true)
                     adjusted.walltimeRemainingSeconds = remainingSeconds(state, adjusted, now)
                 }
                 // A model with a start command counts as stopped, not offline, while it is down.
@@ -217,7 +219,7 @@ public final class Starter: Sendable {
                 }
                 if observation.state == .running {
                     state.phase = .none
-                    state.consecutiveFailures = 0
+                    (state.consecutiveFailures, state.hasRunSinceStop) = (0, true)
                     // If it took too long, this node was down meanwhile and does not know when the model began to run.
                     let isDurationKnown =
                         elapsed < max((state.expectedSeconds ?? StartOffer.defaultSeconds) * Self.timeoutFactor, 30)
@@ -416,7 +418,7 @@ extension Starter {
     func stopEnded() {
         state.withLock {
             guard case .stopping(var stop) = $0.phase else { return }
-            stop.hasEnded = true
+            (stop.hasEnded, $0.hasRunSinceStop) = (true, false)
             $0.phase = .stopping(stop)
         }
     }

@@ -26,6 +26,9 @@ struct UpstreamForm {
         if salt != nil, let saltSplice { changes = changes.with(saltSplice) }
         return changes
     }
+
+    /// All edits to the body, for a receiver that knows the model by a name.
+    func allChanges(model: String) -> [BodySplice] { changes.with(BodySplice(modelRange, Array(model.utf8))) }
 }
 
 /// Everything that lasts for one attempt of a request. Each attempt begins with a new value, so nothing has to be undone after it.
@@ -45,6 +48,12 @@ struct AttemptState {
     var originComment: String?
     /// The site whose endpoint runs the request while its nodes are down, or nil if a node runs it.
     var endpointSite: String?
+
+    // MARK: At a distant node
+
+    /// Whether a large body is sent without asking first, because the node is believed to have room.
+    var sendsAtOnce = false
+    var transfer: CachedTransfer?
 
     // MARK: At a model of this node
 

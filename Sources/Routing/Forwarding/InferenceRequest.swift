@@ -35,6 +35,10 @@ public final class InferenceRequest {
     public var mayWait = true
     /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
     public var isRetried: ((RoutingFailure) -> Bool)?
+    /// Whether it gives way to this site's own users.
+    var isGuest = false
+    /// Set for a line of a batch.
+    package var backlog: Backlog?
     /// Set by `Mesh-Resume: continue`: if the stream breaks, another site continues it.
     public var resumes = false
     /// Whether the response is shared with repeats of this request at this node.
@@ -47,6 +51,8 @@ public final class InferenceRequest {
     var partialResponse: PartialResponse?
     /// Nil unless this is the entry node of a stream of events.
     var earlyHead: EarlyHead?
+    /// Nil unless another node has sent the request, and wants its body kept.
+    var received: ReceivedTransfer?
     /// The status of an error that the client got as an event.
     var lateStatus: Int?
     /// The request's trace context, or nil if tracing is off.
@@ -187,6 +193,10 @@ struct UpstreamCall: ~Copyable {
         /// The model's name for clients, if the receiver knows it by another.
         var publicName: String? { if case .server(_, let model) = self { model.publicName } else { nil } }
         var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
+
+        var acknowledgment: Acknowledgment {
+            if case .peer(let peer, _) = self, peer.hasCurrentPort { .response } else { .transport }
+        }
 
         /// The receiver's name for the model.
         var model: String {

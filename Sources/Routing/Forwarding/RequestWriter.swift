@@ -4,7 +4,7 @@ import Transport
 
 /// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.
 enum RequestWriter {
-    /// Larger bodies are sent to a peer only after its `100 Continue`.
+    /// Larger bodies are sent to a peer only after its `100 Continue`, unless the attempt `sendsAtOnce`.
     static let expectAbove = 65_536
 
     /// What is left to send after the output buffer.
@@ -50,14 +50,15 @@ enum RequestWriter {
     ) -> Remainder {
         let (body, name, changes) = (request.bodyBytes, request.attempt.form.modelRange, request.attempt.form.changes)
         let model = destination.model
-        let length = changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
+        let difference = request.attempt.transfer?.difference?.bytes.bytes
+        let length = difference?.count ?? changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
         copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
         connection.field("Content-Length", length)
-        let expectsContinue = destination.server == nil && length > expectAbove
+        let expectsContinue = destination.server == nil && length > expectAbove && !request.attempt.sendsAtOnce
         if expectsContinue { connection.field("Expect", "100-continue") }
         connection.endFields()
         guard !expectsContinue else { return .bodyAfterContinue }
-        guard body.count <= expectAbove else { return .body }
+        guard difference == nil, body.count <= expectAbove else { return .body }
         var at = 0
         func copy(before range: Range<Int>) {
             connection.stream.output.append(UnsafeRawBufferPointer(rebasing: body[at..<range.lowerBound]))
@@ -82,9 +83,10 @@ enum RequestWriter {
         _ destination: UpstreamCall.Destination
     ) async throws(TransportError) {
         guard remainder == .body else { return try await connection.stream.flush() }
-        let splices = request.attempt.form.changes.with(
-            BodySplice(request.attempt.form.modelRange, Array(destination.model.utf8)))
-        try await send(request.bodyBytes, with: splices, to: connection)
+        if let difference = request.attempt.transfer?.difference {
+            return try await send(difference.bytes.bytes, with: [], to: connection)
+        }
+        try await send(request.bodyBytes, with: request.attempt.form.allChanges(model: destination.model), to: connection)
     }
 
     private static func send(

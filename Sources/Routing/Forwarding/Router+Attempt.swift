@@ -26,7 +26,8 @@ extension Router {
             let site = request.inFlight.peer?.siteName
             pool.noteArrival(of: request.inFlight.user?.identity, from: site == me.siteName ? nil : site)
         }
-        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues)
+        request.isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != me.siteName } ?? false
+        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
     }
 
     /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
@@ -37,7 +38,7 @@ extension Router {
         let gate = model.gate
         let inFlight = request.inFlight
         guard queues || gate.isClosed else { return .refused(retryAfterSeconds: gate.retryAfterSeconds) }
-        let admission = request.admission(at: entry)
+        let admission = request.admission(at: entry, weights: gate.settings.weights)
         do throws(Gate.Refusal) {
             try await gate.enter(admission, for: inFlight.cancellation)
             return nil
@@ -142,11 +143,19 @@ extension Router {
         queues: Bool, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.setTarget(to: candidate.node)
+        let hadRoom = upstream.link.isFar && candidate.load.sample().free > 0
         candidate.load.recordStart(now: request.loop.now)
         // The node gives it a slot or refuses it at once.
         if !queues { request.earlyHead?.didGetSlot() }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         defer { candidate.load.ended(reported: call.isLoadReported) }
+        if upstream.link.isFar {
+            upstream.link.recordUse(now: request.loop.now)
+            if candidate.hasCurrentPort {
+                request.attempt.sendsAtOnce = !queues && request.needs.data.isCacheable && hadRoom
+                request.attempt.transfer = await cachedTransfer(of: request, to: candidate)
+            }
+        }
         return await attempt(request, &call, fields: fields)
     }
 
@@ -189,6 +198,7 @@ extension Router {
                 guard let attempt = closeFailedConnection(connection, error, request, &call, wait) else { continue }
                 return attempt
             }
+            if let transfer = request.attempt.transfer, await isMiss(transfer, status, connection, request) { continue }
             if status >= 400, let server = call.destination.server, server.credential != nil || server.isGateway {
                 switch await handleAccessError(status, connection, server, request, &call, fields: fields) {
                 case .relay: break
@@ -210,13 +220,14 @@ extension Router {
 
     @inline(never)
     private func dial(_ request: InferenceRequest, _ call: inout UpstreamCall) async -> Dialed {
+        // Where another site could answer, a handshake gets as long as a request's acknowledgment.
+        let isImpatient = request.attempt.hasAlternative && call.destination.server == nil
+        let deadline = min(request.deadline, isImpatient ? request.loop.now &+ Acknowledgment.nanoseconds : .max)
         while true {
             do throws(TransportError) {
                 return .connected(
                     try await request.worker.pool.acquire(
-                        call.upstream, fresh: call.needsFreshConnection, for: request.cancellation,
-                        deadline: request.deadline)
-                )
+                        call.upstream, fresh: call.needsFreshConnection, for: request.cancellation, deadline: deadline))
             } catch {
                 request.cancellation.attempts.0 = nil
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
@@ -236,6 +247,8 @@ extension Router {
         throws(TransportError)
         -> RequestWriter.Remainder
     {
+        // An idle connection may have been forgotten by a firewall. Otherwise there is no better way than to wait.
+        if request.attempt.hasAlternative || connection.isReused { connection.expect(call.destination.acknowledgment) }
         switch call.destination {
         case .server(let server, _):
             call.authorization = server.authorization

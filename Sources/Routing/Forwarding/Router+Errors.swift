@@ -14,8 +14,10 @@ extension Router {
         request.cancellation.attempts.0 = nil
         connection.stream.close()
         let isStale = connection.isReused && !call.needsFreshConnection
+        let isUnresponsive = error.code == .unresponsive
+        let mayBeForgotten = isUnresponsive && !request.attempt.hasAlternative && !call.upstream.link.isGone
         if isStale || call.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
-            error.code == .endOfStream || error.code == .connectionLost
+            error.code == .endOfStream || error.code == .connectionLost || mayBeForgotten
         {
             if !isStale { call.relaysLeft -= 1 }
             call.needsFreshConnection = true
@@ -25,7 +27,7 @@ extension Router {
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
             return .failed(firstByteTimeoutFailure(wait, site: site(of: call), now: request.loop.now))
         }
-        return failed(error, call, request)
+        return failed(error, call, request, isUnreached: isUnresponsive)
     }
 
     /// The failure of a connection to a peer or to a server. A server's address is for this site's operators alone.

@@ -17,6 +17,8 @@ public final class Router: Sendable {
     public let policies: RoutingPolicies
     /// Which node last served each prompt prefix.
     public let affinities = AffinityTable()
+    /// Recent bodies that need not cross a long link again.
+    public let bodies: BodyCache
     /// Statistics of users' response lengths.
     public let lengths = ResponseLengthTable()
     let startRequestThrottle = StartRequestThrottle()
@@ -28,6 +30,7 @@ public final class Router: Sendable {
     let cacheSecret: [UInt8]
     /// Nil if tracing is off.
     let tracer: Tracer?
+    package let demand = DemandBoard()
     let startEstimates = StartEstimates()
     public let recent = RecentRequests()
     /// Receives the record of each finished request. Nil if nothing consumes them.
@@ -50,9 +53,11 @@ public final class Router: Sendable {
         blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(), quotas: QuotaRules? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in },
         signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
+        bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)),
         cacheSecret: [UInt8] = Random.bytes(32), seed: UInt64
     ) {
         self.tracer = tracer
+        self.bodies = bodies
         self.cacheSecret = cacheSecret
         self.journal = journal
         self.signsRecords = signsRecords
@@ -107,10 +112,12 @@ extension Router {
             request.earlyHead = nil
             request.inFlight.end()
         }
+        let ticket = routes.isScaled ? beginDemand(request, routes) : nil
         var failure = await tryCandidates(request, routes, &progress, fields)
         if let firstFailure = failure, firstFailure.kind == .noneRunning {
             failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
         }
+        if let ticket { await endDemand(ticket, of: request, wasRefused: failure?.kind == .overloaded) }
         let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
         record(request, routes, failure, &progress)
         guard let failure, failure.kind != .clientGone else { return nil }

@@ -8,6 +8,7 @@ import Transport
 public struct LinkWarmer: Sendable {
     private let router: Router
     private let keepWarmPolicy: ConnectionPool.KeepWarmPolicy
+    private let workerCount: Int
     private let log: @Sendable (String) -> Void
 
     /// Maximum interval between two checks of all links.
@@ -16,8 +17,14 @@ public struct LinkWarmer: Sendable {
     private static let maintenanceNanoseconds: UInt64 = 15_000_000_000
     /// Maximum backoff of a failing link, in nanoseconds.
     private static let maxBackoff: UInt64 = 30_000_000_000
+    /// How many spare connections to one node are dialed at once.
+    private static let maxSpareDials = 8
 
-    public init(router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, log: @escaping @Sendable (String) -> Void) {
+    public init(
+        router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, workerCount: Int,
+        log: @escaping @Sendable (String) -> Void
+    ) {
+        self.workerCount = workerCount
         self.router = router
         self.keepWarmPolicy = keepWarmPolicy
         self.log = log
@@ -37,17 +44,21 @@ public struct LinkWarmer: Sendable {
     private final class Entry {
         var isBusy = false
         var isUp = false
+        var spareDials = 0
         var failures = 0
         var notBefore: UInt64 = 0
+        var sparesNotBefore: UInt64 = 0
     }
 
     private func run(_ context: WorkerContext, _ worker: Worker) async {
         let alarm = Alarm(loop: context.loop)
         let state = context.attachment(State.self) { State() }
         while true {
-            let links = router.view.links
+            let view = router.view
+            let links = view.links
+            let spares = SpareConnections(links, nodes: view.mesh.nodes.count, workers: workerCount, now: context.loop.now)
             let known = Set(links.map { ObjectIdentifier($0.upstream) })
-            state.links = state.links.filter { known.contains($0.key) || $0.value.isBusy }
+            state.links = state.links.filter { known.contains($0.key) || $0.value.isBusy || $0.value.spareDials > 0 }
             var dialling = state.links.values.count { $0.isBusy && !$0.isUp }
             // Links that keep failing must not hold up the others.
             for link in links.sorted(by: { entry(of: $0, state).failures < entry(of: $1, state).failures }) {
@@ -56,10 +67,24 @@ public struct LinkWarmer: Sendable {
                 guard entry.isUp || dialling < state.window else { continue }
                 if !entry.isUp { dialling += 1 }
                 entry.isBusy = true
-                worker.spawn { context in await self.maintain(link, context) }
+                let policy = policy(spares: spares.perWorker(for: link))
+                worker.spawn { context in await self.maintain(link, policy, context) }
+                // A relay has few reverse connections ready, and requests must find one.
+                let limit = link.upstream.isRelayed ? 1 : Self.maxSpareDials
+                let dials = min(context.pool.missingSpares(link.upstream, policy), limit - entry.spareDials)
+                for _ in 0..<dials where entry.isUp && entry.sparesNotBefore <= context.loop.now {
+                    entry.spareDials += 1
+                    worker.spawn { context in await self.addSpares(link, policy, context) }
+                }
             }
             await alarm.sleep(nanoseconds: min(Self.roundNanoseconds, max(keepWarmPolicy.pingAfter / 4, 20_000_000)))
         }
+    }
+
+    private func policy(spares: Int) -> ConnectionPool.KeepWarmPolicy {
+        var policy = keepWarmPolicy
+        policy.spareConnections = spares
+        return policy
     }
 
     private func isBlocked(_ node: NodeID) -> Bool {
@@ -73,14 +98,30 @@ public struct LinkWarmer: Sendable {
         return created
     }
 
-    private func maintain(_ link: MeshLink, _ context: WorkerContext) async {
+    private func addSpares(_ link: MeshLink, _ policy: ConnectionPool.KeepWarmPolicy, _ context: WorkerContext) async {
+        let entry = entry(of: link, context.attachment(State.self) { State() })
+        defer { entry.spareDials -= 1 }
+        let deadline = context.loop.now &+ link.upstream.settings.connectTimeout &+ Self.maintenanceNanoseconds
+        do throws(TransportError) {
+            try await context.pool.addSpares(link.upstream, policy, deadline: deadline) {
+                (connection) throws(TransportError) in
+                try await Self.ping(connection, link.node, deadline: deadline)
+            }
+        } catch {
+            // The node or a carrier may be at its limit.
+            entry.sparesNotBefore = context.loop.now &+ Self.maxBackoff
+            log("no spare connection to \(link.node): \(error.message)")
+        }
+    }
+
+    private func maintain(_ link: MeshLink, _ policy: ConnectionPool.KeepWarmPolicy, _ context: WorkerContext) async {
         let state = context.attachment(State.self) { State() }
         let entry = entry(of: link, state)
         let startedAt = context.loop.now
         defer { entry.isBusy = false }
         let deadline = context.loop.now &+ Self.maintenanceNanoseconds
         do throws(TransportError) {
-            try await context.pool.keepWarm(link.upstream, keepWarmPolicy, deadline: deadline) {
+            try await context.pool.keepWarm(link.upstream, policy, deadline: deadline) {
                 (connection) throws(TransportError) in
                 try await Self.ping(connection, link.node, deadline: deadline)
             }
@@ -102,6 +143,8 @@ public struct LinkWarmer: Sendable {
         _ connection: HTTPClientConnection, _ node: NodeID, deadline: UInt64
     ) async throws(TransportError) {
         try connection.stream.checkPeer(is: node)
+        let sentAt = connection.stream.now
+        connection.expect(.transport)
         connection.startRequest("POST", MeshPort.pingPath.description)
         connection.field("Content-Length", 0)
         connection.endFields()
@@ -110,6 +153,7 @@ public struct LinkWarmer: Sendable {
         let status = try await connection.readHead(deadline: limit)
         while try await connection.nextBodyPart(deadline: limit) != nil {}
         guard status == 204 else { throw TransportError(.protocolViolation, "it answered \(status)") }
+        connection.upstream.link.recordRoundTrip(nanoseconds: connection.stream.now &- sentAt)
     }
 }
 
@@ -117,6 +161,8 @@ public struct LinkWarmer: Sendable {
 public struct MeshLink: Sendable {
     public let node: NodeID
     public let upstream: Upstream
+    /// How many requests its models take at once.
+    let slots: Int
 
     /// Maximum number of links kept warm on each worker.
     public static let maxWarmConnections = 64

@@ -78,10 +78,14 @@ extension MeshPort {
     /// Applies this site's policy to the data classes that the entry node reports.
     private func dataRefusal(_ exchange: HTTPExchange, _ served: ServedVariant, from peer: NodeID) -> DataRefusal? {
         guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
+        return forwardedRestrictions(exchange).refusal(
+            by: served.variant, at: router.me.site, isRemote: peer.siteName != router.me.site)
+    }
+
+    func forwardedRestrictions(_ exchange: HTTPExchange) -> DataRestrictions {
         // Read all headers with this name, so that none is overlooked.
         let classes = exchange.texts(named: "meshnode-data-class").flatMap(dataClassNames)
-        return data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1))).refusal(
-            by: served.variant, at: router.me.site, isRemote: peer.siteName != router.me.site)
+        return data.demands(forwarded: Array(classes.prefix(DataClass.allowed + 1)))
     }
 
     private func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {

@@ -13,7 +13,8 @@ extension MeshPort {
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ peer: NodeID, link: LinkedFederation? = nil
     ) async {
         // Queueing or reasoning may take minutes, during which proxies between the sites must not drop the connection.
-        exchange.startKeepAlives(every: keepAlive)
+        exchange.startKeepAlives(every: keepAlive, isForNode: true)
+        exchange.expectWholeBody(limit: bodyLimit)
         exchange.sendsDate = false
         let fields: PeerFields
         do throws(PeerFieldError) {
@@ -47,7 +48,9 @@ extension MeshPort {
             router.counters.runningForOthers.add(1, ordering: .relaxed)
             if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
                 prepare(admitted.request)
+                let ticket = model.pool == nil ? nil : router.beginDemand(admitted.request, at: model, from: peer)
                 let ran = await run(admitted.request, model, queues: fields.mayQueue, from: peer, exchange)
+                if let ticket { router.endDemand(ticket, wasRefused: !ran && fields.mayQueue) }
                 admitted.quotas?.settle(ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil)
             }
             inFlight.end()
@@ -87,6 +90,12 @@ extension MeshPort {
             let request = fields.request(
                 inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt,
                 now: exchange.worker.loop.now)
+            do throws(HTTPSyntaxError) {
+                if fields.asksToKeep { request.received = try transfer(exchange, of: user, from: peer) }
+            } catch {
+                await refuse(exchange, model, body: error)
+                return nil
+            }
             guard router.quotas?.isEmpty == false else { return (request, nil) }
             do throws(QuotaRefusal) {
                 return (request, try await reserveQuotas(request, of: user, from: peer, exchange))
@@ -109,10 +118,11 @@ extension MeshPort {
             await refuse(exchange, model, withoutSlot: refused)
             return false
         }
-        let slot = Slot(of: request.needsSlot ? model.gate : nil)
+        let slot = Slot(of: request.needsSlot ? model.gate : nil, isGuest: request.isGuest)
         guard await read(exchange, model, into: request, queues: queues) else { return false }
         let attempt = await router.run(request, model, slot, queues: queues) {
             $0.field("Meshnode-Load", Self.loadReport(model).text)
+            if request.received?.isKept == true { $0.field("Meshnode-Kept", "1") }
         }
         switch attempt {
         case .failed(let failure) where !failure.isStale:
@@ -148,7 +158,8 @@ extension MeshPort {
     {
         exchange.request.user = request.user
         do throws(HTTPSyntaxError) {
-            let body = try await exchange.readBody(limit: bodyLimit)
+            var body = try await exchange.readBody(limit: bodyLimit)
+            if let transfer = request.received { body = try await complete(transfer, body, exchange) }
             if WorkSize.scanning(body.count).fitsLoop {
                 try scan(body, exchange, model, into: request)
             } else {
@@ -207,6 +218,7 @@ extension MeshPort {
     private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, body error: HTTPSyntaxError) async {
         let code =
             switch error.status {
+            case 409: "unknown_base"
             case 413: "request_too_large"
             case 503: RoutingFailure.Kind.overloaded.rawValue
             default: RoutingFailure.Kind.unsupported.rawValue

@@ -86,6 +86,9 @@ public final class MeshPort: HTTPHandler {
         self.log = log
     }
 
+    /// What this node publishes as `Identity.port`.
+    public static let version: UInt8 = 2
+
     /// The application protocol (ALPN) of jobs that attach their servers. They have a token instead of a certificate.
     public static let attachmentProtocol = "meshnode-attach/1"
 

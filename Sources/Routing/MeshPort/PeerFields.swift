@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Transport
+import Trust
 
 /// A node-to-node header is invalid.
 struct PeerFieldError: Error, Equatable {
@@ -28,11 +29,13 @@ struct PeerFields: Equatable {
     var nanosecondsLeft: UInt64?
     /// Whether the request continues a response that another site began.
     var continues = false
+    /// Whether the entry node wants the body kept.
+    var asksToKeep = false
 
     init() {}
 
     private enum Name: UInt8 {
-        case model, requestID, user, admission, priority, tokens, deadline, identity, continues
+        case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -47,6 +50,8 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "d"): self = .deadline
             case UInt8(ascii: "i"): self = .identity
             case UInt8(ascii: "c"): self = .continues
+            case UInt8(ascii: "k"): self = .keep
+            case UInt8(ascii: "b"): self = .base
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -63,6 +68,8 @@ struct PeerFields: Equatable {
             case .deadline: "meshnode-deadline"
             case .identity: "meshnode-identity"
             case .continues: "meshnode-continues"
+            case .keep: "meshnode-keep"
+            case .base: "meshnode-base"
             }
         }
     }
@@ -119,6 +126,9 @@ struct PeerFields: Equatable {
         case .continues:
             guard value.elementsEqual("1".utf8) else { throw invalid(name, "1") }
             continues = true
+        case .keep, .base:
+            guard (1...64).contains(value.count) else { throw invalid(name, "1 to 64 bytes") }
+            asksToKeep = true
         }
     }
 
@@ -167,6 +177,9 @@ struct PeerFields: Equatable {
             connection.field("Meshnode-Deadline", left)
         }
         if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
+        guard let transfer = request.attempt.transfer else { return }
+        connection.field("Meshnode-Keep", transfer.owner.label)
+        if let base = transfer.difference?.base { connection.field("Meshnode-Base", base.hex) }
     }
 
     static func tokens(_ prompt: Int, _ answer: Int) -> ShortText {

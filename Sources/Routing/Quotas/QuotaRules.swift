@@ -182,6 +182,41 @@ public final class QuotaRules: Sendable {
         return max(0, limit - counter.status(nowMilliseconds: now).remaining)
     }
 
+    /// The limits that apply to a user's requests at this node, each once, in the order of the rules.
+    ///
+    /// - Parameters:
+    ///   - keys: the IDs of the user's API keys, with their own daily limits.
+    ///   - models: the models that the user may use.
+    ///   - now: milliseconds since 1970.
+    public func allowances(
+        of user: RequestUser, keys: [(id: String, tokensPerDay: Int?)], projects: [String], models: [String], now: UInt64
+    ) -> [QuotaAllowance] {
+        var found: [QuotaAllowance] = []
+        for rule in ruleTable.withLock({ $0.rules }) {
+            let ruleModels = rule.models.isEmpty ? models : rule.models.filter(models.contains)
+            let project = projects.first(where: rule.projects.contains)
+            guard let model = ruleModels.first else { continue }
+            let requests: [QuotaRequest] =
+                switch rule.each {
+                case .model: ruleModels.map { QuotaRequest(user: user, project: project, model: $0) }
+                case .project: projects.map { QuotaRequest(user: user, project: $0, model: model) }
+                case .key: ([nil] + keys.map(\.id)).map { QuotaRequest(user: user, key: $0, project: project, model: model) }
+                default: [QuotaRequest(user: user, project: project, model: model)]
+                }
+            for request in requests where found.count < QuotaAllowance.maxCount {
+                guard let subject = rule.subject(of: request, at: site) else { continue }
+                let covered = rule.each == .model ? [request.model] : rule.models.isEmpty ? [] : ruleModels
+                found += meters(of: rule, subject, request).map {
+                    QuotaAllowance($0, key: request.key, models: covered, now: now)
+                }
+            }
+        }
+        for case (let id, let limit?) in keys {
+            found.append(QuotaAllowance(meter(ofKey: id, limit), key: id, models: [], now: now))
+        }
+        return found
+    }
+
     private func inFlightCount(_ subject: Subject) -> InFlightCount {
         running.withLock { running in
             if let known = running[subject]?.count { return known }
@@ -189,6 +224,36 @@ public final class QuotaRules: Sendable {
             let created = InFlightCount()
             running[subject] = Running(count: created)
             return created
+        }
+    }
+}
+
+/// What is left of one limit, for the user to whom it applies.
+public struct QuotaAllowance: Sendable {
+    /// No further subject of a rule is listed once there are this many limits.
+    public static let maxCount = 200
+
+    /// The rule's name; nil for a key's own limit.
+    public let rule: String?
+    /// Whom the limit counts, as a phrase.
+    public let subject: String
+    /// The ID of the API key that it counts, if it counts one.
+    public let key: String?
+    /// The models that it counts; empty for all.
+    public let models: [String]
+    public let unit: QuotaKey.Unit
+    /// Nil for a limit on concurrent requests.
+    public let window: QuotaKey.Window?
+    public let status: QuotaStatus
+
+    fileprivate init(_ meter: QuotaMeter, key: String?, models: [String], now: UInt64) {
+        (rule, subject, self.key, self.models) = (meter.rule.isEmpty ? nil : meter.rule, meter.subject, key, models)
+        switch meter.count {
+        case .counted(let counter, let unit, let window):
+            (self.unit, self.window, status) = (unit, window, counter.status(nowMilliseconds: now))
+        case .inFlight(let running):
+            (unit, window) = (.requests, nil)
+            status = QuotaStatus(limit: meter.limit, remaining: meter.limit - running.value, resetSeconds: 0)
         }
     }
 }
@@ -261,6 +326,8 @@ final class QuotaMeter: Sendable {
 /// The number of in-flight requests of one subject.
 final class InFlightCount: Sendable {
     private let running = Atomic<Int>(0)
+
+    var value: Int { running.load(ordering: .relaxed) }
 
     func begin(limit: Int) -> Bool {
         if running.add(1, ordering: .relaxed).newValue <= limit { return true }

@@ -63,6 +63,8 @@ public struct Decision: Sendable, Equatable, Codable {
         /// `RequestNeeds.affinity`. It shows which requests share a prefix, but not its content.
         public var affinity: UInt64
         public var servedBy: UInt32
+        /// Nil if the body needs only one round trip, as is assumed for receipts without this field.
+        public var bodyBytes: Int?
     }
 
     public var version: Int
@@ -77,7 +79,8 @@ extension Decision.Request {
     init(_ needs: RequestNeeds) {
         self.init(
             sites: needs.sites, policy: needs.policy, order: needs.order, promptTokens: needs.promptTokens,
-            answerTokens: needs.answerTokens, affinity: needs.affinity, servedBy: needs.servedBy)
+            answerTokens: needs.answerTokens, affinity: needs.affinity, servedBy: needs.servedBy,
+            bodyBytes: needs.roundTrips > 1 ? needs.bodyBytes : nil)
     }
 
     /// The needs for replaying the selection.
@@ -89,6 +92,7 @@ extension Decision.Request {
         needs.answerTokens = answerTokens
         needs.affinity = affinity
         needs.servedBy = servedBy
+        needs.bodyBytes = bodyBytes ?? 0
         return needs
     }
 }

@@ -62,8 +62,8 @@ public final class RelayBroker: Sendable {
         }
     }
 
-    /// Time that a distant node needs to open another reverse connection (three round trips), in nanoseconds.
-    private static let refillTimeout: UInt64 = 1_000_000_000
+    /// Time that a distant node needs to open reverse connections for a burst of callers (three round trips each), in nanoseconds.
+    private static let refillTimeout: UInt64 = 3_000_000_000
     private static let pollInterval: UInt64 = 10_000_000
 
     private func recordTaken(_ node: NodeID) {

@@ -139,6 +139,8 @@ struct FirstByteRule: Sendable, Equatable {
 
     /// The slowest generation that a live server is given time for, in nanoseconds a token.
     static let slowestToken: UInt64 = 250_000_000
+    /// The same for reading the prompt. Measurements say little about that, since most prompts are largely cached.
+    static let slowestPromptToken: UInt64 = 2_000_000
 
     /// - Parameters:
     ///   - promptTokens: The prompt length; for a non-streamed response, the response length.
@@ -218,9 +220,10 @@ extension Router {
 
     /// How long a live server may work before its first byte, beyond the usual timeout, in nanoseconds.
     private func generationTime(of request: InferenceRequest) -> UInt64 {
-        guard !request.isStream else { return 0 }
+        let reading = UInt64(clamping: min(request.needs.promptTokens, 1 << 30)) * FirstByteRule.slowestPromptToken
+        guard !request.isStream else { return reading }
         guard request.route.generatesText, let tokens = request.outputLimit else { return .max }
-        return UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken
+        return reading + UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken
     }
 
     /// The first-byte timeout of a request at a candidate, in nanoseconds.

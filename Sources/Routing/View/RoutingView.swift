@@ -24,6 +24,8 @@ public final class ModelRoutes: Sendable {
     public let isRetiring: Bool
     /// The model of which this is an adapter at every site, if any.
     public let parent: String?
+    /// Whether some site starts the model for others, or may start its parent. Its requests are then counted for gossip.
+    let isScaled: Bool
     /// The narrowest of its variants.
     private let promptCache: PromptCacheScope
 
@@ -39,6 +41,7 @@ public final class ModelRoutes: Sendable {
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
         let parent = candidates.first?.variant.parent
         self.parent = candidates.allSatisfy { $0.variant.parent == parent } ? parent : nil
+        isScaled = self.parent != nil || candidates.contains { $0.isOwn && $0.variant.start?.sites.isEmpty == false }
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
         promptCache =
             PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
@@ -69,6 +72,8 @@ public final class RoutingView: Sendable {
     public let links: [MeshLink]
     /// Whether a node is alive whose catalog has not arrived yet.
     public let lacksCatalogs: Bool
+    /// What the reachable nodes have published of their users' requests, by model.
+    let demands: [String: [(node: NodeID, demand: ModelDemand)]]
     /// Up to two nodes whose catalogs are known: enough to tell whether there is one besides this node.
     private let withCatalog: [NodeID]
     private let upstreams: [NodeID: (location: MeshLocation, upstream: Upstream)]
@@ -89,6 +94,14 @@ public final class RoutingView: Sendable {
         self.models = models
         self.mesh = mesh
         self.links = links
+        var demands: [String: [(node: NodeID, demand: ModelDemand)]] = [:]
+        for node in mesh.nodes where node.state == .alive || node.state == .suspect {
+            for demand in node.load?.demand ?? [] where routes[demand.id] != nil {
+                let isFull = demands[demand.id]?.dropLast(ModelDemand.maxPerModel - 1).last?.node == node.id
+                if !isFull { demands[demand.id, default: []].append((node.id, demand)) }
+            }
+        }
+        self.demands = demands
         lacksCatalogs = mesh.nodes.contains { $0.state == .alive && $0.catalog == nil }
         withCatalog = Array(mesh.nodes.lazy.filter { $0.catalog != nil }.prefix(2).map(\.id))
     }
@@ -156,10 +169,15 @@ public struct RoutingViewBuilder {
                 continue
             }
             applyLoad(node, now: now)
+            upstream.link.setGone(node.state == .unreachable || node.state == .dead)
+            if let seconds = node.roundTripSeconds {
+                upstream.link.recordRoundTrip(nanoseconds: LiveLoad.nanoseconds(seconds))
+            }
             if !catalog.models.isEmpty, node.state == .alive || node.state == .suspect,
                 links.count < MeshLink.maxWarmConnections
             {
-                links.append(MeshLink(node: node.id, upstream: upstream))
+                let slots = node.load?.models.reduce(0) { $0 + min($1.slots, SpareConnections.burst) }
+                links.append(MeshLink(node: node.id, upstream: upstream, slots: slots ?? 0))
             }
             let vouching = Vouching(
                 site: me.site, isOwn: node.id.site == me.site, admitted: admitted, terms: catalog.terms)
@@ -170,7 +188,7 @@ public struct RoutingViewBuilder {
                     Candidate(
                         node: node.id, isLocal: false, nodeState: node.state, isDraining: identity.draining,
                         variant: variant,
-                        load: load, vouching: vouching, api: identity.api), .peer(upstream))
+                        load: load, vouching: vouching, api: identity.api, portVersion: identity.port), .peer(upstream))
                 if let direct = direct(node, variant, vouching) { table.directs[variant.id, default: []].append(direct) }
             }
         }

@@ -26,3 +26,11 @@ const char *const globus_pbs_template = TEXT {
 const char *const globus_login_template = TEXT {
     #embed "../../../deploy/globus/login.yaml" suffix(, 0)
 };
+
+const char *const globus_jobs_template = TEXT {
+    #embed "../../../deploy/globus/jobs.yaml" suffix(, 0)
+};
+
+const char *const globus_user_environment = TEXT {
+    #embed "../../../deploy/globus/user_environment.yaml" suffix(, 0)
+};

@@ -54,6 +54,15 @@ static inline uint64_t mesh_descriptor_limit(void) { struct rlimit r; return get
 static inline void mesh_raise_descriptor_limit(uint64_t most) { struct rlimit r; if (getrlimit(RLIMIT_NOFILE, &r) == 0 && r.rlim_cur < most) { r.rlim_cur = r.rlim_max < most ? r.rlim_max : most; setrlimit(RLIMIT_NOFILE, &r); } }
 // Bytes of a TCP socket that the peer has not acknowledged; -1: not known.
 static inline int mesh_unacknowledged(int fd) { int n; return ioctl(fd, TIOCOUTQ, &n) == 0 ? n : -1; }
+// Bytes of a socket that have arrived and are not read yet; -1: not known.
+static inline int mesh_unread(int fd) { int n; return ioctl(fd, FIONREAD, &n) == 0 ? n : -1; }
+// Milliseconds since a TCP socket's last acknowledgment, if data or two probes wait for one; otherwise 0.
+static inline uint32_t mesh_unanswered_ms(int fd) {
+    struct tcp_info info;
+    socklen_t size = sizeof info;
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return 0;
+    return info.tcpi_unacked > 0 || info.tcpi_probes > 1 ? info.tcpi_last_ack_recv : 0;
+}
 // A listener drops every SYN from now on, so that its queue can be emptied. Such a client tries again and is refused, or meets the next node.
 static inline void mesh_drop_incoming(int fd) {
     struct sock_filter code[] = {BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 13), BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, 2, 0, 1), BPF_STMT(BPF_RET | BPF_K, 0), BPF_STMT(BPF_RET | BPF_K, ~0u)};

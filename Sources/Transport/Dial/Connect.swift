@@ -120,9 +120,7 @@ private func beginConnecting(to address: SocketAddress) throws(TransportError) -
         throw TransportError(.connectionLost, "cannot connect to \(address): \(reason)")
     }
     // Firewalls drop idle connections.
-    _ = mesh_setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, 1)
-    _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPIDLE, 25)
-    _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_KEEPINTVL, 10)
+    setKeepAlive(descriptor, isUrgent: false)
     return descriptor
 }
 

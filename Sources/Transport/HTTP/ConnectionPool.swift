@@ -19,6 +19,7 @@ public final class ConnectionPool {
     private var entries: [ObjectIdentifier: UpstreamConnections] = [:]
     private lazy var sweeper = Sweeper(pool: self)
     private var isSweeping = false
+    private let watch: ConnectionWatch
     var pacer = HandshakePacer()
     /// Total number of connections dialed.
     public private(set) var dialCount = 0
@@ -27,6 +28,7 @@ public final class ConnectionPool {
     public init(loop: Loop) {
         self.loop = loop
         dialer = Dialer(loop: loop)
+        watch = ConnectionWatch(loop: loop)
     }
 
     /// Returns a connection that is ready for a request. Return it with `release`.
@@ -52,7 +54,8 @@ public final class ConnectionPool {
         let entry = entry(of: upstream)
         connection.poolEntry = entry
         entry.noteUse(now: loop.now)
-        connection.begin(isReused: false)
+        watch.add(connection)
+        begin(connection, isReused: false)
         return connection
     }
 
@@ -63,7 +66,7 @@ public final class ConnectionPool {
         let grace = grace(of: entry, security)
         while let connection = entry.idle.popLast() {
             if connection.canServe(generation: security.generation, grace: grace, now: loop.now) {
-                connection.begin(isReused: true)
+                begin(connection, isReused: true)
                 entry.noteUse(now: loop.now)
                 client?.attempts.0 = connection.stream
                 return connection
@@ -71,6 +74,11 @@ public final class ConnectionPool {
             connection.stream.close()
         }
         return nil
+    }
+
+    func begin(_ connection: HTTPClientConnection, isReused: Bool) {
+        connection.begin(isReused: isReused)
+        watch.wake()
     }
 
     /// Returns 1 while connections of the previous TLS generation may still be used: only for upstreams that are kept warm, only until a new
@@ -102,6 +110,7 @@ public final class ConnectionPool {
     /// Returns a connection after a request. It is pooled if its response was fully read and both sides allow keep-alive.
     public func release(_ connection: HTTPClientConnection, for client: RequestCancellation? = nil) {
         client?.attempts.0 = nil
+        connection.liveness.isInUse = false
         let security = connection.upstream.security
         let entry = connection.poolEntry ?? entry(of: connection.upstream)
         guard connection.isReusable,
@@ -200,67 +209,6 @@ extension ConnectionPool {
             }
         }
     }
-
-    /// How connections are kept warm.
-    public struct KeepWarmPolicy: Sendable {
-        /// Idle time before a connection is pinged, in nanoseconds.
-        public var pingAfter: UInt64 = 25_000_000_000
-        /// Maximum connections kept warm. Up to this limit, the pool keeps as many as the recent peak needed.
-        public var maxWarmConnections = 32
-        /// A connection with less remaining lifetime than this is replaced early, in nanoseconds.
-        public var minRemainingLifetime: UInt64 = 60_000_000_000
-
-        public init() {}
-    }
-
-    /// Pings idle connections and dials a new one if needed, so that a request finds one ready. Runs in the background, never for a request.
-    ///
-    /// - Parameter ping: performs a small request, which also verifies the peer.
-    /// - Throws: if no connection could be made ready.
-    public func keepWarm(
-        _ upstream: Upstream, _ policy: KeepWarmPolicy, deadline: UInt64,
-        ping: (HTTPClientConnection) async throws(TransportError) -> Void
-    ) async throws(TransportError) {
-        for connection in takeConnectionsToPing(upstream, policy) {
-            do throws(TransportError) {
-                connection.begin(isReused: true)
-                try await ping(connection)
-                release(connection)
-            } catch { connection.stream.close() }
-        }
-        guard !hasReadyConnection(upstream, policy) else { return }
-        try await awaitTurn(for: upstream, deadline: deadline)
-        let connection = try await acquire(upstream, fresh: true, deadline: deadline)
-        do throws(TransportError) {
-            try await ping(connection)
-            release(connection)
-        } catch {
-            connection.stream.close()
-            throw error
-        }
-    }
-
-    /// Takes the connections to keep warm that have been idle long enough to need a ping.
-    private func takeConnectionsToPing(_ upstream: Upstream, _ policy: KeepWarmPolicy) -> [HTTPClientConnection] {
-        let entry = entry(of: upstream)
-        let warmCount = min(max(1, entry.peak(now: loop.now)), policy.maxWarmConnections)
-        let generation = upstream.security.generation
-        // The list is oldest first. Connections beyond the warm count are left to expire.
-        let taken = entry.idle.suffix(warmCount).filter {
-            $0.idleSince &+ policy.pingAfter <= loop.now
-                && $0.canServe(generation: generation, now: loop.now &+ policy.minRemainingLifetime)
-        }
-        entry.idle.removeAll { idle in taken.contains { $0 === idle } }
-        return taken
-    }
-
-    /// Whether there is an idle connection with enough remaining lifetime.
-    private func hasReadyConnection(_ upstream: Upstream, _ policy: KeepWarmPolicy) -> Bool {
-        let generation = upstream.security.generation
-        return entry(of: upstream).idle.contains {
-            $0.canServe(generation: generation, now: loop.now &+ policy.minRemainingLifetime)
-        }
-    }
 }
 
 /// One worker's connections to one upstream.
@@ -271,6 +219,8 @@ final class UpstreamConnections {
     var idle: [HTTPClientConnection] = []
     /// Number of open connections, idle or in use.
     var openCount = 0
+    /// Number of spare connections that are being dialed.
+    var dialingCount = 0
 
     private var recentPeak = 0
     private var previousPeak = 0
@@ -279,6 +229,12 @@ final class UpstreamConnections {
     private static let peakNanoseconds: UInt64 = 300_000_000_000
 
     init(_ upstream: Upstream) { self.upstream = upstream }
+
+    /// Closes the connections that have been idle since a time or earlier.
+    func closeIdle(since time: UInt64) {
+        for connection in idle where connection.idleSince <= time { connection.stream.close() }
+        idle.removeAll { !$0.stream.isOpen }
+    }
 
     /// Updates the peak after a connection is acquired.
     func noteUse(now: UInt64) {
@@ -297,45 +253,5 @@ final class UpstreamConnections {
         previousPeak = now &- peakSince < 2 * Self.peakNanoseconds ? recentPeak : 0
         recentPeak = 0
         peakSince = now
-    }
-}
-
-/// Paces background handshakes so that they use at most an eighth of a loop's time.
-///
-/// When a whole federation starts, every node dials every other. Unpaced, the handshakes compete for CPU until they all time out and restart.
-/// Their cost is measured in wall time, so the pace slows when other processes use the CPU.
-struct HandshakePacer {
-    /// Number of handshakes that may start at once after an idle period.
-    static let burst: UInt64 = 8
-    /// Upper bound on the interval, in nanoseconds, so that a process suspended during a handshake does not stall afterwards.
-    static let maxInterval: UInt64 = 1_000_000_000
-
-    /// Nanoseconds between two handshakes.
-    private(set) var interval: UInt64 = 10_000_000
-    private var tokens = burst
-    private var refilledAt: UInt64 = 0
-
-    /// - Parameter nanoseconds: the time that the loop spent computing a handshake.
-    mutating func onHandshake(nanoseconds: UInt64) {
-        interval = max(1_000_000, (interval + min(nanoseconds &* 8, Self.maxInterval)) / 2)
-    }
-
-    /// Takes a token if another handshake may start now.
-    mutating func takeToken(now: UInt64) -> Bool {
-        let refill = (now &- refilledAt) / interval
-        if refill > 0 { (tokens, refilledAt) = (min(tokens + refill, Self.burst), now) }
-        guard tokens > 0 else { return false }
-        tokens -= 1
-        return true
-    }
-}
-
-extension ConnectionPool {
-    /// Waits until background work may acquire a connection: either one is idle or the pacer allows a new one.
-    public func awaitTurn(for upstream: Upstream, deadline: UInt64) async throws(TransportError) {
-        while entry(of: upstream).idle.isEmpty, !pacer.takeToken(now: loop.now) {
-            guard loop.now < deadline else { throw TransportError(.timedOut, "this node is busy with other handshakes") }
-            await Alarm(loop: loop).sleep(nanoseconds: min(pacer.interval, 100_000_000))
-        }
     }
 }

@@ -36,6 +36,10 @@ public final class HTTPClientConnection {
     var idleSince: UInt64 = 0
     /// The pool entry that counts this connection; nil if it is not pooled.
     var poolEntry: UpstreamConnections? { didSet { poolEntry?.openCount += 1 } }
+    /// The pool's watch, this connection's place in it, and what it knows of the current request.
+    var watch: ConnectionWatch?
+    var watchIndex = 0
+    var liveness = ConnectionWatch.State()
 
     private enum Body { case none, length(Int), chunked, untilClose, complete }
     private var body = Body.none
@@ -55,7 +59,10 @@ public final class HTTPClientConnection {
         self.retireAt = retireAt
     }
 
-    deinit { poolEntry?.openCount -= 1 }
+    deinit {
+        poolEntry?.openCount -= 1
+        watch?.remove(at: watchIndex)
+    }
 
     /// - Parameters:
     ///   - generation: the current TLS generation.
@@ -71,6 +78,8 @@ public final class HTTPClientConnection {
     func begin(isReused: Bool) {
         self.isReused = isReused
         stream.hangUpAction = nil
+        stream.didReceive = false
+        liveness = ConnectionWatch.State(isInUse: true)
         sawFirstByte = false
         hasFinalHead = false
         handedOut = 0

@@ -5,6 +5,9 @@ final class KeepAliveTimer: TimerNode {
     /// Set only while keep-alives are wanted. A weak reference would slow down every retain and release of the exchange.
     var exchange: HTTPExchange?
     var interval: UInt64 = 0
+    /// Whether the client is a node, and whether it has yet to hear that its request has arrived.
+    var isForNode = false
+    var owesAcknowledgment = false
 
     override func expired() { exchange?.sendKeepAlive() }
 }
@@ -13,28 +16,43 @@ extension HTTPExchange {
     /// Sends a keep-alive after every `interval` nanoseconds of silence, so that proxies do not close the connection as idle: `102` (RFC 2518
     /// §10.1) before the response, or a comment between the events of a stream. Stops when the response ends. Only other nodes accept interim
     /// responses: for any other client, commit the head first.
-    public func startKeepAlives(every interval: UInt64) {
+    public func startKeepAlives(every interval: UInt64) { startKeepAlives(every: interval, isForNode: false) }
+
+    /// - Parameter isForNode: the client is a node. Its request is then acknowledged after half a second, and cancelled if its host vanishes.
+    public func startKeepAlives(every interval: UInt64, isForNode: Bool) {
         let timer = keepAliveTimer ?? KeepAliveTimer()
         keepAliveTimer = timer
         timer.exchange = self
         timer.interval = interval
-        worker.loop.arm(timer, at: lastSentAt &+ interval)
+        (timer.isForNode, timer.owesAcknowledgment) = (isForNode, isForNode)
+        worker.loop.arm(timer, at: lastSentAt &+ (isForNode ? min(interval, Acknowledgment.nanoseconds / 4) : interval))
     }
 
     func stopKeepAlives() {
         guard let keepAliveTimer else { return }
         worker.loop.disarm(keepAliveTimer)
         keepAliveTimer.exchange = nil
+        if stream.isProbing { stream.setProbing(false) }
     }
 
     func sendKeepAlive() {
-        guard let keepAliveTimer, responseState != .done, stream.isOpen else { return }
-        if lastSentAt &+ keepAliveTimer.interval <= worker.loop.now {
+        guard let timer = keepAliveTimer, responseState != .done, stream.isOpen else { return }
+        let now = worker.loop.now
+        if timer.owesAcknowledgment && !isHeadCommitted || lastSentAt &+ timer.interval <= now {
             // Never interleave with a partial write. A slow reader still has data to read and needs no keep-alive.
             if !stream.isWriting, stream.isSocketWritable, !writeKeepAlive() { return stream.fail(.connectionLost) }
-            lastSentAt = worker.loop.now
+            lastSentAt = now
         }
-        worker.loop.arm(keepAliveTimer, at: lastSentAt &+ keepAliveTimer.interval)
+        var next = lastSentAt &+ timer.interval
+        if timer.isForNode {
+            stream.setProbing(true)
+            let limit = Stream.lostAfterMilliseconds
+            if now &- startedAt >= limit * 1_000_000, stream.unansweredMilliseconds >= limit {
+                return stream.abandon(TransportError(.unresponsive, "its host has not answered for \(limit / 1000) s"))
+            }
+            (timer.owesAcknowledgment, next) = (false, min(next, now &+ 1_000_000_000))
+        }
+        worker.loop.arm(timer, at: next)
     }
 
     /// Returns false if only a part was sent, which leaves the stream unusable.

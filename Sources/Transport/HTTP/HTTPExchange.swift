@@ -16,7 +16,7 @@ public final class HTTPExchange {
     var body = BodyProgress()
     /// The memory of a large body.
     private var reservation: Reservation?
-    /// The size of a body that was refused for lack of memory, and that its client may go on sending.
+    /// The size of a body that its client may go on sending although it was refused.
     private(set) var refusedBytes = 0
 
     // Response.
@@ -217,6 +217,34 @@ extension HTTPExchange {
             try decodeBuffered(limit: limit)
         }
         return body.isComplete ? request.head.length..<body.decodedEnd : nil
+    }
+
+    /// Reserves the memory for `replaceBody`: twice the size, since the new body is made elsewhere first.
+    ///
+    /// - Throws: as `readBody` does.
+    public func reserveBody(size: Int, limit: Int) throws(HTTPSyntaxError) {
+        guard size <= limit else { throw tooLarge(limit) }
+        try reserve(max(size * 2, body.rawStart), of: 0)
+    }
+
+    /// Puts other bytes in the place of the body that `readBody` has returned, and returns their range.
+    public func replaceBody(with bytes: [UInt8]) throws(HTTPSyntaxError) -> Range<Int> {
+        guard stream.input.count == body.rawStart else {
+            throw HTTPSyntaxError(status: 400, reason: "no request may follow this one before its response")
+        }
+        stream.input.removeLast(stream.input.count - request.head.length)
+        stream.input.reserveCapacity(request.head.length + bytes.count)
+        stream.input.append(bytes)
+        (body.decodedEnd, body.rawStart) = (stream.input.count, stream.input.count)
+        try? reservation?.resize(to: stream.input.capacity)
+        return request.head.length..<body.decodedEnd
+    }
+
+    /// If the response comes before the whole body, lets the client finish sending. It reads the response only then.
+    ///
+    /// - Parameter limit: the largest body that is waited for.
+    public func expectWholeBody(limit: Int) {
+        refusedBytes = request.head.expectsContinue ? 0 : min(request.head.contentLength ?? 0, limit)
     }
 
     private func decode(_ bytes: UnsafeRawBufferPointer) throws(HTTPSyntaxError) -> ChunkDecoder.Step {

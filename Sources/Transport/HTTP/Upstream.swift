@@ -27,6 +27,8 @@ public final class Upstream: Sendable {
     /// Counts this upstream's TLS handshakes, if set.
     public let handshakes: HandshakeCounters?
 
+    public let link = LinkState()
+
     /// The value of the `Host` header.
     let authority: String
 

@@ -19,6 +19,8 @@ public final class MemoryBudget: Sendable {
         var bytes = 0
         var shares: [String: Share] = [:]
         var refusals = 0
+        var cachedBytes = 0
+        var shrinkCache: (@Sendable () -> Void)?
     }
 
     private let state = Locked(State())
@@ -30,6 +32,15 @@ public final class MemoryBudget: Sendable {
     /// How many reservations were refused.
     public var refusals: Int { state.withLock { $0.refusals } }
 
+    /// What a cache may hold: a quarter of the limit, as far as requests leave it free.
+    public var roomForCache: Int { max(min(limit.value / 4, limit.value - inUse), 0) }
+
+    /// Records what the cache holds. No request is refused for it.
+    public func setCached(_ bytes: Int) { state.withLock { $0.cachedBytes = bytes } }
+
+    /// - Parameter shrink: called when a request has taken memory that the cache holds.
+    public func onCacheOverflow(_ shrink: @escaping @Sendable () -> Void) { state.withLock { $0.shrinkCache = shrink } }
+
     /// Opens the account of one request.
     public func account(of user: String) -> MemoryAccount {
         MemoryAccount(budget: self, user: user, serial: serial.add(1, ordering: .relaxed).newValue)
@@ -38,6 +49,8 @@ public final class MemoryBudget: Sendable {
     /// - Parameter added: negative to release memory, which never fails.
     fileprivate func change(_ account: MemoryAccount, by added: Int) -> MemoryShortage? {
         let limit = limit.value
+        var shrinkCache: (@Sendable () -> Void)?
+        defer { shrinkCache?() }
         return state.withLock { state in
             var share = state.shares.removeValue(forKey: account.user) ?? Share()
             defer { if share.bytes > 0 { state.shares[account.user] = share } }
@@ -56,6 +69,7 @@ public final class MemoryBudget: Sendable {
             share.requests[account.serial] = own > 0 ? own : nil
             share.bytes += added
             state.bytes += added
+            if added > 0, state.cachedBytes > free { shrinkCache = state.shrinkCache }
             return nil
         }
     }

@@ -117,10 +117,16 @@ public final class Resolver: Sendable {
         }
     }
 
+    /// `AI_ADDRCONFIG` drops the addresses of a family that the machine has only on loopback, even those of `localhost`.
     @Sendable private static func systemAddresses(_ host: String) -> [[UInt8]]? {
+        if let found = systemAddresses(host, flags: Int32(AI_ADDRCONFIG)), !found.isEmpty { return found }
+        return systemAddresses(host, flags: 0)
+    }
+
+    private static func systemAddresses(_ host: String, flags: Int32) -> [[UInt8]]? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        hints.ai_flags = Int32(AI_ADDRCONFIG)
+        hints.ai_flags = flags
         var list: UnsafeMutablePointer<addrinfo>?
         let result = getaddrinfo(host, nil, &hints, &list)
         guard result == 0 else { return [EAI_AGAIN, EAI_SYSTEM, EAI_MEMORY].contains(result) ? nil : [] }

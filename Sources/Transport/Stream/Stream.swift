@@ -20,6 +20,10 @@ public final class Stream: Source {
     private(set) var failure: TransportError?
     /// Whether a `flush` is waiting for the socket, so that part of its data may already be sent.
     var isWriting = false
+    /// Set by each read that brings bytes, and cleared by `ConnectionWatch`.
+    var didReceive = false
+    /// Whether TCP probes a silent peer at short intervals.
+    var isProbing = false
 
     /// The state of the output that `flushSoon` left to the loop.
     private enum DeferredOutput {
@@ -255,7 +259,7 @@ extension Stream {
         try checkOpen()
         let received: Int?
         if let tls { received = try receiveSecure(tls, wanted) } else { received = canRead ? try receive(wanted) : nil }
-        if received != nil { timedOutReading = false } else { input.releaseBlock() }
+        if received != nil { (timedOutReading, didReceive) = (false, true) } else { input.releaseBlock() }
         return received
     }
 
@@ -467,25 +471,6 @@ extension Stream {
             try checkOpen()
         }
         timedOutWriting = false
-    }
-
-    /// Drops the connection if sent data stays unacknowledged this long, as when a firewall drops its state or the host is down.
-    public func setTCPUserTimeout(milliseconds: Int32) {
-        _ = mesh_setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT, milliseconds)
-    }
-
-    /// Waits until the peer's TCP has acknowledged all that was flushed, for `writeTimeout` at most.
-    public func waitAcknowledged() async throws(TransportError) {
-        let (alarm, deadline) = (Alarm(loop: loop), loop.now &+ writeTimeout)
-        while true {
-            try checkOpen()
-            if mesh_unacknowledged(descriptor) == 0 { return }
-            if peerHungUp { throw .connectionLost }
-            guard loop.now < deadline else {
-                throw TransportError(.timedOut, "nothing was acknowledged for \(writeTimeout / 1_000_000_000) s")
-            }
-            await alarm.sleep(nanoseconds: 10_000_000)
-        }
     }
 
     /// Waits until this stream or `other` may be readable, either fails, or `deadline` (monotonic nanoseconds) passes. The next read shows which.

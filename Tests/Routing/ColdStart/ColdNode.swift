@@ -44,7 +44,7 @@ struct ColdNode {
                             upstream: Upstream(
                                 target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil,
                                 dialPath: dialPath(socket.address)),
-                            basePath: "", kind: "openai")),
+                            basePath: "")),
                     gate: Gate(slots: 4), declaredSlots: 4))
         }
         self.models = models

@@ -40,7 +40,7 @@ private func model(_ variant: Variant) -> LocalModel {
         declared: variant, upstreamModel: variant.id,
         backend: .server(
             InferenceServer(
-                upstream: Upstream(target: HostPort(host: "127.0.0.1", port: 1), tls: nil), basePath: "", kind: "openai")),
+                upstream: Upstream(target: HostPort(host: "127.0.0.1", port: 1), tls: nil), basePath: "")),
         gate: Gate(slots: 4), declaredSlots: 4)
 }
 

@@ -53,6 +53,8 @@ package final class KeyStore: Sendable {
     package let roles: RoleRules
     package let site: String
     package let state: Locked<State>
+    /// The logins at the users' page, by the SHA-256 of their tokens.
+    let sessions = Locked<[SHA256Digest: PageSession]>([:])
     package let storage: KeyDatabase
     /// Returns the SHA-256 of the static token currently configured under a name.
     package let staticToken: @Sendable (String) -> SHA256Digest?
@@ -103,9 +105,7 @@ package final class KeyStore: Sendable {
                     "this key was created at the site \(site) and is valid only there; this is \(self.site)"))
         }
         guard let key = state.withLock({ $0.byDigest[digest] }) else {
-            return .refused(
-                AuthenticationRefusal(
-                    code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
+            return identifySession(token, digest: digest, nowSeconds: nowSeconds)
         }
         if let refusal = refusal(of: key, nowSeconds: nowSeconds) { return .refused(refusal) }
         if let use = key.recordUse(nowSeconds: nowSeconds) { save { try await $0.recordUse(key.id, use) } }
@@ -344,14 +344,14 @@ extension SHA256Digest {
     }
 }
 
-/// Purging revokes a user's keys, and deletes the owner's identity with the last one.
+/// Purging ends a user's sessions, revokes their keys, and deletes the owner's identity with the last one.
 extension KeyStore: PersonalStore {
     package var storeName: String { "apiKeys" }
 
     package func purge(user: String) async throws -> Int {
-        let keys = list(of: nil).filter {
-            $0.owner.subject == user || $0.owner.current.user.identity.username == user
-        }
+        func isUser(_ owner: KeyOwner) -> Bool { owner.subject == user || owner.current.user.identity.username == user }
+        sessions.withLock { $0 = $0.filter { !isUser($0.value.owner) } }
+        let keys = list(of: nil).filter { isUser($0.owner) }
         for key in keys { _ = try await revoke(key.id, of: nil) }
         try await storage.scrubDeletedData()
         return keys.count

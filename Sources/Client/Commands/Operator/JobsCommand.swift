@@ -30,6 +30,7 @@ package enum JobsCommand {
             var name: String
             var state: String
             var reason: String
+            var purpose: String?
             var detail: String?
             var hosts: String?
             var startsInSeconds: Int?
@@ -64,7 +65,7 @@ package enum JobsCommand {
                 table.add([
                     model.id, job.id ?? job.name, job.state, job.hosts ?? "-",
                     job.running.map { "\($0) of \(short(job.slots))" } ?? "-", job.time, short(job.nodeHours),
-                    job.detail ?? job.reason,
+                    job.detail ?? (job.state == "serving" ? job.purpose : nil) ?? job.reason,
                 ])
             }
         }

@@ -8,6 +8,7 @@ package enum DrainCommand {
     private struct DrainStatus: Decodable {
         var draining: Bool
         var inFlight: Int
+        var maintenance: AnnouncedMaintenance?
     }
 
     private static let path = "/mesh/drain"
@@ -21,7 +22,12 @@ package enum DrainCommand {
 
     package static func drain(_ invocation: Invocation) throws(CommandFailure) {
         let client = try NodeClient(invocation)
-        var body = try client.get(path, method: "POST")
+        let times = ["from": invocation.text(.drainFrom), "until": invocation.text(.drainUntil)].compactMapValues(\.self)
+        guard times["from"] == nil || !invocation.flag(.waitUntilDrained) else {
+            throw CommandFailure(exitCode: 2, message: "drain: --from and --wait are both given; allowed: one of them")
+        }
+        // An older node would ignore times at the usual path, and drain at once.
+        var body = try times.isEmpty ? client.get(path, method: "POST") : client.post("/mesh/maintenance", times)
         var status = try decode(DrainStatus.self, body)
         if invocation.flag(.waitUntilDrained) {
             let startedAt = mesh_monotonic_ns()
@@ -48,6 +54,10 @@ package enum DrainCommand {
             }
         }
         if invocation.flag(.json) { return Output.writeLine(body) }
+        if let maintenance = status.maintenance {
+            Output.write("announced: \(maintenance); meshnode undrain withdraws it\n")
+        }
+        guard status.draining else { return }
         Output.write(
             status.inFlight == 0
                 ? "the node is drained: no requests are in flight\n"

@@ -62,10 +62,24 @@ package enum UsageCommand {
                 message: "usage report: --month must be a year and a month such as 2026-12; found \(Quoting.excerpt(text))")
         }
         let scope = invocation.text(.usageScope).map { "&scope=\($0)" } ?? ""
-        let table = try UsageTable.fetch(
-            "/mesh/usage", by: [.institution, .project], "&since=\(month)-01&until=\(month.next)-01\(scope)",
-            from: NodeClient(invocation))
+        let (node, days) = (try NodeClient(invocation), "&since=\(month)-01&until=\(month.next)-01")
+        let table = try UsageTable.fetch("/mesh/usage", by: [.institution, .project], days + scope, from: node)
         try write(table, invocation) { table.withTotal.text }
+        if !invocation.flag(.csv), !invocation.flag(.json) { Output.write(try nodeHours(days, node)) }
+    }
+
+    /// Renders the node-hours that the node's site has spent, by the site whose users they served.
+    private static func nodeHours(_ days: String, _ node: NodeClient) throws(CommandFailure) -> String {
+        let rows = try UsageTable.fetch("/mesh/usage", by: [.site, .peer], days + "&scope=served", from: node).rows
+        var table = Table(["SPENT BY", "FOR USERS OF", "REQUESTS", "NODE HOURS"])
+        let byEntry = Dictionary(grouping: rows.filter { $0.nodeHours != nil }) {
+            $0.names["peer"]?.prefix { $0 != "/" } ?? "-"
+        }
+        for (entry, rows) in byEntry.sorted(by: { $0.key < $1.key }) {
+            let sum = UsageTable(by: [], rows: rows).withTotal.total
+            table.add([rows.first?.names["site"] ?? "-", String(entry), short(sum?.requests), sum?.hours ?? "-"])
+        }
+        return table.isEmpty ? "" : "\n" + table.text
     }
 
     private static func write(

@@ -73,6 +73,17 @@ public struct ClientRegistration: Sendable {
         return true
     }
 
+    /// Whether the client may get dependent tokens, tested with an invalid token. Globus Auth then rejects either the token, or the
+    /// client's use of the grant (RFC 6749 §5.2).
+    public func mayActForUsers() async throws(ServiceError) -> Bool {
+        let form = [("grant_type", "urn:globus:auth:grant_type:dependent_token"), ("token", "none")]
+        do throws(ServiceError) { _ = try await service.post("/v2/oauth2/token", form, .confidential(client)) } catch {
+            if error.isTransient { throw error }
+            return error.name != "unauthorized_client" && error.name != "unsupported_grant_type"
+        }
+        return true
+    }
+
     /// Registers a public client for `meshnode login`; each call makes a new one.
     public func createNativeClient() async throws(ServiceError) -> String {
         let body =

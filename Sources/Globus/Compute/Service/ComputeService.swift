@@ -340,7 +340,8 @@ extension ComputeService {
 
     /// Registers a function. Each call creates a new id, which the caller should store.
     public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
-        let body = try await query("POST", "/v3/functions", body: function.json)
+        // A command shares the rate limit with the running node, and knows nothing of its budget.
+        let body = try await query("POST", "/v3/functions", body: function.json, waitsWhenThrottled: 4)
         let response = try? WireJSON.parse(body)
         guard let id = response?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
         return id.lowercased()
@@ -355,19 +356,27 @@ extension ComputeService {
     }
 
     /// Waits for a slot in the request budget and sends the query. Retries once with a new token after a 401.
-    private func query(_ method: String, _ path: String, body: String? = nil) async throws(ComputeFailure) -> [UInt8] {
-        for isLast in [false, true] {
+    ///
+    /// - Parameter waitsWhenThrottled: how often to wait and retry after a 429.
+    private func query(_ method: String, _ path: String, body: String? = nil, waitsWhenThrottled: Int = 0)
+        async throws(ComputeFailure) -> [UInt8]
+    {
+        var (waitsLeft, mayRenewToken) = (waitsWhenThrottled, true)
+        while true {
             try await waitForSlot()
             do throws(CallFailure) { return try await calls.send(method, path, body: body) } catch {
                 if error.kind == .status(429) {
                     let seconds = error.retryAfterSeconds
                     feed { machine, now in machine.onThrottled(seconds, now: now) }
+                    waitsLeft -= 1
+                    if waitsLeft >= 0 { continue }
+                } else if error.kind == .status(401), mayRenewToken {
+                    mayRenewToken = false
+                    continue
                 }
-                if error.kind == .status(401), !isLast { continue }
                 throw ComputeFailure(error)
             }
         }
-        throw .invalidResponse
     }
 
     private func waitForSlot() async throws(ComputeFailure) {

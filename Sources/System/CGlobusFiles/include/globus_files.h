@@ -6,3 +6,5 @@ extern const char *_Nonnull const globus_status_function;
 extern const char *_Nonnull const globus_slurm_template;
 extern const char *_Nonnull const globus_pbs_template;
 extern const char *_Nonnull const globus_login_template;
+extern const char *_Nonnull const globus_jobs_template;
+extern const char *_Nonnull const globus_user_environment;

@@ -1,3 +1,4 @@
-// The program that runs in a scheduler's job, embedded unchanged.
+// The programs that run in a scheduler's job and at a Globus Compute endpoint, embedded unchanged.
 
 extern const char *_Nonnull const job_attach_program;
+extern const char *_Nonnull const job_globus_function;

@@ -1,4 +1,4 @@
-"""A facility's first day. The tests follow one another: each begins with the endpoint as the last one left it."""
+"""A first day with a task for each request. Each test begins with the endpoint as the last one left it."""
 
 import concurrent.futures
 import contextlib
@@ -6,50 +6,41 @@ import copy
 import json
 import os
 import re
+import shlex
 import signal
-import subprocess
 import time
 
 import httpx
 import pytest
 import yaml
-from facility import AGENT, MODEL, SECONDS, Facility
+from facility import AGENT, MODEL, SECONDS, SERVER_OPTIONS, Facility, described
 from harness import run
-from processes import wait_for
+from processes import listening_ports, wait_for
 
 
 @pytest.fixture(scope="module")
-def facility(tmp_path_factory: pytest.TempPathFactory):
-    with contextlib.ExitStack() as stack:
-        yield Facility(tmp_path_factory.mktemp("facility"), stack)
+def facility():
+    with Facility("task") as running:
+        yield running
 
 
 @pytest.fixture
 def gpu(facility: Facility):
     """The facility's node, started anew so that no test waits for the pause after another's failure."""
     (facility.folder / "gpu-n1-state/starts.json").unlink(missing_ok=True)
-    with facility.node("gpu", **facility.configuration) as path:
-        yield path
-
-
-def described(answer: httpx.Response) -> str:
-    said = answer.headers["X-Mesh-Site"] if answer.is_success else answer.json()["error"]["message"]
-    return f"{answer.status_code} after {answer.elapsed.total_seconds():.1f} s: {said}"
-
-
-def signal_agent(facility: Facility, number: int) -> None:
-    """Signals the model's endpoint and its user endpoint."""
-    subprocess.run(["pkill", f"-{number:d}", "-f", f"^Globus Compute.*{facility.cloud.id_of(MODEL)}"], check=True)
+    with facility.node("gpu", **facility.configuration) as node:
+        yield node
 
 
 @pytest.mark.parametrize("scheduler", ["slurm", "pbs"])
 def test_the_real_package_accepts_the_templates(facility: Facility, scheduler: str):
     facility.setup(scheduler)
-    rendered = facility.folder / f"{scheduler}.yaml"
+    rendered = facility.home / f"{scheduler}.yaml"
     facility.shell(f"""globus-compute-endpoint render-user-config -t ~/{scheduler}/{MODEL}.yaml.j2 >{rendered}
         {AGENT}/bin/python -c 'from globus_compute_endpoint.endpoint.config.utils import load_config_yaml as load
 assert load(open("{rendered}").read()).engine.executor.drain_period == 39600'""")
-    assert yaml.safe_load(rendered.read_text())["engine"]["provider"]["account"] == "0123"
+    provider = yaml.safe_load(rendered.read_text())["engine"]["provider"]
+    assert provider["account"] == "0123" and SERVER_OPTIONS in provider["worker_init"]
 
 
 def test_no_job_without_a_request(facility: Facility, gpu, record_property):
@@ -63,39 +54,43 @@ def test_no_job_without_a_request(facility: Facility, gpu, record_property):
     record_property(f"jobs submitted for {reports()} status tasks", facility.submissions())
 
 
-@pytest.mark.parametrize("fault, words", [
-    ("refuse", "sbatch: error: Batch job submission failed: Job violates accounting/QOS policy"),
-    ("crash", "torch.OutOfMemoryError: CUDA out of memory")], ids=["sbatch refuses", "vLLM crashes"])
-def test_a_job_that_cannot_start(facility: Facility, gpu, record_property, fault: str, words: str):
-    (facility.cluster / fault).write_text(words + "\n")
+def test_a_job_that_sbatch_refuses(facility: Facility, gpu, record_property):
+    words = "Required partition not available"
+    facility.slurm.run("scontrol", "update", "PartitionName=gpu", "State=INACTIVE")
     facility.await_state("stopped")
     wait_for("a start", lambda: facility.chat().is_error and facility.variant()["state"] != "stopped", SECONDS)
     assert words in json.dumps(facility.await_state("failed"))
-    submitted = facility.submissions()
+    facility.slurm.run("scontrol", "update", "PartitionName=gpu", "State=UP")
     for _ in range(5):
         answer = facility.chat()
         assert answer.status_code == 503 and "Retry-After" in answer.headers and words in answer.text
-    assert facility.submissions() == submitted
-    assert f"model={MODEL} endpoint={facility.cloud.id_of(MODEL)} request=" in gpu.with_suffix(".log").read_text()
-    (facility.cluster / fault).unlink()
-    record_property(f"the job fails ({fault})", described(answer))
+    assert facility.submissions() == 0
+    assert f"model={MODEL} endpoint={facility.cloud.id_of(MODEL)} request=" in gpu.log
+    record_property("sbatch refuses", described(answer))
 
 
 def test_a_queued_job_stays_wanted(facility: Facility, gpu, record_property):
-    (facility.cluster / "hold").touch()
-    facility.await_state("stopped")
-    submitted = facility.submissions()
-    answer = facility.chat()
-    assert answer.status_code == 503 and "Retry-After" in answer.headers
-    record_property("the first request, job queued", described(answer))
-    wait_for("the scheduler's estimate", lambda: (facility.variant().get("etaSeconds") or 0) > 3600, SECONDS)
-    record_property("a later one", described(facility.chat()))
-    (facility.cluster / "hold").unlink()
+    with facility.full_cluster(minutes=120):
+        facility.await_state("stopped")
+        answer = facility.chat()
+        assert answer.status_code == 503 and "Retry-After" in answer.headers
+        record_property("the first request, job queued", described(answer))
+        wait_for("the scheduler's estimate", lambda: (facility.variant().get("etaSeconds") or 0) > 3600, SECONDS)
+        record_property("a later one", described(facility.chat()))
     facility.await_state("running")
     wait_for("the walltime",
              lambda: re.search(r'"walltimeRemainingSeconds":4\d{4}', facility.get("load").text), SECONDS)
     assert facility.chat().status_code == 200
-    assert facility.submissions() == submitted + 1
+    assert facility.submissions() == 1
+
+
+def test_a_job_takes_what_it_needs_and_gets_no_secret(facility: Facility):
+    [job] = facility.jobs()
+    assert "OverSubscribe=OK" in (shown := facility.slurm.run("scontrol", "show", "job", job)) and "gpu=2" not in shown
+    assert facility.secret_holders(job) == []
+    server = int((facility.home / "server.pid").read_text())
+    assert not listening_ports(server)
+    assert (facility.home / "arguments").read_text().splitlines()[-5:] == shlex.split(SERVER_OPTIONS)
 
 
 def test_streams_through_a_node_without_the_model(facility: Facility, gpu, record_property):
@@ -111,11 +106,11 @@ def test_streams_through_a_node_without_the_model(facility: Facility, gpu, recor
         answers = list(pool.map(lambda _: facility.chat(stream=True, max_tokens=20), range(16)))
     assert [one.text.endswith("data: [DONE]\n\n") for one in answers] == [True] * 16
 
-    result = run("globus", "check", "--config", gpu, "--json", seconds=SECONDS)
+    result = run("globus", "check", "--config", gpu.path, "--json", seconds=SECONDS)
     steps = {step["step"]: step["says"] for step in json.loads(result.stdout)["steps"]}
     assert result.returncode == 0, steps
     assert "Globus Groups" in steps["scope"] and "streamed to this node" in steps["inference"]
-    assert "minutes of walltime left" in steps["status"]
+    assert "minutes of walltime left" in steps["status"] and "can use both styles" in steps["task"]
 
 
 @pytest.mark.parametrize("has_subscription, state", [(True, "running"), (False, "stopped")])
@@ -143,8 +138,8 @@ def test_an_agent_that_hangs(facility: Facility, gpu, record_property, site: str
             other = [{"role": "user", "content": "Are you there?"}]
             wait_for("gpu knows alt", lambda: facility.chat("gpu", {"Mesh-Site": "alt"}, messages=other).is_success,
                      SECONDS)
-        signal_agent(facility, signal.SIGSTOP)
-        stack.callback(signal_agent, facility, signal.SIGCONT)
+        facility.signal_agent(signal.SIGSTOP)
+        stack.callback(facility.signal_agent, signal.SIGCONT)
         answer = facility.chat(site, stream=stream)
         if has_other:
             assert (answer.status_code, answer.headers.get("X-Mesh-Site")) == (200, "alt")
@@ -160,18 +155,17 @@ def test_a_server_that_dies_ends_its_stream_and_its_job(facility: Facility, gpu)
     with httpx.stream(**facility.request(stream=True, max_tokens=2000, ignore_eos=True)) as answer:
         lines = answer.iter_lines()
         next(lines)
-        os.kill(int((facility.cluster / "server.pid").read_text()), signal.SIGKILL)
+        os.kill(int((facility.home / "server.pid").read_text()), signal.SIGKILL)
         rest = "".join(lines)
     assert "mesh_stream_interrupted" in rest and "[DONE]" not in rest and "client went away" not in rest
     wait_for("the job has ended", lambda: not facility.jobs(), SECONDS)
 
 
 def test_an_agent_that_is_killed_and_started_again(facility: Facility, gpu, record_property):
-    signal_agent(facility, signal.SIGKILL)
+    facility.signal_agent(signal.SIGKILL)
     facility.await_state("stopped")
     answer = facility.chat()
     assert answer.status_code == 503 and "Retry-After" in answer.headers
     record_property("killed agent", described(answer))
-    (facility.folder / f".globus_compute/{MODEL}/daemon.pid").unlink()
-    facility.agent("start --detach")
+    facility.restart_killed_agent()
     facility.warm()

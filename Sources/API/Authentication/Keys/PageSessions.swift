@@ -1,0 +1,77 @@
+import Base
+import Gossip
+import Routing
+import Trust
+
+/// A login at the users' page: a short-lived token with the role `user`, held in memory only.
+///
+/// The token has the form of an API key and is looked up only after the keys, so that no other request pays for it.
+package struct PageSession: Sendable {
+    package static let lifetimeSeconds: UInt64 = 3600
+    /// Maximum number of sessions of one user, and of all. Beyond the first, the user's oldest session ends.
+    static let maxPerUser = 16
+    static let maxCount = 16_384
+    /// Stands in the token where a key has its ID, which is hexadecimal.
+    static let marker = "page"
+
+    let owner: KeyOwner
+    /// SHA-256 of the static token that opened the session, or the ID of the key that did. The session ends with either.
+    let token: SHA256Digest?
+    let key: String?
+    let expiresAt: UInt64
+}
+
+extension KeyStore {
+    /// Opens a session that has the caller's identity and the limits of the caller's key.
+    package func openSession(for caller: Caller, nowSeconds: UInt64) throws(APIError) -> (token: String, expiresAt: UInt64) {
+        let identity = caller.user.identity
+        do throws(AccessRefusal) {
+            try checkRole(of: identity, nowSeconds: nowSeconds)
+        } catch { throw APIError(403, type: "permission_error", code: "access_denied", error.description) }
+        // A key does not show that its owner has been seen.
+        let session = PageSession(
+            owner: caller.key?.owner ?? follow(identity, seenAt: nowSeconds), token: caller.token, key: caller.key?.id,
+            expiresAt: nowSeconds + PageSession.lifetimeSeconds)
+        let text = sessionPrefix + Random.token()
+        try sessions.withLock { (sessions) throws(APIError) in
+            sessions = sessions.filter { $0.value.expiresAt > nowSeconds }
+            let own = sessions.filter { $0.value.owner.subject == identity.subject }
+            if own.count >= PageSession.maxPerUser, let oldest = own.min(by: { $0.value.expiresAt < $1.value.expiresAt }) {
+                sessions[oldest.key] = nil
+            }
+            guard sessions.count < PageSession.maxCount else {
+                throw APIError(
+                    503, type: "server_error", code: "too_many_sessions", "too many users are logged in: try again later",
+                    retryAfterSeconds: 60)
+            }
+            sessions[SHA256Digest.of(text)] = session
+        }
+        return (text, session.expiresAt)
+    }
+
+    package func isSessionToken(_ token: some Sequence<UInt8>) -> Bool { token.starts(with: sessionPrefix.utf8) }
+
+    package func closeSession(token: String) { sessions.withLock { $0[SHA256Digest.of(token)] = nil } }
+
+    private var sessionPrefix: String { "\(KeyText.prefix)\(site)_\(PageSession.marker)_" }
+
+    /// Authenticates a token of this site that is no known key.
+    @inline(never)
+    func identifySession(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
+        guard isSessionToken(token) else {
+            return .refused(
+                AuthenticationRefusal(code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
+        }
+        let ended = Authentication.refused(AuthenticationRefusal(code: "login_ended", "your login has ended: log in again"))
+        guard let session = sessions.withLock({ $0[digest] }), nowSeconds < session.expiresAt else { return ended }
+        let found =
+            session.key.map { identify(id: $0, nowSeconds: nowSeconds) }
+            ?? identify(session.owner, token: session.token, nowSeconds: nowSeconds)
+        switch found {
+        case .caller(let caller):
+            return .caller(Caller(user: caller.user, role: .user, key: caller.key, token: session.token))
+        case .unknown: return ended
+        case .refused, .unavailable: return found
+        }
+    }
+}

@@ -1,0 +1,75 @@
+// The user's API keys.
+
+import { actionButton } from "../dialog.js";
+import { h } from "../dom.js";
+import { now, relativeTime } from "../format.js";
+import { call, onToken, read } from "../node.js";
+import { errorMessage, field, link, section, table } from "../parts.js";
+import { reload } from "../router.js";
+import { notifyWatchers } from "../watch.js";
+import { snippet } from "./snippet.js";
+
+/** The key that was created last. The node shows it once, and only this variable has it. */
+export let newKey = null;
+let creation = {};
+
+onToken(() => {
+    newKey = null;
+    creation = {};
+});
+
+async function create(event) {
+    event.preventDefault();
+    if (creation.isPending) return;
+    const { name, days } = Object.fromEntries(new FormData(event.currentTarget));
+    creation = { isPending: true };
+    try {
+        newKey = await read("/v1/keys", { method: "POST", body: { name, expiresInSeconds: days * 86_400 } });
+        creation = {};
+    } catch (problem) {
+        creation = problem.status === 401 ? {} : { problem };
+    }
+    notifyWatchers();
+    reload();
+}
+
+export const keyForm = () => h("div", {}, h("form", { class: "filter", onsubmit: create },
+    field("What the key is for", "name", { required: true, maxlength: 64, value: "my computer" }),
+    field("Days, at most", "days", { type: "number", min: 1, max: 365, required: true, value: 30 }),
+    h("button", { class: "strong" }, "Create a key")), creation.problem && errorMessage(creation.problem));
+
+const revokeButton = key => actionButton("Revoke", {
+    title: `Revoke “${key.name}”?`, action: "Revoke the key",
+    text: "Programs that use it stop working at once, and so do batches that were created with it.",
+    async perform() {
+        await call(`/v1/keys/${key.id}`, { method: "DELETE" });
+        if (newKey?.id === key.id) newKey = null;
+        await reload();
+    },
+});
+
+export const keys = {
+    title: "Keys",
+    every: 15,
+    load: async () => (await read("/v1/keys")).data,
+    view: data => [
+        h("h1", { tabindex: -1 }, "API keys"),
+        data && [
+            h("p", { class: "lead" }, "A key lets a program use models in your name, at this address only. Create one for each program."),
+            keyForm(),
+            h("div", { role: "status" }, newKey && [
+                h("p", {}, `Copy “${newKey.name}” now: it is not shown again once you close or reload this page. The lines on each `,
+                    link("#/", "model's page"), " now contain it."),
+                snippet(newKey.key, "The new key"),
+            ]),
+            section("Your keys", table("Your keys, the newest first", [
+                { title: "Name", cell: key => [key.name, key.models && h("span", { class: "detail" }, `Only ${key.models.join(", ")}`)] },
+                { title: "ID", cell: key => h("code", {}, key.id) },
+                { title: "Created", cell: key => relativeTime(key.createdAt) },
+                { title: "Last used", cell: key => key.lastUsedAt ? relativeTime(key.lastUsedAt) : "never" },
+                { title: "Expires", cell: key => Date.parse(key.expiresAt) > now() ? relativeTime(key.expiresAt) : "expired" },
+                { title: "", cell: revokeButton },
+            ], data, { key: key => key.id, isStacked: true, empty: "You have no keys." })),
+        ],
+    ],
+};

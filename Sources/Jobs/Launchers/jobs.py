@@ -1,0 +1,245 @@
+"""Submits, lists and cancels the jobs of models on a login node, and reads their logs. Python 3.9, standard library.
+
+A node registers this text with Globus Compute, with `TEXTS` filled in. What a job runs is in no order. It is in the
+file `MODEL.json` of the folder that the endpoint's variable MESHNODE_JOBS names:
+    {"setup": "<bash>", "command": ["vllm", "serve", "...", "{socket}"], "options": ["--gpus=4"],
+     "walltimeSeconds": 3600}
+MESHNODE_SCHEDULER is `slurm` or `pbs`.
+
+The orders, each with {"version": 1}, and their results:
+    {"action": "list"}                           {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}}
+    {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>}             {"output"}
+    {"action": "rehearse", "model"}    {"action": "cancel", "id"}    {"action": "log", "name"}             {"output"}
+Every failure that can be expected is the result {"error": "<text>"}.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import pathlib
+import re
+import shlex
+import signal
+import subprocess
+import tempfile
+import time
+from typing import Any
+
+#: The job's script, and each scheduler's commands: the same texts that a node uses on a login node of its own.
+TEXTS: dict[str, str] = {}
+
+COMMAND_SECONDS = 45
+LOG_BYTES = 16384
+#: The walltime of a job that only tries to reach the node.
+PROBE_SECONDS = 300
+#: A submission's result is kept much longer than its order is valid.
+RECEIPT_SECONDS = 86400
+#: What the job's program logs before the first request.
+ATTACHED = b"meshnode: the server answers, and is attached"
+NAME = r"meshnode-[A-Za-z0-9-]{1,100}"
+ID = r"[0-9][A-Za-z0-9._-]{0,200}"
+#: The attributes that a node reads. Others, such as a job's environment, stay here.
+PBS_ATTRIBUTES = r" {4}(Job_Name|job_state|substate|stime|run_count|exec_host|comment|(Resource_List|estimated)\.\w+) ="
+
+
+class Refusal(Exception):
+    """Why an order was not carried out."""
+
+
+def field(order: dict[str, Any], key: str, pattern: str) -> str:
+    value = order.get(key)
+    if not isinstance(value, str) or not re.fullmatch(pattern, value):
+        raise Refusal(f"the order has no valid {key}")
+    return value
+
+
+def run(commands: str, text: str = "") -> str:
+    """Runs commands of `sh` with a text as their input, and returns their output."""
+    # sbatch hands its environment to the job, and the agent's has the site's secret.
+    environment = {key: value for key, value in os.environ.items() if not key.startswith(("GLOBUS_", "PARSL_"))}
+    environment["PATH"] = f"{environment.get('PATH', os.defpath)}:/opt/pbs/bin:/opt/slurm/bin"
+    # Files rather than pipes: a grandchild that keeps a pipe open could not be waited for.
+    with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
+        process = subprocess.Popen(["sh", "-c", commands], stdin=subprocess.PIPE, stdout=output, stderr=errors,
+                                   env=environment, cwd=pathlib.Path.home(), start_new_session=True)
+        try:
+            process.communicate(text.encode(), COMMAND_SECONDS)
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+            raise Refusal(f"the scheduler's command did not end within {COMMAND_SECONDS} s") from None
+        stream = errors if process.returncode else output
+        stream.seek(0)
+        said = stream.read().decode(errors="replace")
+    if process.returncode:
+        raise Refusal("; ".join(said.splitlines()[-2:]) or f"its command ended with exit code {process.returncode}")
+    return said
+
+
+class Recipe:
+    """What the jobs of one model run."""
+
+    def __init__(self, path: pathlib.Path) -> None:
+        try:
+            fields = json.loads(path.read_bytes())
+        except OSError as error:
+            raise Refusal(f"{path.name} in MESHNODE_JOBS cannot be read: {error.strerror}") from None
+        except ValueError as error:
+            raise Refusal(f"{path.name} in MESHNODE_JOBS is not JSON: {error}") from None
+        if not isinstance(fields, dict):
+            raise Refusal(f"{path.name} in MESHNODE_JOBS is not a JSON object")
+        self.setup: str = fields.pop("setup", "")
+        self.command: list[str] = fields.pop("command", None)
+        self.options: list[str] = fields.pop("options", [])
+        self.walltime_seconds: int = fields.pop("walltimeSeconds", 14400)
+        problem = f"has the unknown field {json.dumps(min(fields))}" if fields else self.problem()
+        if problem:
+            raise Refusal(f"{path.name} in MESHNODE_JOBS {problem}")
+
+    def problem(self) -> str | None:
+        for key, words in (("command", self.command), ("options", self.options)):
+            if not isinstance(words, list) or not all(isinstance(word, str) for word in words):
+                return f"needs a list of strings as {key}"
+        if not any("{socket}" in word or "{port}" in word for word in self.command):
+            return "has neither {socket} nor {port} in command"
+        if not isinstance(self.setup, str):
+            return "needs a string as setup"
+        if not isinstance(self.walltime_seconds, int) or self.walltime_seconds < 60:
+            return "needs a whole number of at least 60 as walltimeSeconds"
+        return None
+
+    def digest(self) -> str:
+        return hashlib.sha256(json.dumps([self.setup, self.command, self.options]).encode()).hexdigest()
+
+
+class LoginNode:
+    def __init__(self) -> None:
+        self.scheduler = os.environ.get("MESHNODE_SCHEDULER", "")
+        if self.scheduler not in ("slurm", "pbs") or not os.environ.get("MESHNODE_JOBS"):
+            raise Refusal("the endpoint runs no jobs: set MESHNODE_JOBS and MESHNODE_SCHEDULER in its worker_init")
+        self.recipes = pathlib.Path(os.environ["MESHNODE_JOBS"]).expanduser()
+        self.logs = pathlib.Path.home() / ".meshnode/jobs"
+
+    def recipe(self, order: dict[str, Any]) -> Recipe:
+        return Recipe(self.recipes / (field(order, "model", r"[A-Za-z0-9._-]{1,250}") + ".json"))
+
+    def jobs(self) -> tuple[str, dict[str, str]]:
+        """The time, and what the scheduler says of each job that a node has submitted, by its id."""
+        clock, _, listing = run(TEXTS[f"{self.scheduler} list"]).partition("\n")
+        if self.scheduler == "slurm":
+            return clock, {job[1]: job[0] for job in re.finditer(rf"^([0-9]+)\|{NAME}\|.*", listing, re.MULTILINE)}
+        jobs = {}
+        for block in f"\n{listing}".split("\nJob Id: ")[1:]:
+            job, *lines = block.split("\n")
+            if any(re.fullmatch(f"    Job_Name = {NAME}", line) for line in lines):
+                jobs[job] = "\n".join([f"Job Id: {job}"] + [line for line in lines if re.match(PBS_ATTRIBUTES, line)])
+        return clock, jobs
+
+    def listing(self) -> dict[str, object]:
+        digests = {}
+        for path in self.recipes.glob("*.json"):
+            with contextlib.suppress(Refusal):
+                digests[path.stem] = Recipe(path).digest()
+        clock, jobs = self.jobs()
+        return {"output": "\n".join([clock, *jobs.values()]), "scheduler": self.scheduler, "recipes": digests,
+                "time": time.time()}
+
+    def arguments(self, name: str, options: list[str], seconds: int) -> str:
+        clock = f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+        if self.scheduler == "slurm":
+            return shlex.join(["--output=/dev/null", *options, "--parsable", f"--job-name={name}", f"--time={clock}"])
+        defaults = [word for pair in (("-o", "/dev/null"), ("-j", "oe"), ("-S", "/bin/bash"))
+                    if not any(option.startswith(pair[0]) for option in options) for word in pair]
+        return shlex.join([*defaults, *options, "-N", name, "-l", f"walltime={clock}"])
+
+    def rehearse(self, recipe: Recipe) -> str:
+        if self.scheduler != "slurm":
+            return ""
+        arguments = self.arguments("meshnode-check", recipe.options, recipe.walltime_seconds)
+        return run(TEXTS["slurm rehearse"].replace("@ARGUMENTS@", arguments))
+
+    def submit_once(self, order: dict[str, Any]) -> dict[str, object]:
+        """Globus may run a task twice. The first run leaves its result for the others."""
+        name = field(order, "name", NAME)
+        self.logs.mkdir(0o700, parents=True, exist_ok=True)
+        for old in self.logs.glob("*.submitted"):
+            with contextlib.suppress(OSError):
+                if time.time() - old.stat().st_mtime > RECEIPT_SECONDS:
+                    old.unlink()
+        receipt = self.logs / f"{name}.submitted"
+        try:
+            # Unlike a lock, this works on every shared file system.
+            file = receipt.open("x")
+        except FileExistsError:
+            return self.await_receipt(receipt)
+        with file:
+            result: dict[str, object]
+            try:
+                result = {"output": self.submit(name, order)}
+            except Refusal as refusal:
+                result = {"error": str(refusal)}
+            with contextlib.suppress(OSError):
+                os.write(file.fileno(), json.dumps(result).encode())
+        return result
+
+    def await_receipt(self, receipt: pathlib.Path) -> dict[str, object]:
+        while True:
+            with contextlib.suppress(ValueError):
+                return dict(json.loads(receipt.read_bytes()))
+            if time.time() - receipt.stat().st_mtime > COMMAND_SECONDS + 5:
+                raise Refusal("an earlier run of its task has left no result")
+            time.sleep(0.2)
+
+    def submit(self, name: str, order: dict[str, Any]) -> str:
+        recipe, contact, not_after = self.recipe(order), order.get("contact"), order.get("notAfter")
+        if not isinstance(contact, dict) or not isinstance(not_after, (int, float)):
+            raise Refusal("the order has no valid contact and notAfter")
+        if not time.time() <= not_after:
+            raise Refusal(f"its task reached the endpoint {time.time() - not_after:.0f} s too late")
+        # In one pass, so that no value is searched for placeholders. JSON has no line end, which could end its place.
+        values = {"@NAME@": name, "'@SETUP@'": shlex.quote(recipe.setup or ":"), "@CONTACT@": json.dumps(contact),
+                  '["@COMMAND@"]': json.dumps(recipe.command)}
+        script = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], TEXTS["script"])
+        seconds = recipe.walltime_seconds if contact.get("token") else min(recipe.walltime_seconds, PROBE_SECONDS)
+        program = "sbatch" if self.scheduler == "slurm" else "qsub"
+        return run(f"{program} {self.arguments(name, recipe.options, seconds)}", script)
+
+    def cancel(self, job: str) -> str:
+        """The account's other jobs are none of a node's business."""
+        return run(TEXTS[f"{self.scheduler} cancel"].replace("@ID@", job)) if job in self.jobs()[1] else ""
+
+    def log(self, name: str) -> str:
+        """The log up to the server's first request. Later lines may quote prompts, which must not pass the cloud."""
+        text = b""
+        with (self.logs / f"{name}.log").open("rb") as file:
+            while ATTACHED not in text and (more := file.read(1 << 20)):
+                text = text[-LOG_BYTES:] + more
+        before, attached, _ = text.partition(ATTACHED)
+        rest = f"\nmeshnode: the rest is only on the login node, in {self.logs / name}.log\n" if attached else ""
+        return (before + attached)[-LOG_BYTES:].decode(errors="replace") + rest
+
+    def carry_out(self, order: dict[str, Any]) -> dict[str, object]:
+        action = field(order, "action", "list|submit|rehearse|cancel|log")
+        if action == "list":
+            return self.listing()
+        if action == "submit":
+            return self.submit_once(order)
+        if action == "rehearse":
+            return {"output": self.rehearse(self.recipe(order))}
+        if action == "cancel":
+            return {"output": self.cancel(field(order, "id", ID))}
+        return {"output": self.log(field(order, "name", NAME))}
+
+
+def meshnode_jobs(order: object) -> dict[str, object]:
+    try:
+        if not isinstance(order, dict) or order.get("version") != 1:
+            raise Refusal("the function knows version 1 of the protocol only")
+        return LoginNode().carry_out(order)
+    except Refusal as refusal:
+        return {"error": str(refusal)}
+    except OSError as error:
+        return {"error": f"{os.path.basename(error.filename or 'the endpoint')}: {error.strerror}"}

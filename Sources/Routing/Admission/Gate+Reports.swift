@@ -1,0 +1,62 @@
+import Base
+import CLinux
+
+extension Gate {
+    /// Seconds after which a rejected request may find a slot: the time to drain the queue, clamped to 1...120, or 5 if unknown.
+    public var retryAfterSeconds: Int {
+        let now = mesh_monotonic_ns()
+        let seconds = state.withLock { $0.rate.seconds(for: $0.waiting + 1, slots: $0.slots, now: now) }
+        guard let seconds else { return 5 }
+        return Int(min(max(seconds.rounded(.up), 1), 120))
+    }
+
+    /// The current state of the gate.
+    public var snapshot: AdmissionState {
+        let now = mesh_monotonic_ns()
+        return state.withLock { state in
+            let isFree = state.hasRoom && state.queue.isEmpty
+            let newRequest = AdmissionRequest(entry: 0, user: 0)
+            return AdmissionState(
+                configuredSlots: state.cap, slots: state.slots, running: state.running,
+                interactive: state.queue.count(.interactive) + state.guestQueue.count(.interactive),
+                batch: state.queue.count(.batch) + state.guestQueue.count(.batch),
+                expectedSeconds: isFree
+                    ? 0 : state.rate.seconds(for: state.queue.ahead(of: newRequest) + 1, slots: state.slots, now: now),
+                statistics: state.statistics)
+        }
+    }
+}
+
+/// Counters of a gate since it was created.
+public struct AdmissionStatistics: Sendable, Equatable {
+    /// Requests that got a slot immediately.
+    public internal(set) var admittedImmediately = 0
+    /// Queue times, in seconds, of the requests that got a slot after waiting.
+    var waited = HistogramCounts(bounds: HistogramBounds.waits)
+    /// Rejected requests, by cause.
+    public internal(set) var refused: [Gate.Refusal: Int] = [:]
+
+    /// Requests that got a slot, immediately or after waiting.
+    public var entered: Int { admittedImmediately + waited.counts.reduce(0, +) }
+
+    /// Queue times, in seconds, of all requests that got a slot.
+    public var waits: HistogramCounts {
+        var waits = waited
+        waits.add(0, times: admittedImmediately)
+        return waits
+    }
+}
+
+/// A snapshot of a gate.
+public struct AdmissionState: Sendable, Equatable {
+    /// The concurrency limit as configured or reported by the server, and the effective limit, which measurement may lower.
+    public var configuredSlots: Int
+    public var slots: Int
+    public var running: Int
+    /// Queued requests, by priority.
+    public var interactive: Int
+    public var batch: Int
+    /// Expected queue time of a request from a new user, or nil if unknown.
+    public var expectedSeconds: Double?
+    public var statistics: AdmissionStatistics
+}

@@ -1,0 +1,62 @@
+import API
+import Base
+import Client
+import Configuration
+import Host
+import NodeCore
+import Routing
+import Transport
+
+extension UserPageCapability {
+    func registerSetup(in registry: inout Registry) {
+        registry.route(
+            "pageSetup", .get, "/page/setup", role: .user, handler: showSetup,
+            .init(
+                .page, "What to copy so that each client uses a model",
+                text: "The settings are those of `meshnode setup --print`. `keyPlaceholder` stands where the key goes.",
+                query: [
+                    .init(name: "model", text: "the model", isRequired: true),
+                    .init(name: "shell", text: "default `posix`", schema: .enumeration(SetupGuide.Shell.self)),
+                    .init(name: "address", text: "the node's address as the user reaches it; default `advertise.api`"),
+                ],
+                response: [
+                    "keyPlaceholder": .text,
+                    "clients": [
+                        ["name": .text, "title": .text, "warnings": [.text], "steps": [["text": .text, "code": .text]]]
+                    ],
+                ]))
+    }
+
+    private func showSetup(_ call: HTTPCall) async throws(APIError) {
+        try api.requireUserPage()
+        guard let name = call.exchange.query("model"), !name.isEmpty else {
+            throw .invalidParameter("model", "model takes the id of a model, as /v1/models lists it")
+        }
+        guard let shell = SetupGuide.Shell(rawValue: call.exchange.query("shell") ?? "posix") else {
+            throw .invalidParameter("shell", "shell takes posix or powershell")
+        }
+        let address = call.exchange.query("address") ?? api.settings.apiURL
+        guard WebAddress(address) != nil, !address.hasSuffix("/") else {
+            throw .invalidParameter(
+                "address", "address takes a URL such as https://inference.example.org, without a final slash")
+        }
+        let (routes, needs) = try api.usableModel(name, for: call)
+        let usable = routes.candidates.filter { router.permits($0, for: needs) }
+        let guides = SetupGuide.all(
+            node: address, model: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,
+            shell: shell)
+        await call.json(
+            JSONWriter.object { root in
+                root.field("keyPlaceholder", SetupGuide.keyPlaceholder)
+                root.objects("clients", guides) { item, guide in
+                    item.field("name", guide.name)
+                    item.field("title", guide.title)
+                    item.field("warnings", guide.warnings)
+                    item.objects("steps", guide.steps) {
+                        $0.field("text", $1.text)
+                        $0.field("code", $1.code)
+                    }
+                }
+            })
+    }
+}
