@@ -19,6 +19,18 @@ package enum Exit {
     }
 }
 
+/// The Swift runtime looks up its threads in /proc whenever work waits, and traps without a message if one is not there.
+package enum ProcFileSystem {
+    /// What is wrong with /proc, and what to do; nil if it shows this process's PID namespace.
+    package static var problem: String? {
+        var bytes = [UInt8](repeating: 0, count: 16)
+        let count = readlink("/proc/self", &bytes, bytes.count)
+        guard !bytes.prefix(max(count, 0)).elementsEqual(String(getpid()).utf8) else { return nil }
+        return "/proc is missing or belongs to another PID namespace, so this node can crash at any time: "
+            + "mount its own (unshare --mount-proc, bwrap --proc /proc)"
+    }
+}
+
 /// Reads environment variables. An empty variable counts as unset.
 package enum Environment {
     package static func value(_ name: String) -> String? {

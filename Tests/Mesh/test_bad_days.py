@@ -28,6 +28,8 @@ from test_audit import Receiver, syslog
 
 SECONDS = 60
 SO_ATTACH_FILTER = 26
+# The end of process 1 is that of all the others.
+AS_PROCESS_1 = ["unshare", "-r", "--pid", "--kill-child"]
 PASSPHRASE = "grüne Äpfel im Herbst"
 
 
@@ -116,16 +118,24 @@ def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, pla
     (tmp_path / "start.sh").write_text(script)
     change(place, models=[{"id": "late", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
                            "start": {"command": ["sh", f"{tmp_path}/start.sh"], "expectedSeconds": 5}}])
-    # As process 1, whose end is that of all the others.
-    with serving(place.configuration, prefix=["unshare", "-r", "--pid", "--kill-child"]) as (process, _):
+    with serving(place.configuration, prefix=[*AS_PROCESS_1, "--mount-proc"]) as (process, _):
         wait_for("an answer", lambda: chat(place, "late").is_success, SECONDS)
         (tmp_path / "go").touch()
         wait_for("its output is taken", (tmp_path / "written").exists, SECONDS)
         (node,) = pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
         wait_for("no zombie", lambda: b"Z" not in subprocess.check_output(["ps", "-o", "s=", "--ppid", node]), SECONDS)
         assert chat(place, "late").is_success and "could not be started" not in place.log()
+    assert "/proc" not in place.log()
     assert not int((tmp_path / "signals").read_text().split()[1], 16) >> signal.SIGPIPE - 1 & 1
     assert "socket" not in (tmp_path / "descriptors").read_text()
+
+
+def test_a_node_warns_of_the_proc_of_another_namespace(place: Place):
+    # Locked out of its state, the second node ends before it can crash.
+    with place.running():
+        second = subprocess.run([*AS_PROCESS_1, PROGRAM, "serve", "--config", place.configuration],
+                                capture_output=True, text=True, timeout=SECONDS)
+    assert second.returncode == 1 and "/proc is missing or belongs to another PID namespace" in second.stderr
 
 
 def test_backup_and_restore_through_links(tmp_path: pathlib.Path, place: Place):

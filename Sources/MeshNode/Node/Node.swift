@@ -57,6 +57,7 @@ final class Node {
         let log = Logger(
             level: LogLevel(configuration.log.level), json: configuration.log.format == .json,
             source: "\(configuration.site)/\(configuration.node)")
+        if let problem = ProcFileSystem.problem { log.warning(problem) }
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
         PendingRestore.run(in: configuration.stateDirectory, log: log)
