@@ -130,6 +130,16 @@ def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, pla
     assert "socket" not in (tmp_path / "descriptors").read_text()
 
 
+def test_a_start_command_may_print_much(place: Place):
+    port = free_port()
+    script = f"seq 200000 && seq 200000 >&2 && {{ {PROGRAM} emulate inference --port {port} --model loud & }}"
+    change(place, models=[{"id": "loud", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
+                           "start": {"command": ["sh", "-c", script], "expectedSeconds": 5}}])
+    with serving(place.configuration, prefix=[*AS_PROCESS_1, "--mount-proc"]):
+        wait_for("the start", lambda: chat(place, "loud").is_success or "could not be started" in place.log(), SECONDS)
+        assert "could not be started" not in place.log()
+
+
 def test_a_node_warns_of_the_proc_of_another_namespace(place: Place):
     # Locked out of its state, the second node ends before it can crash.
     with place.running():

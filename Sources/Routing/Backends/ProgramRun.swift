@@ -20,9 +20,11 @@ package enum ProgramRun {
         package var seconds: Double
         /// Maximum bytes of standard output. Standard error is truncated at the same size.
         var outputBytes: Int
+        /// Whether standard output is dropped. It then has no limit.
+        var discardsOutput: Bool
 
-        package init(seconds: Double = 10, outputBytes: Int = 64 << 10) {
-            (self.seconds, self.outputBytes) = (seconds, outputBytes)
+        package init(seconds: Double = 10, outputBytes: Int = 64 << 10, discardsOutput: Bool = false) {
+            (self.seconds, self.outputBytes, self.discardsOutput) = (seconds, outputBytes, discardsOutput)
         }
     }
 
@@ -144,7 +146,7 @@ package enum ProgramRun {
                 if bytesRead <= 0 {
                     open[index].fd = -1
                 } else if index == 0 {
-                    if readsAfterExit < 2 { text += buffer[..<bytesRead] }
+                    if readsAfterExit < 2, !limits.discardsOutput { text += buffer[..<bytesRead] }
                     if text.count > limits.outputBytes {
                         throw ProgramFault("wrote more than \(limits.outputBytes) bytes")
                     }

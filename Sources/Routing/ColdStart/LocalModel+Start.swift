@@ -110,7 +110,8 @@ extension LocalModel {
         await onThread { () -> String? in
             let program = command.first ?? ""
             do throws(TokenFailure) {
-                let output = try ProgramRun.run(command, passing: passing, limits: .init(seconds: commandSeconds))
+                let limits = ProgramRun.Limits(seconds: commandSeconds, discardsOutput: true)
+                let output = try ProgramRun.run(command, passing: passing, limits: limits)
                 if output.status == 0 { return nil }
                 let errorOutput = String(decoding: output.errors.prefix(300), as: UTF8.self)
                 return "\(program) ended with \(output.ending)\(errorOutput.isEmpty ? "" : ": \(errorOutput)")"
