@@ -2,7 +2,6 @@
 
 import pathlib
 import signal
-import subprocess
 import sys
 
 import pytest
@@ -20,12 +19,19 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(f"{PROGRAM} is not built; scripts/test builds it")
     # A shell's background processes ignore SIGINT, and so would every process started here.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    # A build takes longer than a test may. xdist starts its workers after this, so they find the programs.
-    for release in releases.RELEASES:
-        try:
-            releases.program(release)
-        except subprocess.CalledProcessError:
-            raise pytest.UsageError(f"no program of release {release}: see the message above") from None
+
+
+def pytest_itemcollected(item: pytest.Function) -> None:
+    if "released_programs" in item.fixturenames:
+        item.add_marker(pytest.mark.releases)
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Obtains the programs before the first test, because a build takes longer than a test may."""
+    is_needed = any(item.get_closest_marker("releases") for item in session.items)
+    if is_needed and not session.config.option.collectonly:
+        for release in releases.RELEASES:
+            releases.obtain_program(release)
 
 
 @pytest.fixture(params=releases.RELEASES)
@@ -34,7 +40,19 @@ def release(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
+@pytest.fixture(scope="session")
+def released_programs() -> dict[str, pathlib.Path]:
+    """Each release's program, by its commit. Tests get them only from here, which gives them the marker `releases`."""
+    programs = {}
+    for release in releases.RELEASES:
+        done = releases.obtain_program(release)
+        if done.returncode != 0:
+            pytest.fail(f"no program of release {release}:\n{done.stderr[-4000:]}", pytrace=False)
+        programs[release] = pathlib.Path(done.stdout.removesuffix("\n"))
+    return programs
+
+
 @pytest.fixture
-def released(release: str) -> pathlib.Path:
+def released(released_programs: dict[str, pathlib.Path], release: str) -> pathlib.Path:
     """That release's program."""
-    return releases.program(release)
+    return released_programs[release]

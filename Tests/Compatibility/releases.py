@@ -1,7 +1,6 @@
 """The releases whose promises are tested, and their programs."""
 
 import functools
-import pathlib
 import subprocess
 
 from harness import ROOT
@@ -11,8 +10,7 @@ RELEASES = ["ce80511", "7408211"]
 
 
 @functools.cache
-def program(release: str) -> pathlib.Path:
-    """The first call in a checkout may build it, which takes minutes."""
-    done = subprocess.run([ROOT / "scripts/released-program", release], check=True, stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, text=True)
-    return pathlib.Path(done.stdout.removesuffix("\n"))
+def obtain_program(release: str) -> subprocess.CompletedProcess:
+    """Its output is the program's path. The first call in a checkout may build the program, which takes minutes."""
+    return subprocess.run([ROOT / "scripts/released-program", release], check=False, stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True)

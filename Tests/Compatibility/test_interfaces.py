@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 import interfaces
 import pytest
-import releases
 from federations import ROLES, Member
 from harness import PROGRAM, run
 from nodes import TOKENS
@@ -52,10 +51,10 @@ def test_commands_and_options(release: str):
     expect_none(refused=interfaces.refused_commands(PROGRAM, snapshot(release, "commands")))
 
 
-def test_commands_can_be_listed_for_the_next_snapshot(release: str):
+def test_commands_can_be_listed_for_the_next_snapshot(released: pathlib.Path):
     """If the help text changed its form, the snapshot of the next release would silently lack commands."""
     names = interfaces.command_names(PROGRAM)
-    assert names >= interfaces.command_names(releases.program(release)) >= {"serve", "federation join"}
+    assert names >= interfaces.command_names(released) >= {"serve", "federation join"}
 
 
 def test_exit_codes(release: str, tmp_path: pathlib.Path):

@@ -7,7 +7,7 @@ import pytest
 from federations import federation, know_each_other
 from harness import PROGRAM
 from issuer_stub import IssuerStub
-from releases import RELEASES, program
+from releases import RELEASES
 from stub import CHAT_MODEL, Stub
 
 
@@ -77,13 +77,14 @@ def test_the_release_admits_no_more_than_before(released: pathlib.Path, tmp_path
             assert ask("open", "bob@anl.example") == 403
 
 
-def test_the_release_cannot_give_two_accounts_one_name_here(tmp_path: pathlib.Path):
+@pytest.mark.parametrize("release", ["7408211"])
+def test_the_release_cannot_give_two_accounts_one_name_here(released: pathlib.Path, tmp_path: pathlib.Path):
     with contextlib.closing(Stub()) as stub, IssuerStub("lab.example") as issuer:
         backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
         sites = {"old": {"authentication": {"issuers": [issuer.configuration("own", usernameClaim="login")]}},
                  "new": {"models": [{"id": "m", "backend": backend, "access": {"users": ["alice@lab.example"]}}]}}
         with federation(tmp_path, sites) as (old, new):
-            old.start(program("7408211"))
+            old.start(released)
             new.start(PROGRAM)
             know_each_other([old, new], {"new": "m"})
             body = {"model": "m", "messages": [{"role": "user", "content": "Hello."}]}

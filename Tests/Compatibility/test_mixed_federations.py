@@ -11,7 +11,6 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-import releases
 from federations import Member, federation, know_each_other
 from harness import PROGRAM
 from processes import wait_for
@@ -31,7 +30,8 @@ def stub() -> Iterator[Stub]:
 
 
 @pytest.fixture(scope="module")
-def meshes(stub: Stub, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, dict[str, Member]]]:
+def meshes(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path_factory: pytest.TempPathFactory,
+           ) -> Iterator[dict[str, dict[str, Member]]]:
     """All start at once, so that they wait side by side: to meet, and for what `test_shared_quota` needs."""
     def site(name: str) -> dict:
         server = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
@@ -46,10 +46,10 @@ def meshes(stub: Stub, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dic
 
     with contextlib.ExitStack() as stack:
         meshes = {}
-        for release in releases.RELEASES:
+        for release, released in released_programs.items():
             sites = {name: site(name) for name in ("alpha", "beta")}
             alpha, beta = stack.enter_context(federation(tmp_path_factory.mktemp(release), sites))
-            alpha.start(releases.program(release))
+            alpha.start(released)
             beta.start(PROGRAM)
             meshes[release] = {"alpha": alpha, "beta": beta}
         for mesh in meshes.values():
@@ -130,9 +130,9 @@ def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Pa
             assert not old.knows("new", "lora-0040")
 
 
-def test_all_programs_in_one_mesh(stub: Stub, tmp_path: pathlib.Path):
+def test_all_programs_in_one_mesh(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path: pathlib.Path):
     """Every entry reaches every server."""
-    programs = {**{f"of-{release}": releases.program(release) for release in releases.RELEASES}, "current": PROGRAM}
+    programs = {**{f"of-{release}": program for release, program in released_programs.items()}, "current": PROGRAM}
     backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
     sites = {site: {"models": [{"id": f"at-{site}", "backend": backend}]} for site in programs}
     with federation(tmp_path, sites) as members:
