@@ -31,10 +31,16 @@ class Member:
         self.process: subprocess.Popen | None = None
 
     def start(self, program: pathlib.Path) -> None:
+        self.launch(program)
+        self.await_ready()
+
+    def launch(self, program: pathlib.Path) -> None:
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
                 [program, "serve", "--config", self.configuration], stdin=subprocess.DEVNULL, stdout=output,
                 stderr=output, env={**os.environ, "NO_PROXY": "*"})
+
+    def await_ready(self) -> None:
         wait_for(f"{self.site} is ready or ended",
                  lambda: self.process.poll() is not None or self.client.get("/readyz").is_success, READY_SECONDS)
         assert self.process.poll() is None, f"{self.site} ended:\n{self.log_text()}"
@@ -98,6 +104,14 @@ def federation(folder: pathlib.Path, sites: dict[str, dict], carriers: dict[str,
     finally:
         for member in members:
             member.close()
+
+
+def start_together(programs: dict[Member, pathlib.Path]) -> None:
+    """Faster than one after the other: a node that finds none of its seeds is ready only after five seconds."""
+    for member, program in programs.items():
+        member.launch(program)
+    for member in programs:
+        member.await_ready()
 
 
 def know_each_other(members: list[Member], models: dict[str, str]) -> None:

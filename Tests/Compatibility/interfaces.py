@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -13,7 +14,7 @@ import subprocess
 import tarfile
 from collections.abc import Iterator
 
-from federations import Member, federation, know_each_other
+from federations import Member, federation, know_each_other, start_together
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import ROOT
 from processes import wait_for
@@ -43,6 +44,8 @@ EXAMPLES = {
 }
 
 
+# The snapshots of the releases have most command lines in common.
+@functools.cache
 def complaint(program: pathlib.Path, line: str) -> str:
     """What the program has against the beginning of a command line; nothing where it is accepted."""
     done = ask(program, *line.split(), UNKNOWN)
@@ -258,8 +261,7 @@ def busy(program: pathlib.Path, folder: pathlib.Path) -> Iterator[list[Member]]:
         }
         with federation(folder, sites, carriers={"alpha": "beta"}) as members:
             alpha, beta = members
-            for member in members:
-                member.start(program)
+            start_together(dict.fromkeys(members, program))
             know_each_other(members, {"alpha": "near", "beta": "far"})
             for model in ("near", "far", "tasks"):
                 for stream in (False, True):

@@ -22,6 +22,11 @@ def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
         yield running
 
 
+@pytest.fixture(scope="module")
+def exit_codes(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    return interfaces.exit_codes(PROGRAM, tmp_path_factory.mktemp("exit-codes"))
+
+
 def snapshot(release: str, name: str) -> list[str]:
     return (HERE / release / f"{name}.txt").read_text().splitlines()
 
@@ -57,9 +62,8 @@ def test_commands_can_be_listed_for_the_next_snapshot(released: pathlib.Path):
     assert names >= interfaces.command_names(released) >= {"serve", "federation join"}
 
 
-def test_exit_codes(release: str, tmp_path: pathlib.Path):
-    current = interfaces.exit_codes(PROGRAM, tmp_path)
-    expect_none(no_longer=[line for line in snapshot(release, "exit-codes") if line not in current])
+def test_exit_codes(release: str, exit_codes: list[str]):
+    expect_none(no_longer=[line for line in snapshot(release, "exit-codes") if line not in exit_codes])
 
 
 def test_configuration(release: str, tmp_path: pathlib.Path):

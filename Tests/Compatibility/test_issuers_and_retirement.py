@@ -4,7 +4,7 @@ import contextlib
 import pathlib
 
 import pytest
-from federations import federation, know_each_other
+from federations import federation, know_each_other, start_together
 from harness import PROGRAM
 from issuer_stub import IssuerStub
 from releases import RELEASES
@@ -21,8 +21,7 @@ def test_the_release_serves_such_users_and_gets_no_retired_model(released: pathl
                     "models": [{"id": "ending", "backend": backend, "retires": "2999-01-01"},
                                {"id": "ended", "backend": backend, "retires": "2020-01-01"}]}}
         with federation(tmp_path, sites) as (old, new):
-            old.start(released)
-            new.start(PROGRAM)
+            start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"old": "named", "new": "ending"})
             body = {"model": "named", "messages": [{"role": "user", "content": "Hello."}]}
             for entry, subject, status in [(new, "1", 200), (new, "2", 403), (old, "1", 401)]:
@@ -40,8 +39,7 @@ def test_a_later_release_accepts_such_users_and_follows_a_successor(released: pa
             "new": {"models": [{"id": "named", "backend": backend, "access": {"users": [f"{issuer.url}#1"]}},
                                {"id": "ended", "backend": backend, "retires": "2020-01-01", "successor": "named"}]}}
         with federation(tmp_path, sites) as (old, new):
-            old.start(released)
-            new.start(PROGRAM)
+            start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"new": "named"})
             for model, subject, status in [("named", "1", 200), ("named", "2", 403), ("ended", "1", 200)]:
                 body = {"model": model, "messages": [{"role": "user", "content": "Hello."}]}
@@ -61,8 +59,7 @@ def test_the_release_admits_no_more_than_before(released: pathlib.Path, tmp_path
                     "access": {"vouching": {"old": ["*", issuer.url]}, "providers": {"*": []}},
                     "models": [{"id": "new", "backend": backend}]}}
         with federation(tmp_path, sites) as (old, new):
-            old.start(released)
-            new.start(PROGRAM)
+            start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"old": "open", "new": "new"})
 
             def ask(model: str, address: str) -> int:
@@ -84,8 +81,7 @@ def test_the_release_cannot_give_two_accounts_one_name_here(released: pathlib.Pa
         sites = {"old": {"authentication": {"issuers": [issuer.configuration("own", usernameClaim="login")]}},
                  "new": {"models": [{"id": "m", "backend": backend, "access": {"users": ["alice@lab.example"]}}]}}
         with federation(tmp_path, sites) as (old, new):
-            old.start(released)
-            new.start(PROGRAM)
+            start_together({old: released, new: PROGRAM})
             know_each_other([old, new], {"new": "m"})
             body = {"model": "m", "messages": [{"role": "user", "content": "Hello."}]}
             for name, status in [("alice", 200), ("alice@lab.example", 403)]:

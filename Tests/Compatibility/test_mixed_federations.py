@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from federations import Member, federation, know_each_other
+from federations import Member, federation, know_each_other, start_together
 from harness import PROGRAM
 from processes import wait_for
 from server_stand_in import NAME, StandIn
@@ -49,8 +49,7 @@ def meshes(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path_fact
         for release, released in released_programs.items():
             sites = {name: site(name) for name in ("alpha", "beta")}
             alpha, beta = stack.enter_context(federation(tmp_path_factory.mktemp(release), sites))
-            alpha.start(released)
-            beta.start(PROGRAM)
+            start_together({alpha: released, beta: PROGRAM})
             meshes[release] = {"alpha": alpha, "beta": beta}
         for mesh in meshes.values():
             know_each_other(list(mesh.values()), {"alpha": "at-alpha", "beta": "at-beta"})
@@ -121,8 +120,7 @@ def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Pa
         server.cards += [{"id": f"lora-{number:04}", "parent": NAME} for number in range(1000)]
         model = {"id": "m", "adapters": "*", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
         with federation(tmp_path, {"old": {}, "new": {"models": [model]}}) as (old, new):
-            old.start(released)
-            new.start(PROGRAM)
+            start_together({old: released, new: PROGRAM})
             wait_for("the release sees adapters", lambda: old.knows("new", "lora-0040"), 60)
             assert old.chat("lora-0040").is_success and old.chat("m").is_success
             del server.cards[1:501]
@@ -136,8 +134,7 @@ def test_all_programs_in_one_mesh(released_programs: dict[str, pathlib.Path], st
     backend = {"kind": "openai", "url": f"http://127.0.0.1:{stub.port}/v1", "upstreamModel": CHAT_MODEL}
     sites = {site: {"models": [{"id": f"at-{site}", "backend": backend}]} for site in programs}
     with federation(tmp_path, sites) as members:
-        for member in members:
-            member.start(programs[member.site])
+        start_together({member: programs[member.site] for member in members})
         know_each_other(members, {site: f"at-{site}" for site in sites})
         for entry, server, is_streamed in itertools.product(members, sites, (False, True)):
             answer = entry.chat(f"at-{server}", stream=is_streamed)

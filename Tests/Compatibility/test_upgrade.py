@@ -11,7 +11,7 @@ from typing import Self
 
 import httpx
 import pytest
-from federations import ROLES, Member, federation, know_each_other
+from federations import ROLES, Member, federation, know_each_other, start_together
 from harness import PROGRAM
 from processes import wait_for
 from stub import CHAT_MODEL, Stub
@@ -104,8 +104,7 @@ def members(tmp_path: pathlib.Path) -> Iterator[list[Member]]:
 def test_upgrade_under_load(released: pathlib.Path, members: list[Member], order: list[str]):
     models = {"beta": MODEL, "gamma": MODEL}
     by_site = {member.site: member for member in members}
-    for member in members:
-        member.start(released)
+    start_together(dict.fromkeys(members, released))
     know_each_other(members, models)
     keys = {site: member.post("/v1/keys", json={"name": "kept"}).json()["key"] for site, member in by_site.items()}
     with Load(members) as load:
