@@ -7,7 +7,7 @@ import Testing
 @testable import Routing
 @testable import Trust
 
-/// What a signed record proves, and that it proves nothing once anything is changed.
+/// What a signed record shows, and that it proves nothing once anything is changed.
 @Suite struct VerifiedRecordTests {
     private static let day: Int64 = 86_400
     private let directory: TemporaryDirectory
@@ -74,7 +74,8 @@ import Testing
         #expect(proven.parameters == RequestParameters(json: Array(#"{"seed":7,"temperature":0.5}"#.utf8))?.sha256)
         #expect(!text.contains("alice"), "made to be shown to others")
         let line = VerifyCommand.line(proven)
-        #expect(line.hasPrefix("proven: org/llama (revision=abc; dtype=unknown) answered the request req_7 of "))
+        #expect(line.hasPrefix("proven: org/llama (revision=abc; dtype=unknown) is the model claimed by the node that "))
+        #expect(line.contains("answered the request req_7 of "))
         #expect(line.contains("at site beta; signed by beta/b1 of the federation demo"))
         // Formatting and the order of members do not matter.
         guard case .dictionary(let pairs) = try WireJSON.parse(text) else { return #expect(Bool(false)) }

@@ -1,4 +1,4 @@
-"""Records of requests: which model answered, signed by the node that ran it; and what is kept of users, until it is purged."""
+"""Records of requests: which site answered and what it claimed to run; and what is kept of users, until it is purged."""
 
 import copy
 import hashlib
@@ -56,7 +56,8 @@ def test_a_record_proves_which_model_answered(mesh: Mesh, tmp_path: pathlib.Path
 
     proven = verify(mesh, tmp_path, found.text)
     assert proven.returncode == 0, proven
-    assert proven.stdout.startswith("proven: pair (") and f"answered the request {request} of" in proven.stdout
+    assert proven.stdout.startswith("proven: pair (")
+    assert f") is the model claimed by the node that answered the request {request} of" in proven.stdout
     assert f"at site {site}; signed by {site}/" in proven.stdout and len(proven.stdout.splitlines()) == 1
     told = json.loads(verify(mesh, tmp_path, found.text, "--json").stdout)
     assert told["ok"] and told["proven"][0]["signer"].startswith(f"spiffe://tests/site/{site}/node/")

@@ -50,7 +50,7 @@ struct CommandGroup {
                         .batchImport,
                     ],
                     "run a file of requests wherever there is capacity"),
-                Row([.provenance, .verify], "prove which model answered a request"),
+                Row([.provenance, .verify], "show which site answered, and what it claimed to run"),
             ]),
         CommandGroup(
             title: "Run a node",

@@ -51,13 +51,13 @@ package enum VerifyCommand {
         for record in records { Output.write(line(record) + "\n") }
     }
 
-    /// Describes what a record proves, in one line.
+    /// Describes a valid record in one line. The signature covers only the site's claim about the model, so the line calls it that.
     static func line(_ record: VerifiedRecord) -> String {
         let place =
             record.endpointSite.map { "at the endpoint of site \(Quoting.cut($0))" } ?? "at site \(record.signer.site)"
-        return "proven: \(Quoting.cut(record.model)) (\(Quoting.cut(record.variant))) answered the request "
-            + "\(Quoting.cut(record.requestID)) of \(record.at) \(place); signed by \(record.signer.site)/\(record.signer.node) of the "
-            + "federation \(record.signer.federation) at \(record.signedAt)"
+        return "proven: \(Quoting.cut(record.model)) (\(Quoting.cut(record.variant))) is the model claimed by the node that "
+            + "answered the request \(Quoting.cut(record.requestID)) of \(record.at) \(place); signed by "
+            + "\(record.signer.site)/\(record.signer.node) of the federation \(record.signer.federation) at \(record.signedAt)"
     }
 
     private static func provenRecord(_ record: VerifiedRecord) -> Result.ProvenRecord {

@@ -9,11 +9,11 @@ extension UsageCapability {
         registry.route(
             "provenance", .get, "/v1/provenance/{id}", role: .user, handler: showProvenance,
             .init(
-                .storedData, "Which model answered a request, signed by the node that ran it",
+                .storedData, "A signed record of which site answered a request, and what it claimed to run",
                 text: "By its `X-Request-Id`. `meshnode verify` checks it without a network.", response: .anything))
     }
 
-    /// `GET /v1/provenance/ID`: which model answered a request, signed by the node that ran it. Available to the requester and to operators.
+    /// `GET /v1/provenance/ID`: the serving node's signed record of a request. Available to the requester and to operators.
     func showProvenance(_ call: HTTPCall) async throws(APIError) {
         guard let signer = provenance else {
             throw APIError(
