@@ -26,13 +26,14 @@ SECONDS = 60
 MODEL = "smollm2-135m-instruct"
 # The server behind that model repeats what it was asked.
 ANSWER = "1 messages, the last: Name the capital of France."
-CLIENT = "from openai import OpenAI\nclient = OpenAI()\n"
+CLIENT = ("import os\nfrom openai import OpenAI\n"
+          "client = OpenAI(base_url='https://inference.example.org/v1', api_key=os.environ['MESHNODE_KEY'])\n")
 TOKEN = "import os\nTOKEN = os.environ['TOKEN']\n"
 MESSAGES = "messages = [{'role': 'user', 'content': 'Hello.'}]\n"
 
 # Page, words by which to find the example, what the page has said before, and what it prints.
 EXAMPLES = [
-    ("users", "curl $OPENAI_BASE_URL/models", "", rf'"id":"{MODEL}"'),
+    ("users", "/v1/models", "", rf'"id":"{MODEL}"'),
     ("users", "stream=True", "", ANSWER),
     ("users", "curl -N", "", r"(data: \{.*\}\n\n)+data: \[DONE\]"),
     ("users", "await fetch", "", ANSWER),
@@ -55,7 +56,7 @@ EXAMPLES = [
 USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
-    "OPENAI_API_KEY=YOUR-TOKEN": "run before all others",
+    "MESHNODE_KEY=YOUR-TOKEN": "run before all others",
     "127.0.0.1:PORT": "against the demo: test_demo.py",
     "/eagle/batches": "on a cluster's own file system: test_first_batches.py",
 }
@@ -81,12 +82,12 @@ class Reader(User):
         token = self.log_in()
         self.own |= {"YOUR-TOKEN": token, "YOUR TOKEN": token}
         self.environment["TOKEN"] = token
-        shown = self.type("sh", PAGES["docs/users.md"].example("YOUR-TOKEN").text + 'echo "$OPENAI_BASE_URL $OPENAI_API_KEY"')
-        self.environment["OPENAI_BASE_URL"], self.environment["OPENAI_API_KEY"] = shown.split()
+        exported = PAGES["docs/users.md"].example("YOUR-TOKEN").text
+        self.environment["MESHNODE_KEY"] = self.type("sh", exported + 'echo "$MESHNODE_KEY"')
 
     def log_in(self) -> str:
         """By the page's own commands; gives the token."""
-        text = self.filled_in(PAGES["docs/users.md"].example("meshnode login").text + 'echo "$OPENAI_API_KEY"')
+        text = self.filled_in(PAGES["docs/users.md"].example("meshnode login").text + 'echo "$MESHNODE_KEY"')
         process = subprocess.Popen(["sh", "-euc", text], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                    text=True, env=self.environment)
         code = httpx.get(page_of(process), headers={"Accept": "application/json"}).json()["code"]
@@ -143,6 +144,14 @@ def test_every_example_is_run():
             if is_for_users or any(line.startswith("curl ") for _, line in example.typed):
                 left += [] if any(marker in example.text for marker in markers) else [example.place]
     assert not left, f"no row of EXAMPLES has these: {left}"
+
+
+def test_no_page_puts_a_key_into_openais_variable():
+    """Some clients send that variable to OpenAI. The commands' help is one of the pages."""
+    uses = [piece.place for page in PAGES.values() for piece in page.typed
+            if "OPENAI_API_KEY" in piece.text and piece.text != "OPENAI_API_KEY"]
+    uses += [page.name for page in PAGES.values() if "OPENAI_API_KEY=" in page.text]
+    assert not uses
 
 
 # Settings

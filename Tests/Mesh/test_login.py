@@ -168,6 +168,7 @@ def test_a_key_from_the_login_page(page):
         assert made.status_code == 200, made.text
         key = re.search("mk_other_[0-9a-f]{12}_[A-Za-z0-9_-]{43}", made.text)[0]
         assert made.headers["cache-control"] == "no-store"
+        assert "Keep it in <code>MESHNODE_KEY</code>" in made.text
         assert browser.post(f"{api}/login/key", data=fields).status_code == 400, "and so is the form"
     assert httpx.get(f"{api}/v1/models", headers={"Authorization": f"Bearer {key}"}).status_code == 200
     assert key not in log.read_text() and ticket not in log.read_text()

@@ -1,8 +1,11 @@
 """The reference and the help texts say all that they should, and what they say holds."""
 
+import json
 import re
+from collections.abc import Iterator
 
-from harness import run
+import pytest
+from harness import Mesh, run
 from pages import PAGES
 
 COMMANDS_PAGE = PAGES["docs/reference/commands.md"].text
@@ -29,3 +32,39 @@ def test_the_reference_has_all_of_each_help_text():
         missing += [f"{command}: {part}" for part in parts if part not in page]
     assert len(SECTIONS) > 50
     assert not missing, "\n".join(missing)
+
+
+# Roles
+
+#: What a command needs before it calls the node.
+ARGUMENTS = {
+    "route": "m", "why": "req_0", "pin": "m", "jobs log": "1", "jobs cancel": "1", "jobs attach": "m",
+    "block": "user bob --reason test", "unblock": "user bob", "isolate": "--reason test", "purge": "--user bob",
+    "top": "--once", "usage report": "--month 2026-12",
+    "federation invite": "guest", "federation revoke": "guest --reason test",
+}
+#: These read the federation's keys before they call the node.
+NEED_FILES = {"federation rollover", "federation site-root"}
+ROLES = {command: found[1] for command, section in SECTIONS.items()
+         if (found := re.search(r"Needs the role (\w+)", plain(section))) and command not in NEED_FILES}
+
+
+@pytest.fixture(scope="module")
+def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mesh]:
+    folder = tmp_path_factory.mktemp("roles")
+    site = {"site": "alpha", "models": [{"id": "m", "backend": {"kind": "simulated"}}]}
+    (folder / "roles.json5").write_text(json.dumps({"federation": "tests-roles", "sites": [site]}))
+    with Mesh(folder / "roles.json5", folder) as started:
+        yield started
+
+
+def complaint(mesh: Mesh, command: str, role: str) -> str:
+    words = [*command.split(), *ARGUMENTS.get(command, "").split(), "--node", mesh.node("alpha").api]
+    return run(*words, token=mesh.tokens[role]).stderr
+
+
+@pytest.mark.parametrize(("command", "role"), ROLES.items())
+def test_a_command_needs_the_role_that_its_help_names(mesh: Mesh, command: str, role: str):
+    assert f"role {role}" in complaint(mesh, command, {"viewer": "user", "operator": "viewer"}[role])
+    if role == "viewer":
+        assert "role" not in complaint(mesh, command, "viewer")

@@ -68,7 +68,8 @@ enum LoginPage {
             """
             <p>Copy it now: it is not shown again.</p>
             <code>\(escaped(key))</code>
-            <p>Use it with <code>OPENAI_BASE_URL=\(escaped(apiURL))/v1</code> as <code>OPENAI_API_KEY</code>.
+            <p>Keep it in <code>MESHNODE_KEY</code>, and give it to your client with the base URL <code>\(escaped(apiURL))/v1</code>.
+            Do not export it as <code>OPENAI_API_KEY</code>: some clients send that to OpenAI.
             It is valid until \(escaped(expires)).</p>
             <p><a href="/login">Create another</a></p>
             """)

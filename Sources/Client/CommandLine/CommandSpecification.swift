@@ -132,7 +132,7 @@ extension CommandSpecification {
         name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
 
     private static let clientOptions: [OptionSpecification] = [.node, .tokenFile, .json, .wide]
-    private static let needsToken = "Needs the role viewer: use meshnode login, MESHNODE_TOKEN or a token file."
+    private static let needsViewer = "Needs the role viewer: use meshnode login, MESHNODE_TOKEN or a token file."
     private static let needsOperator = "Needs the role operator."
     private static let needsLogin = "Acts as the logged-in user; MESHNODE_TOKEN or a token file also works."
 
@@ -161,53 +161,53 @@ extension CommandSpecification {
         CommandSpecification(
             name: .status, summary: "show problems, then a summary of sites and models",
             discussion:
-                "Shows one node's view of the federation; it queries the others for clock and disk status. \(needsToken)",
+                "Shows one node's view of the federation; it queries the others for clock and disk status. \(needsViewer)",
             options: [.withoutSite] + clientOptions),
         CommandSpecification(
             name: .top, summary: "watch requests, tokens and queues by model and site",
             discussion:
-                "Requests and tokens cover the node's own users; slots cover the whole mesh. Press q to quit. \(needsToken)",
+                "Requests and tokens cover the node's own users; slots cover the whole mesh. Press q to quit. \(needsViewer)",
             options: [.once, .pause] + clientOptions),
         CommandSpecification(
             name: .events, summary: "show mesh events, one per line",
             discussion:
-                "Shows the node's latest 1024 events. --follow streams new ones, across node restarts. \(needsToken)",
+                "Shows the node's latest 1024 events. --follow streams new ones, across node restarts. \(needsViewer)",
             options: [.follow, .eventsSince, .eventKind, .afterEvent] + clientOptions),
         CommandSpecification(
             name: .history, summary: "show when nodes and models changed their state",
-            discussion: "Covers the last week, as seen by one node. \(needsToken)",
+            discussion: "Covers the last week, as seen by one node. \(needsViewer)",
             options: [.historySite, .historyModel] + clientOptions),
         CommandSpecification(
-            name: .models, summary: "list the models and where they are", discussion: needsToken, options: clientOptions),
+            name: .models, summary: "list the models and where they are", discussion: needsLogin, options: clientOptions),
         CommandSpecification(
-            name: .route, summary: "show where a request for a model would go, and why", discussion: needsToken,
+            name: .route, summary: "show where a request for a model would go, and why", discussion: needsViewer,
             positionals: [model], options: [.routedUser, .routedTokens, .explain] + clientOptions),
         CommandSpecification(
             name: .why, summary: "trace one request across the sites that handled it",
             discussion:
                 "Shows its route and the reason, attempts, timings and outcome. Ask its entry node (X-Mesh-Entry), or "
-                + "one that ran it. \(needsToken)",
+                + "one that ran it. \(needsViewer)",
             positionals: [requestID], options: clientOptions),
         CommandSpecification(
             name: .receipts, summary: "show where requests went, and why",
             discussion:
-                "Lists recent and stored receipts; with ID, shows one in detail. See docs/troubleshooting.md. \(needsToken)",
+                "Lists recent and stored receipts; with ID, shows one in detail. See docs/troubleshooting.md. \(needsViewer)",
             positionals: [receipt], lastIsOptional: true,
             options: [.receiptLimit, .receiptModel, .receiptSite, .receiptReason, .receiptOutcome, .receiptSince, .replay]
                 + clientOptions),
         CommandSpecification(
             name: .usage, summary: "show usage by user, model and site",
-            discussion: "Based on one node's records; see docs/usage.md. Your own usage needs no role: --own. \(needsToken)",
+            discussion: "Based on one node's records; see docs/usage.md. Every user may ask with --own. \(needsViewer)",
             options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + clientOptions),
         CommandSpecification(
-            name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsToken,
+            name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsViewer,
             options: [.month, .usageScope, .csv] + clientOptions),
         CommandSpecification(
             name: .usageDisputes, summary: "list requests on which a node and a peer disagree",
-            discussion: "docs/usage.md explains the causes. \(needsToken)", options: [.limit] + clientOptions),
+            discussion: "docs/usage.md explains the causes. \(needsViewer)", options: [.limit] + clientOptions),
         CommandSpecification(
             name: .usageStatements, summary: "list the usage statements that a node's peers have signed",
-            discussion: needsToken, options: [.limit] + clientOptions),
+            discussion: needsViewer, options: [.limit] + clientOptions),
         CommandSpecification(
             name: .batchSubmit, summary: "submit a file of requests to run wherever there is capacity",
             discussion: "One request per line, in OpenAI's batch format; see docs/batches.md. \(needsLogin)",
@@ -238,16 +238,20 @@ extension CommandSpecification {
             discussion: "Run it on the node that takes over, as its user. Results and ids are preserved.",
             positionals: [importedBatches], options: [.config]),
         CommandSpecification(
-            name: .provenance, summary: "print the signed record of your request: which model answered it",
-            discussion: "Save it to a file; verify checks it offline. See docs/provenance.md. \(needsLogin)",
+            name: .provenance, summary: "print the signed record of your request",
+            discussion:
+                "It shows which site answered and what it claimed to run. Save it to a file; verify checks it offline. "
+                + "See docs/provenance.md. \(needsLogin)",
             positionals: [requestID], options: [.node, .tokenFile]),
         CommandSpecification(
             name: .verify, summary: "check the record of a request, offline",
-            discussion: "Prints one line that states what is proven, or reports the problem and exits with 1.",
+            discussion:
+                "Prints which site answered and what it claimed to run, or reports the problem and exits with 1. "
+                + "Nothing checks that the site's claim is true.",
             positionals: [recordFile],
             options: [.rootFile, .requestBody, .json]),
         CommandSpecification(
-            name: .peers, summary: "list the other nodes and the links to them", discussion: needsToken,
+            name: .peers, summary: "list the other nodes and the links to them", discussion: needsViewer,
             options: clientOptions),
         CommandSpecification(
             name: .check, summary: "validate a configuration, topology, scenario or study",
@@ -268,7 +272,7 @@ extension CommandSpecification {
             discussion: "Requests consent for all sites at once; tokens are stored in ~/.config/meshnode/tokens.json.",
             options: [.node, .loginIssuer, .device, .local, .noBrowser, .force]),
         CommandSpecification(
-            name: .token, summary: "print an access token: OPENAI_API_KEY=$(meshnode token)",
+            name: .token, summary: "print an access token: MESHNODE_KEY=$(meshnode token)",
             discussion:
                 "Refreshes the token if less than 10 minutes are left. Its remaining lifetime is printed on standard error.",
             options: [.node, .federation, .json, .force]),
@@ -347,7 +351,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .blocks, summary: "list what is blocked at a node", discussion: needsOperator, options: clientOptions),
         CommandSpecification(
-            name: .issuers, summary: "show which OpenID providers speak for which domains", discussion: needsToken,
+            name: .issuers, summary: "show which OpenID providers speak for which domains", discussion: needsViewer,
             options: clientOptions),
         CommandSpecification(
             name: .isolate, summary: "restrict a node to its own users and its own models",
@@ -360,7 +364,7 @@ extension CommandSpecification {
             positionals: [model], options: [.off] + clientOptions),
         CommandSpecification(
             name: .jobs, summary: "list the scheduler jobs of a node's models",
-            discussion: "Shows why each job runs or has ended; see docs/jobs.md. \(needsToken)", options: clientOptions),
+            discussion: "Shows why each job runs or has ended; see docs/jobs.md. \(needsViewer)", options: clientOptions),
         CommandSpecification(
             name: .jobsLog, summary: "show the end of a job's log", discussion: needsOperator, positionals: [job],
             options: clientOptions),
@@ -397,10 +401,11 @@ extension CommandSpecification {
         CommandSpecification(
             name: .auditVerify, summary: "verify the audit log's integrity and its witnessed heads",
             discussion:
-                "Reads the files on the node's own machine. Exit 1 and report the first invalid entry, if there is one.",
+                "Reads the files on the node's own machine. If an entry is invalid, it reports the first and exits with 1. "
+                + "--witness needs the role viewer at that node.",
             options: [.config, .witness, .tokenFile, .json]),
         CommandSpecification(
-            name: .federationMembers, summary: "list the federation's members and revocations", discussion: needsToken,
+            name: .federationMembers, summary: "list the federation's members and revocations", discussion: needsViewer,
             options: clientOptions),
         CommandSpecification(
             name: .federationRenew, summary: "renew a node's certificate now",

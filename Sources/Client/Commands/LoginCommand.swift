@@ -165,7 +165,7 @@ package enum LoginCommand {
     }
 }
 
-/// `meshnode token`: one access token on standard output, for `OPENAI_API_KEY=$(meshnode token)`.
+/// `meshnode token`: one access token on standard output, for `MESHNODE_KEY=$(meshnode token)`.
 package enum TokenCommand {
     private struct TokenOutput: Encodable {
         var token: String
