@@ -1,11 +1,14 @@
 """The reference and the help texts say all that they should, and what they say holds."""
 
 import json
+import pathlib
 import re
 from collections.abc import Iterator
 
 import pytest
+from certificates import Authority
 from harness import Mesh, run
+from nodes import write_configuration
 from pages import PAGES
 
 COMMANDS_PAGE = PAGES["docs/reference/commands.md"].text
@@ -68,3 +71,21 @@ def test_a_command_needs_the_role_that_its_help_names(mesh: Mesh, command: str, 
     assert f"role {role}" in complaint(mesh, command, {"viewer": "user", "operator": "viewer"}[role])
     if role == "viewer":
         assert "role" not in complaint(mesh, command, "viewer")
+
+
+# Gossip's settings
+
+def test_the_reference_lists_only_gossip_fields_that_it_explains():
+    explained = PAGES["docs/reference/configuration.md"].text.partition("\n## `gossip`")[2]
+    listed = re.findall(r"^\| `gossip\.(\w+)`", PAGES["docs/reference/fields.md"].text, re.MULTILINE)
+    assert listed
+    assert not [name for name in listed if f"`{name}`" not in explained]
+
+
+@pytest.mark.parametrize(("value", "status", "message"), [(20, 0, ""), (0, 2, "gossip.evidenceBits: found 0")])
+def test_an_unlisted_gossip_field_is_still_read(tmp_path: pathlib.Path, value: int, status: int, message: str):
+    assert "gossip.evidenceBits" not in run("check", "--fields").stdout
+    path = write_configuration(tmp_path, Authority("tests", tmp_path / "ca").issue("other", "o1"), "tests")
+    path.write_text(f"{path.read_text().removesuffix('}')}, gossip: {{ evidenceBits: {value} }}}}")
+    checked = run("check", path)
+    assert checked.returncode == status and message in checked.stderr, checked.stderr

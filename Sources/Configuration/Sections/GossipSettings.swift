@@ -6,12 +6,20 @@ extension Settings {
     /// Settings that are measured properties of this program, and not configurable.
     private static let measured = ["requestOverheadBytes", "answerOverheadBytes", "acknowledgementBytes"]
     private static let nodeFields = SettingField.all.filter { !measured.contains($0.name) }
+    /// Settings that the manual explains and the field reference lists. The others tune the protocol's internals: files may set them, but
+    /// nobody can choose a value without a simulation.
+    private static let documented: Set = [
+        "bytesPerSecond", "burstBytes", "peersPerTick", "requestsPerPeer", "deltaRecords", "deltaBytes", "bytesPerOrigin",
+        "memoryBytes", "maximumNodes", "maximumTombstones", "activeViewAbove", "activePeers", "rotationSeconds",
+        "periodSeconds", "loadIntervalSeconds", "deadAfterSeconds", "forgetAfterSeconds", "lowestVersion", "highestVersion",
+    ]
 
     /// Only what differs from the defaults is written.
     static func visitNodeSettings(_ settings: inout Settings, _ table: SettingsTable) {
         let table = table.comment("How it gossips, where that differs: docs/reference/configuration.md.")
         table.written(if: settings != Settings()).object("gossip") { table in
-            for setting in nodeFields {
+            let isListingFields = table.reading?.cursor.decoding.survey != nil
+            for setting in nodeFields where !isListingFields || documented.contains(setting.name) {
                 table.custom(setting.name, write: setting.write(settings)) { setting.read($0, &settings) }
             }
             guard let fields = table.reading else { return }
@@ -21,12 +29,11 @@ extension Settings {
                     "lowestVersion is \(settings.lowestVersion), highestVersion \(settings.highestVersion); "
                         + "allowed: at least one version between them")
             }
-            if settings.suspicionMaximumMultiplier * settings.suspicionMultiplier * settings.periodSeconds
-                >= settings.deadAfterSeconds
-            {
+            let verdictSeconds = settings.suspicionMaximumMultiplier * settings.suspicionMultiplier * settings.periodSeconds
+            if verdictSeconds >= settings.deadAfterSeconds {
                 fields["deadAfterSeconds"].fail(
-                    "a node would be dead before it is unreachable; allowed: more than suspicionMultiplier x "
-                        + "suspicionMaximumMultiplier x periodSeconds")
+                    "a node would be dead before it is unreachable; allowed: more than \(verdictSeconds) seconds, "
+                        + "which grows with periodSeconds")
             }
         }
     }
