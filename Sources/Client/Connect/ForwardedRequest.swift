@@ -35,6 +35,8 @@ final class ForwardedRequest {
     private let exchange: HTTPExchange
     /// Nil for an upload, which is passed on as it arrives.
     private let bodyRange: Range<Int>?
+    /// Whether the body is a JSON object. It is then declared as one, because nodes before 0.3.0 pass the client's content type on.
+    private let isJSON: Bool
     private var hasBegunUpload = false
     private let method: StaticString
     private let dialect: Dialect
@@ -76,7 +78,7 @@ final class ForwardedRequest {
         }
         var fields = Fields(bytes: UnsafeRawBufferPointer(rebasing: exchange.headBytes[body ?? 0..<0]))
         // Validation of the body is left to the node.
-        try? JSONScanner.object(fields.bytes, visitor: &fields)
+        isJSON = (try? JSONScanner.object(fields.bytes, visitor: &fields)) != nil
         (self.exchange, bodyRange, self.dialect, self.chooser, self.tokens) = (exchange, body, dialect, chooser, tokens)
         model = fields.model
         // These endpoints take multipart forms, in which the scan above finds no model.
@@ -298,6 +300,7 @@ final class ForwardedRequest {
                 switch field.name {
                 case .host, .authorization, .xAPIKey, .cookie, .contentLength, .expect: continue
                 case .meshSite, .meshResume, .idempotencyKey: if resumption != nil { continue }
+                case .contentType where isJSON: continue
                 default: break
                 }
                 connection.field(
@@ -306,6 +309,7 @@ final class ForwardedRequest {
             }
         }
         connection.field("Authorization", "Bearer \(token)")
+        if isJSON { connection.field("Content-Type", "application/json") }
         if let idempotencyKey { connection.field("Idempotency-Key", idempotencyKey) }
         if let resumption { connection.field("Mesh-Site", resumption.site) }
         if bodyRange == nil { connection.field("Expect", "100-continue") }

@@ -52,7 +52,8 @@ enum RequestWriter {
         let model = destination.model
         let difference = request.attempt.transfer?.difference?.bytes.bytes
         let length = difference?.count ?? changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
-        copyFields(of: request.inFlight.client, to: connection, request.trace, headers, receiver)
+        copyFields(
+            of: request.inFlight.client, isForm: request.route.isForm, to: connection, request.trace, headers, receiver)
         connection.field("Content-Length", length)
         let expectsContinue = destination.server == nil && length > expectAbove && !request.attempt.sendsAtOnce
         if expectsContinue { connection.field("Expect", "100-continue") }
@@ -112,15 +113,20 @@ enum RequestWriter {
     }
 
     /// Copies the client headers that concern the receiver. Never copies the token, cookies or node-to-node headers.
+    ///
+    /// Only a form keeps its content type. Any other body was read as JSON, whatever the client declared: `curl -d` declares a form, which vLLM
+    /// rejects.
     @inline(never)
     private static func copyFields(
-        of client: RequestBytes, to connection: HTTPClientConnection, _ trace: RequestTrace?, _ headers: HeaderForwarding,
-        _ receiver: HeaderForwarding.Party
+        of client: RequestBytes, isForm: Bool, to connection: HTTPClientConnection, _ trace: RequestTrace?,
+        _ headers: HeaderForwarding, _ receiver: HeaderForwarding.Party
     ) {
+        if !isForm { connection.stream.output.append("Content-Type: application/json\r\n" as StaticString) }
         let bytes = client.bytes
         for field in client.head.fields {
             switch field.name {
             case .traceparent where trace != nil: continue
+            case .contentType where !isForm: continue
             case .contentType, .accept, .userAgent, .traceparent, .other:
                 let name = UnsafeRawBufferPointer(rebasing: bytes[field.nameRange])
                 if field.name == .other,
