@@ -30,15 +30,17 @@ struct Harness {
         return settings
     }
 
-    func send(_ method: StaticString, _ target: String, _ body: String = "") async -> Result<
-        BufferedHTTPResponse, TransportError
-    > {
+    func send(_ method: StaticString, _ target: String, _ body: String = "", contentType: String? = "application/json")
+        async -> Result<BufferedHTTPResponse, TransportError>
+    {
         let upstream = upstream
+        let fields: [(StaticString, String)] = contentType.map { [("Content-Type", $0)] } ?? []
         return await client.run { context in
             do throws(TransportError) {
                 return .success(
                     try await context.pool.request(
-                        upstream, method: method, target: target, body: Array(body.utf8), limit: 16 << 20, deadline: .max))
+                        upstream, method: method, target: target, fields: fields, body: Array(body.utf8), limit: 16 << 20,
+                        deadline: .max))
             } catch { return .failure(error) }
         }
     }
@@ -55,6 +57,7 @@ struct Harness {
             do throws(TransportError) {
                 let connection = try await context.pool.acquire(upstream, fresh: true)
                 connection.startRequest("POST", target)
+                connection.field("Content-Type", "application/json")
                 connection.field("Content-Length", length ?? body.utf8.count)
                 connection.endFields()
                 connection.stream.output.append(body)

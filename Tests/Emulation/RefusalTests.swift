@@ -6,6 +6,21 @@ import Transport
 @Suite("Requests that the simulated server rejects", .timeLimit(.minutes(1)))
 struct RefusalTests {
     @Test(
+        "reads only bodies that are declared as JSON",
+        arguments: [
+            (nil, 400), ("application/x-www-form-urlencoded", 400), ("text/plain", 400), ("application/json ;a=b", 400),
+            ("Application/JSON; charset=utf-8", 200),
+        ] as [(String?, Int)])
+    func mediaType(_ declared: String?, _ status: Int) async throws {
+        let harness = try Harness(Harness.settings())
+        let body = #"{"model":"test/model","prompt":"x"}"#
+        let response = try await harness.send("POST", "/v1/completions", body, contentType: declared).get()
+        #expect(response.status == status)
+        #expect(String(decoding: response.body, as: UTF8.self).contains("Unsupported Media Type") == (status == 400))
+        await harness.stop()
+    }
+
+    @Test(
         "rejects invalid requests with vLLM's messages",
         arguments: [
             (#"{"model":"other","prompt":"x"}"#, 404, "NotFoundError", "The model `other` does not exist."),

@@ -89,6 +89,11 @@ final class InferenceHandler: HTTPHandler {
         await json(exchange, 200, "{\"object\":\"list\",\"data\":[\(state == .running ? card : "")]}")
     }
 
+    /// Whether vLLM would read a body of this type. It ignores case and parameters, but not a space before them.
+    private static func isJSON(contentType: String) -> Bool {
+        contentType.prefix { $0 != ";" }.lowercased() == "application/json"
+    }
+
     /// Handles one completion or embedding request.
     func infer(
         _ kind: InferenceRequest.Kind, _ exchange: HTTPExchange, _ server: InferenceServer,
@@ -103,6 +108,7 @@ final class InferenceHandler: HTTPHandler {
             let body = try await exchange.readBody(limit: Self.maxBodyBytes)
             let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
             do throws(Refusal) {
+                guard Self.isJSON(contentType: exchange.texts(.contentType).first ?? "") else { throw .unsupportedMediaType }
                 request = try InferenceRequest.read(kind, bytes, settings: server.settings)
             } catch {
                 return await refuse(exchange, error)
@@ -160,6 +166,9 @@ struct Refusal: Error, Equatable {
     static func badRequest(_ message: String, parameter: String? = nil) -> Refusal {
         Refusal(400, "BadRequestError", message, parameter: parameter)
     }
+
+    static let unsupportedMediaType = Refusal(
+        400, "Bad Request", "1 validation error:\n  Unsupported Media Type: Only 'application/json' is allowed")
 
     static func unavailable(_ message: String) -> Refusal { Refusal(503, "ServiceUnavailableError", message) }
 
