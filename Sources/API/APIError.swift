@@ -105,6 +105,10 @@ package struct APIError: Error, Sendable {
             "invalid request body: \(error.reason) (at byte \(error.offset))")
     }
 
+    init(_ error: TranslationError) {
+        self.init(400, code: error.code, parameter: error.parameter, error.message)
+    }
+
     package init(_ unmet: UnmetRequirement) {
         self.init(
             400, code: unmet.isMissing ? "missing_required_parameter" : "invalid_type", parameter: unmet.field, unmet.message

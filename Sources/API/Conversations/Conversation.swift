@@ -22,7 +22,6 @@ extension NodeAPI {
         let source = draft.body
         defer { withExtendedLifetime(source) {} }
         guard let body = try await scan(source?.bytes ?? received) else { return }
-        try body.checkSupported()
         // The lines of a batch would displace all of their user's conversations.
         let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
         let id = isStored ? StoredObjectID(.response, at: router.me) : nil

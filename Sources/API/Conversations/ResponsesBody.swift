@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Routing
 import Storage
 import Transport
@@ -18,15 +19,16 @@ struct ResponsesBody {
     var previous: String? { members["previous_response_id"].map { _ in members.text("previous_response_id") ?? "" } }
 
     /// Fails if the body is not a JSON object, which is reported as on other routes.
+    ///
+    /// - Throws: also if the request needs a service that nodes lack.
     init?(_ bytes: UnsafeRawBufferPointer) throws(APIError) {
-        guard let members = JSONMembers(bytes, ["input", "store", "previous_response_id", "background", "conversation"])
-        else {
-            return nil
-        }
+        let names: [StaticString] = ["input", "store", "previous_response_id"]
+        guard let members = JSONMembers(bytes, names + UnsupportedFields.responseFields) else { return nil }
         self.members = members
         if let name = members.duplicate {
             throw APIError(400, code: "invalid_value", parameter: name, "invalid request body: `\(name)` appears twice")
         }
+        do throws(TranslationError) { try UnsupportedFields.check(response: members) } catch { throw APIError(error) }
         members.forEach(in: "input") { range in
             guard references.count <= Self.maxReferences,
                 let item = JSONMembers(bytes, in: range, ["type", "role", "id", "encrypted_content"])
@@ -42,20 +44,6 @@ struct ResponsesBody {
         }
         guard references.count <= Self.maxReferences else {
             throw .invalidParameter("input", "a request may refer to at most \(Self.maxReferences) items")
-        }
-    }
-
-    /// - Throws: if the request needs state that nodes do not keep.
-    func checkSupported() throws(APIError) {
-        let unsupported: [(StaticString, String)] = [
-            ("background", "background responses are not supported; use streaming, or wait for the response"),
-            (
-                "conversation",
-                "conversations are not supported; continue a response with `previous_response_id`, or send all items"
-            ),
-        ]
-        for (name, message) in unsupported where members[name] != nil && members.truth(name) != false {
-            throw APIError(400, code: "unsupported_parameter", parameter: name.description, message)
         }
     }
 

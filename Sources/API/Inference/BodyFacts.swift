@@ -1,3 +1,4 @@
+import Dialects
 import Routing
 import Transport
 
@@ -14,13 +15,7 @@ struct BodyFacts {
     init(_ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute, contentTypes: @autoclosure () -> [String])
         throws(APIError)
     {
-        if route == .messages || route == .countTokens {
-            do throws(MessagesValidationError) {
-                try MessagesValidationError.check(bytes, requiresMaxTokens: route == .messages)
-            } catch {
-                throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
-            }
-        }
+        if route == .messages || route == .countTokens { try Self.checkMessages(bytes, route) }
         do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: contentTypes()) } catch {
             throw APIError(error)
         }
@@ -34,6 +29,17 @@ struct BodyFacts {
         if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
         longestPromptTokens = min(prompt, scan.truncatedPromptTokens ?? .max)
         hasToolImagesOnly = scan.hasImages && route.hasToolImagesOnly(bytes)
+    }
+
+    @inline(never)
+    private static func checkMessages(_ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(APIError) {
+        // This comes first, because a request that continues a thread or a turn may lack required fields.
+        do throws(TranslationError) { try UnsupportedFields.check(bytes, .message) } catch { throw APIError(error) }
+        do throws(MessagesValidationError) {
+            try MessagesValidationError.check(bytes, requiresMaxTokens: route == .messages)
+        } catch {
+            throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
+        }
     }
 }
 

@@ -3,6 +3,8 @@ package struct TranslationError: Error, Equatable {
     package let message: String
     /// The path of the offending field, for an API whose errors name it apart from the message.
     package var parameter: String?
+    /// The error's code, if it has a `parameter`.
+    package var code = "unsupported_parameter"
 
     /// An error in the Messages API.
     ///

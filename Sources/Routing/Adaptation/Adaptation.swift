@@ -59,14 +59,18 @@ extension InferenceRequest {
         var traits = model.traits
         traits.fallbacks.formUnion(adaptation.tried)
         let (route, requestID) = (route, requestID)
-        let translated = try await withParsed(receivedBytes) {
+        let received = receivedBytes
+        let isFromPeer = inFlight.peer != nil
+        let translated = try await withParsed(received) {
             (root, memory) throws(RoutingFailure) -> (
                 body: ScannedBody, rewriter: any ResponseRewriter, alternatives: Fallbacks
             )? in
-            if unlessNative, model.acceptsNatively(root, route) { return nil }
             let translation: Translation
-            do throws(TranslationError) { translation = try Translation.of(root, kind, requestID: requestID, traits) } catch
-            {
+            do throws(TranslationError) {
+                if isFromPeer { try UnsupportedFields.check(received, kind) }
+                if unlessNative, model.acceptsNatively(root, route) { return nil }
+                translation = try Translation.of(root, kind, requestID: requestID, traits)
+            } catch {
                 throw RoutingFailure(error)
             }
             let body = try ScannedBody(WireJSON.buffer(of: translation.chat), memory)
@@ -208,7 +212,7 @@ extension RoutingFailure {
         self.init(.unsupported, status: 400, error.message)
         guard let parameter = error.parameter else { return }
         let body = openAIError(
-            message: error.message, type: "invalid_request_error", parameter: parameter, code: "unsupported_parameter")
+            message: error.message, type: "invalid_request_error", parameter: parameter, code: error.code)
         self.upstreamResponse = (400, "application/json", Array(body.utf8))
     }
 }

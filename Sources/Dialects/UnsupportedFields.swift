@@ -1,0 +1,66 @@
+import Transport
+
+/// Rejects the top-level fields that need a service of Anthropic or OpenAI. An answer without them would be an answer to another request.
+///
+/// They do not depend on the server, so the entry node checks them before it queues a request or starts a model. The serving node checks again,
+/// because an entry node of an earlier release may not have.
+package enum UnsupportedFields {
+    /// - Parameter body: Invalid JSON passes here; the body scan reports it.
+    package static func check(_ body: UnsafeRawBufferPointer, _ kind: TranslatableRequest) throws(TranslationError) {
+        switch kind {
+        case .message, .tokenCount:
+            if let request = JSONMembers(body, ["thread", "resumption"]) { try check(message: request) }
+        case .response: if let request = JSONMembers(body, responseFields) { try check(response: request) }
+        }
+    }
+
+    private static func check(message request: JSONMembers) throws(TranslationError) {
+        // A request that creates a thread has the whole conversation.
+        if request["thread"] != nil, request.object("thread", ["type"])?.text("type") != "create" {
+            // After this code, Anthropic's clients repeat the turn with all messages and stop using threads.
+            throw TranslationError(
+                message: "thread: conversations are not stored here; send all messages, without `thread`",
+                parameter: "thread", code: "thread_unsupported_request")
+        }
+        if request.object("resumption", ["token"])?["token"] != nil {
+            throw TranslationError(
+                message: "resumption.token: a paused turn cannot be resumed here; "
+                    + "send its text as a final assistant message, without the token", parameter: "resumption.token")
+        }
+    }
+
+    /// The members that `check(response:)` reads.
+    package static let responseFields: [StaticString] = [
+        "background", "conversation", "prompt", "moderation", "multi_agent", "prompt_cache_options",
+    ]
+
+    package static func check(response request: JSONMembers) throws(TranslationError) {
+        func isSet(_ name: StaticString) -> Bool { request[name] != nil && request.truth(name) != false }
+        func refuse(_ parameter: String, _ message: String) throws(TranslationError) {
+            throw ResponsesTranslation.refusal(parameter, message)
+        }
+        if isSet("background") {
+            try refuse("background", "background responses are not supported; use streaming, or wait for the response")
+        }
+        if isSet("conversation") {
+            try refuse(
+                "conversation",
+                "conversations are not supported; continue a response with `previous_response_id`, or send all items")
+        }
+        if isSet("prompt") {
+            try refuse(
+                "prompt", "prompts stored at OpenAI are not available here; send the text as `instructions` and `input`")
+        }
+        if isSet("moderation") {
+            try refuse("moderation", "input and output are not moderated here; check them yourself, and omit `moderation`")
+        }
+        if request.object("multi_agent", ["enabled"])?.truth("enabled") == true {
+            try refuse("multi_agent", "subagents do not run here; run them in your client, and omit `multi_agent`")
+        }
+        if request.object("prompt_cache_options", ["prewarm"])?.truth("prewarm") == true {
+            try refuse(
+                "prompt_cache_options.prewarm",
+                "`prewarm` is not supported; to fill the server's cache, send the prompt with a small `max_output_tokens`")
+        }
+    }
+}
