@@ -3,38 +3,51 @@ import Base
 /// The requests that inference servers support on their native messages and responses routes.
 ///
 /// That is less than chat completions can express: llama.cpp silently drops documents and images in tool results, vLLM and SGLang reject unknown
-/// blocks, roles and tools, and none of them continues a final assistant message there. Everything else is translated.
+/// blocks, roles and tools, all ignore fields that they do not know, and none of them continues a final assistant message there. Everything else
+/// is translated.
 package enum NativeSchema {
     package static func accepts(_ root: WireValue, _ kind: TranslatableRequest) -> Bool {
         kind == .response ? acceptsResponse(root) : acceptsMessages(root)
     }
 
+    private static func hasOnly(_ names: Set<String>, _ object: WireValue?) -> Bool {
+        (object?.pairs ?? []).allSatisfy { names.contains($0.name) }
+    }
+
     // MARK: Messages
 
-    /// Fields that only the translation honors, rejects or withholds.
-    private static let translatedFields = ChatBody.dropped.union([
-        "output_config", "output_format", "service_tier", "container", "mcp_servers", "compaction",
-    ])
+    /// The fields that servers read on this route. They read others, such as `seed` and `min_p`, only in chat completions.
+    private static let messagesFields: Set<String> = [
+        "model", "messages", "system", "max_tokens", "stop_sequences", "stream", "temperature", "top_k", "top_p", "tools",
+        "tool_choice", "cache_salt",
+    ]
+    private static let messagesToolFields: Set<String> = [
+        "type", "name", "description", "input_schema", "cache_control", "eager_input_streaming",
+    ]
 
     private static func acceptsMessages(_ root: WireValue) -> Bool {
         let messages = root["messages"]?.items ?? []
-        return (root.pairs ?? []).allSatisfy { !translatedFields.contains($0.key.text ?? "") }
+        return hasOnly(messagesFields, root)
             && isText(root["system"] ?? .null) && messages.last?["role"]?.text == "user"
-            && messages.allSatisfy { message in
-                ["user", "assistant"].contains(message["role"]?.text)
-                    && (message["content"]?.items ?? []).allSatisfy(accepts(block:))
-            }
-            && ["auto", nil].contains(root["tool_choice"]?["type"]?.text)
+            && messages.allSatisfy(accepts(message:))
+            && ["auto", nil].contains(root["tool_choice"]?["type"]?.text) && hasOnly(["type"], root["tool_choice"])
             && (root["tools"]?.items ?? []).allSatisfy {
-                ["custom", nil].contains($0["type"]?.text) && $0["input_schema"]?.pairs != nil && $0["defer_loading"] == nil
+                ["custom", nil].contains($0["type"]?.text) && $0["input_schema"]?.pairs != nil
+                    && hasOnly(messagesToolFields, $0)
             }
     }
 
-    private static func accepts(block: WireValue) -> Bool {
-        switch block["type"]?.text {
-        case "text", "tool_use": true
-        case "thinking": block["thinking"]?.text?.isEmpty == false
-        case "tool_result": isText(block["content"] ?? .null) && block["is_error"]?.truth != true && block["status"] == nil
+    private static func accepts(message: WireValue) -> Bool {
+        guard let role = message["role"]?.text, role == "user" || role == "assistant" else { return false }
+        return (message["content"]?.items ?? []).allSatisfy { accepts(block: $0, role: role) }
+    }
+
+    private static func accepts(block: WireValue, role: String) -> Bool {
+        switch (role, block["type"]?.text) {
+        case (_, "text"), ("assistant", "tool_use"): true
+        case ("assistant", "thinking"): block["thinking"]?.text?.isEmpty == false
+        case ("user", "tool_result"):
+            isText(block["content"] ?? .null) && block["is_error"]?.truth != true && block["status"] == nil
         default: false
         }
     }
@@ -48,25 +61,50 @@ package enum NativeSchema {
 
     // MARK: Responses
 
+    private static let responsesToolFields: Set<String> = ["type", "name", "description", "parameters", "strict"]
+
     private static func acceptsResponse(_ root: WireValue) -> Bool {
         let items = root["input"]?.items ?? []
         let isInstructed = root["instructions"]?.text != nil
-        return root["client_metadata"] == nil && [nil, "auto", "none", "required"].contains(root["tool_choice"]?.text)
-            && root["tool_choice"]?.pairs == nil && ReasoningOptions(root).isDefault
-            && (root["tools"]?.items ?? []).allSatisfy { $0["type"]?.text == "function" }
+        return acceptsOptions(root) && acceptsTools(root)
             && items.enumerated().allSatisfy { index, item in accepts(item: item, isFirst: index == 0 && !isInstructed) }
     }
 
+    private static func acceptsOptions(_ root: WireValue) -> Bool {
+        // vLLM would cut a prompt that is too long.
+        if root["truncation"]?.text == "auto" { return false }
+        // vLLM ignores `top_logprobs` unless `include` asks for them too.
+        if (root["top_logprobs"]?.integer ?? 0) > 0, !ResponsesRequest.includesLogprobs(root) { return false }
+        return root["client_metadata"] == nil && root["text"]?["verbosity"]?.text == nil && ReasoningOptions(root).isDefault
+    }
+
+    private static func acceptsTools(_ root: WireValue) -> Bool {
+        let tools = root["tools"]?.items ?? []
+        let choices = tools.isEmpty ? [nil, "auto", "none"] : [nil, "auto", "none", "required"]
+        return choices.contains(root["tool_choice"]?.text) && root["tool_choice"]?.pairs == nil
+            && tools.allSatisfy { $0["type"]?.text == "function" && hasOnly(responsesToolFields, $0) }
+    }
+
     private static func accepts(item: WireValue, isFirst: Bool) -> Bool {
+        let parts = item["content"]?.items ?? []
         switch item["type"]?.text ?? "message" {
         case "message":
-            let role = item["role"]?.text
-            return role == "user" || role == "assistant" || role == "system" && isFirst
-        case "reasoning": return item["content"]?.items?.isEmpty == false
+            switch item["role"]?.text {
+            case "user": return parts.allSatisfy(accepts(userPart:))
+            case "system": return isFirst && parts.allSatisfy { $0["type"]?.text == "input_text" }
+            // Of an assistant's message and of reasoning, vLLM reads only the first part's text.
+            case "assistant": return parts.count <= 1 && parts.allSatisfy { $0["text"]?.text != nil }
+            default: return false
+            }
+        case "reasoning": return parts.count == 1
         case "function_call":
             return item["namespace"] == nil && ToolArguments.text(item["arguments"]) == item["arguments"]?.text
         case "function_call_output": return item["output"]?.text != nil && item["call_id"]?.text != nil
         default: return false
         }
+    }
+
+    private static func accepts(userPart part: WireValue) -> Bool {
+        part["type"]?.text == "input_text" || part["type"]?.text == "input_image" && part["image_url"]?.text != nil
     }
 }

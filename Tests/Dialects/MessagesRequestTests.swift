@@ -78,6 +78,20 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
                 #"{"role":"user","content":[{"type":"text","text":"And?"},{"type":"tool_result","tool_use_id":"t1","content":"12"},{"type":"tool_result","tool_use_id":"t2","is_error":true,"content":[{"type":"text","text":"gone"}]}]}"#,
                 #"{"role":"tool","tool_call_id":"t1","content":"12"},{"role":"tool","tool_call_id":"t2","content":"Error: gone"},{"role":"user","content":"And?"}"#
             ),
+            // A chat has one result for each call, so later ones are the user's words.
+            (
+                #"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t1","status":"running","content":"1"}]},"#
+                    + #"{"role":"user","content":[{"type":"tool_result","tool_use_id":"t1","content":"2"}]}"#,
+                #"{"role":"tool","tool_call_id":"t1","content":"Still running: 1"},"#
+                    + #"{"role":"user","content":"Result of the earlier tool call t1: 2"}"#
+            ),
+            // Only the first of these system messages has a user's message after it.
+            (
+                #"{"role":"system","content":"A","clear_at":"next_user_message"},{"role":"user","content":"B"},"#
+                    + #"{"role":"system","content":"C","clear_at":"next_user_message"},"#
+                    + #"{"role":"system","output_config":{"effort":"low"}}"#,
+                #"{"role":"user","content":"B\n\nC"}"#
+            ),
             // What ran at Anthropic is left out; a file that a tool has read is beside its result.
             (
                 #"{"role":"assistant","content":[{"type":"server_tool_use","id":"s1","name":"web_search","input":{}},{"type":"web_search_tool_result","tool_use_id":"s1","content":[]},{"type":"text","text":"Rain."}]}"#,
@@ -208,6 +222,19 @@ private let hello = messages(#"{"role":"user","content":"Hi"}"#)
             chat(messages(#"{"role":"user","content":"Hi"},"# + reference) + #","tools":[\#(input)]"#))
         #expect(body["tools"]?.items?.map { $0["function"]?["name"]?.text } == names)
         #expect(body["tools"]?.items?.allSatisfy { $0["function"]?["parameters"]?["type"]?.text == "object" } == true)
+    }
+
+    @Test(
+        "system messages withdraw, restore and redefine tools",
+        arguments: [
+            (#"{"type":"tool_removal","tool":{"name":"f"}}"#, ["g"]),
+            (#"{"type":"tool_removal","tool":{"name":"f"}},{"type":"tool_addition","tool":{"name":"f"}}"#, ["f", "g"]),
+            (#"{"type":"tool_addition","tool":{"definition":{"name":"f"}}}"#, ["g", "f"]),
+        ] as [(String, [String])])
+    func toolChanges(_ blocks: String, _ names: [String]) throws {
+        let turns = messages(#"{"role":"user","content":"Hi"},{"role":"system","content":[\#(blocks)]}"#)
+        let functions = try WireJSON.parse(chat(turns + #","tools":[{"name":"f"},{"name":"g"}]"#))["tools"]?.items ?? []
+        #expect(functions.compactMap { $0["function"]?["name"]?.text } == names)
     }
 
     @Test("a text-only model gets a placeholder for a tool's image, and a user's image is rejected")

@@ -71,6 +71,18 @@ private let tooled = hello + #","tools":[{"type":"function","name":"f"}]"#
         RequestCase(
             #""input":[{"role":"user","content":"A"},{"type":"configuration_update","reasoning":{"effort":"low"}}],"reasoning":{"effort":"high"}"#,
             "reasoning_effort", #""low""#),
+        // A setting stays until a later update changes it.
+        RequestCase(
+            #""input":[{"type":"configuration_update","reasoning":{"effort":"low"}},{"type":"configuration_update","text":{}}]"#,
+            "reasoning_effort", #""low""#),
+        // A search that OpenAI ran leaves no result without a call.
+        RequestCase(
+            #""input":[{"role":"user","content":"A"},{"type":"tool_search_output","id":"t","execution":"server","tools":[]}]"#,
+            "messages", #"[{"role":"user","content":"A"}]"#),
+        RequestCase(
+            #""input":[{"role":"user","content":[{"type":"input_audio","audio_url":"data:audio/mpeg;base64,SUQz"}]}]"#,
+            "messages",
+            #"[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"SUQz","format":"mp3"}}]}]"#),
         // Images that a tool gave come behind its result, which is text.
         RequestCase(
             #""input":[{"type":"function_call","call_id":"c1","name":"f","arguments":"{}"},{"type":"function_call_output","call_id":"c1","output":[{"type":"input_image","image_url":"u","detail":"original"}]}]"#,
@@ -164,10 +176,36 @@ private let tooled = hello + #","tools":[{"type":"function","name":"f"}]"#
         #expect(found[row.member] == (try row.becomes.map { try WireJSON.parse($0) }))
     }
 
+    @Test(
+        "updates change the tools in their order",
+        arguments: [
+            ([#""remove":[{"type":"function","name":"f"}]"#], ["n__g", "n__h"]),
+            ([#""remove":[{"type":"namespace","name":"n"}]"#], ["f"]),
+            (
+                [
+                    #""remove":[{"type":"namespace","name":"n"}]"#,
+                    #""add":[{"reference":{"type":"function","name":"h","namespace":"n"}}]"#,
+                ], ["f", "n__h"]
+            ),
+            ([#""replace":[{"definition":{"type":"function","name":"k"}}]"#], ["k"]),
+            ([#""replace":[]"#, #""add":[{"reference":{"type":"namespace","name":"n"}}]"#], ["n__g", "n__h"]),
+            ([#""add":[{"definition":{"type":"function","name":"f"}}]"#], ["f", "n__g", "n__h"]),
+            ([#""replace":[]"#], []),
+        ] as [([String], [String])])
+    func toolUpdates(_ updates: [String], _ names: [String]) throws {
+        let namespace =
+            #"{"type":"namespace","name":"n","tools":[{"type":"function","name":"g"},{"type":"function","name":"h"}]}"#
+        let items = updates.map { #"{"type":"configuration_update","tools":{\#($0)}}"# }.joined(separator: ",")
+        let found = try chat(#"{"model":"m","input":[\#(items)],"tools":[{"type":"function","name":"f"},\#(namespace)]}"#)
+        let functions = found["tools"]?.items ?? []
+        #expect(functions.compactMap { $0["function"]?["name"]?.text } == names)
+    }
+
     @Test(arguments: [
         (#""instructions":"A""#, "input"),
         (#""input":7"#, "input"),
-        (hello + #","prompt":{"id":"pmpt_1"}"#, "prompt"),
+        (hello + #","tool_choice":"required""#, "tool_choice"),
+        (#""input":[{"type":"additional_tools","tools":[{"type":"computer"}]}]"#, "input[0].tools[0]"),
         (hello + #","tools":[{"type":"web_search"}]"#, "tools[0]"),
         (tooled + #","tool_choice":{"type":"web_search"}"#, "tool_choice"),
         (#""input":[{"type":"compaction_trigger"}]"#, "input[0]"),

@@ -26,6 +26,8 @@ package struct MessagesValidationError: Error {
             guard try members.required(.role, "messages.\(index).").kind == .string else {
                 throw MessagesValidationError(place: "messages.\(index).role", reason: "it must be a string")
             }
+            // A system message may change only the effort.
+            if members[.content] == nil, members[.outputConfig] != nil { return }
             try check(body, members.required(.content, "messages.\(index)."), "messages.\(index).content")
         }
     }
@@ -81,7 +83,10 @@ private struct Members: JSONFieldVisitor {
     enum Name: String {
         case messages, role, content, type, text
         case maxTokens = "max_tokens"
+        case outputConfig = "output_config"
     }
+
+    private static let maxNameBytes = 13
 
     private let bytes: UnsafeRawBufferPointer
     private var found: [Name: Member] = [:]
@@ -103,7 +108,8 @@ private struct Members: JSONFieldVisitor {
     }
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        guard kind != .null, key.count <= 10, let name = Name(rawValue: JSONScanner.text(bytes, in: key)) else { return }
+        guard kind != .null, key.count <= Self.maxNameBytes, let name = Name(rawValue: JSONScanner.text(bytes, in: key))
+        else { return }
         found[name] = (kind, value)
     }
 }

@@ -16,11 +16,11 @@ struct ChatBody {
     private(set) var promptTokens = 0
 
     /// Fields that do not affect the response, or only how Anthropic runs, checks and bills it. Some contain data about the client's machine,
-    /// which must not be forwarded.
-    static let dropped: Set<String> = [
+    /// which must not be forwarded. `UnsupportedFields` has rejected the values of `thread` and `resumption` that do affect it.
+    private static let dropped: Set<String> = [
         "betas", "billing_policy", "cache_control", "context_management", "diagnostics", "fallback_credit_token",
-        "fallbacks",
-        "inference_geo", "metadata", "safeguards", "speed", "thinking", "thread", "user_profile_id", "workspace_id",
+        "fallbacks", "inference_geo", "metadata", "resumption", "safeguards", "server_timeout_minutes", "speed", "thinking",
+        "thread", "user_profile_id", "workspace_id",
     ]
 
     init(_ root: WireValue, _ server: ServerTraits) throws(TranslationError) {
@@ -28,7 +28,10 @@ struct ChatBody {
         guard let messages = root["messages"]?.items else { throw .untranslatable("messages", "expected a list") }
         var turns = ChatTurns(acceptsImages: server.acceptsImages)
         if let system = root["system"], !system.isNull { try turns.addSystem(system, "system") }
-        for (index, message) in messages.enumerated() { try turns.add(message, "messages.\(index)") }
+        let lastUserIndex = messages.lastIndex { $0["role"]?.text == "user" } ?? 0
+        for (index, message) in messages.enumerated() {
+            try turns.add(message, "messages.\(index)", precedesUser: index < lastUserIndex)
+        }
         if turns.hasResultImages { alternatives.insert(.images) }
         set("messages", .list(ChatNormalizer.strict(turns.list)))
         if turns.endsWithAssistant {
@@ -47,10 +50,11 @@ struct ChatBody {
             try take(name, pair.value, tools)
         }
         if let user = root["metadata"]?["user_id"]?.text, !Self.identifiesDevice(user) { set("user", .string(user)) }
+        let effort = turns.effort ?? root["output_config"]?["effort"]
         let thinking = ThinkingRequest(
             isWanted: root["thinking"]?["type"]?.text.map { $0 != "disabled" },
             // Anthropic's effort applies without thinking too, but would make a server think.
-            effort: root["thinking"]?["type"]?.text == "disabled" ? nil : root["output_config"]?["effort"],
+            effort: root["thinking"]?["type"]?.text == "disabled" ? nil : effort,
             options: root["chat_template_kwargs"], server)
         for member in thinking.members { set(member.name, member.value) }
         alternatives.formUnion(thinking.alternatives)
@@ -85,7 +89,11 @@ struct ChatBody {
             set("stream", value)
             // The second-to-last event carries the usage.
             if value.truth == true { set("stream_options", .members(["include_usage": .bool(true)])) }
-        case "tool_choice": if !tools.functions.isEmpty { set(toolChoice: value) }
+        case "tool_choice" where tools.functions.isEmpty:
+            if ["any", "tool"].contains(value["type"]?.text) {
+                throw .untranslatable(name, "it requires a tool call, but there is no tool; add one to `tools`")
+            }
+        case "tool_choice": set(toolChoice: value)
         // Servers reject this field when there are no tools.
         case "parallel_tool_calls" where tools.functions.isEmpty: break
         case "output_config": if let format = value["format"] { set(format: format) }
@@ -95,7 +103,8 @@ struct ChatBody {
         case "container", "mcp_servers":
             // These serve tools that run at Anthropic, which are dropped if there are other tools.
             guard value.items?.isEmpty == true || !tools.functions.isEmpty else {
-                throw .untranslatable(name, "the server of this model does not support this")
+                throw .untranslatable(
+                    name, "this runs at Anthropic, not here; omit it, and offer tools that you run yourself")
             }
         case "compaction":
             throw .untranslatable(name, "conversations are not compacted here; ask the model for a summary instead")

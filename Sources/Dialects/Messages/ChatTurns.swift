@@ -11,13 +11,18 @@ struct ChatTurns {
     private(set) var endsWithAssistant = false
     private(set) var loadedTools = LoadedTools()
     private(set) var hasResultImages = false
+    /// The effort that the latest system message has set.
+    private(set) var effort: WireValue?
+    /// The ids of tool calls that have a result with the status `running`, and so may get more results.
+    private var runningCalls: Set<String> = []
 
     init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
 
     /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
     static let billing = "x-anthropic-billing-header"
 
-    mutating func addSystem(_ content: WireValue, _ path: String) throws(TranslationError) {
+    /// - Parameter isCleared: Whether the model no longer sees the text. Changes of tools stay in effect.
+    mutating func addSystem(_ content: WireValue, _ path: String, isCleared: Bool = false) throws(TranslationError) {
         var messageContent = ChatContent()
         for (index, block) in (content.items ?? [content]).enumerated() {
             let path = content.items == nil ? path : "\(path).\(index)"
@@ -31,7 +36,7 @@ struct ChatTurns {
             }
         }
         guard messageContent.images.isEmpty else { throw .untranslatable(path, "only text is allowed here") }
-        if !messageContent.isEmpty {
+        if !messageContent.isEmpty, !isCleared {
             list.append(.members(["role": .string("system"), "content": .string(messageContent.text)]))
         }
     }
@@ -43,21 +48,37 @@ struct ChatTurns {
         switch block["type"]?.text {
         case "tool_addition", "tool_reference":
             loadedTools.names.insert(name)
+            loadedTools.removedNames.remove(name)
             if let definition = tool?["definition"] { loadedTools.definitions.append(definition) }
             return "The tool \(name) can be called now."
-        case "tool_removal": return "The tool \(name) can no longer be called."
+        case "tool_removal":
+            loadedTools.removedNames.insert(name)
+            return "The tool \(name) can no longer be called."
         default: return nil
         }
     }
 
-    /// - Parameter path: The path of the message in the request.
-    mutating func add(_ message: WireValue, _ path: String) throws(TranslationError) {
+    /// A compaction block carries the changes of tools that were made in the messages that it replaces.
+    private mutating func applyToolChanges(of block: WireValue) {
+        for toolChange in block["tool_changes"]?.items ?? [] { _ = change(of: toolChange) }
+    }
+
+    /// - Parameters:
+    ///   - path: The path of the message in the request.
+    ///   - precedesUser: Whether any later message is the user's.
+    mutating func add(_ message: WireValue, _ path: String, precedesUser: Bool) throws(TranslationError) {
+        if message["role"]?.text == "system", let config = message["output_config"], !config.isNull {
+            if config["effort"]?.text != nil { effort = config["effort"] }
+            if message["content"]?.isNull != false { return }
+        }
         guard let content = message["content"] else { throw .untranslatable("\(path).content", "it is missing") }
         endsWithAssistant = false
         switch message["role"]?.text {
         case "user": try addUser(content, "\(path).content")
         case "assistant": try addAssistant(content, "\(path).content")
-        case "system": try addSystem(content, "\(path).content")
+        case "system":
+            let isCleared = precedesUser && message["clear_at"]?.text == "next_user_message"
+            try addSystem(content, "\(path).content", isCleared: isCleared)
         default: throw .untranslatable("\(path).role", "it must be user, assistant or system")
         }
     }
@@ -70,6 +91,7 @@ struct ChatTurns {
         for (index, block) in (content.items ?? []).enumerated() {
             let path = "\(path).\(index)"
             guard block["type"]?.text == "tool_result" else {
+                applyToolChanges(of: block)
                 // Clients put files that a tool has read next to its result.
                 if let line = change(of: block) ?? (hasResults ? Self.unreadable(block) : nil) {
                     messageContent.add(text: line)
@@ -80,12 +102,15 @@ struct ChatTurns {
             }
             hasResults = true
             let result = try result(block["content"] ?? .null, "\(path).content")
-            let isError = block["is_error"]?.truth == true || block["status"]?.text == "failed"
-            list.append(
-                .members([
-                    "role": .string("tool"), "tool_call_id": block["tool_use_id"] ?? .null,
-                    "content": .string((isError ? "Error: " : "") + result.text),
-                ]))
+            let id = block["tool_use_id"] ?? .null
+            let text = Self.label(ofResult: block) + result.text
+            if let call = id.text, runningCalls.contains(call) {
+                // In a chat, a call has one result, which directly follows it.
+                messageContent.add(text: "Result of the earlier tool call \(call): \(text)")
+            } else {
+                list.append(.members(["role": .string("tool"), "tool_call_id": id, "content": .string(text)]))
+            }
+            if let call = id.text, block["status"]?.text == "running" { runningCalls.insert(call) }
             resultImages += result.images
         }
         guard acceptsImages || messageContent.images.isEmpty else {
@@ -96,6 +121,12 @@ struct ChatTurns {
         if !hasResults || !messageContent.isEmpty {
             list.append(.members(["role": .string("user"), "content": messageContent.value]))
         }
+    }
+
+    /// The words that begin a tool result, because chat completions have no field for its status.
+    private static func label(ofResult block: WireValue) -> String {
+        if block["is_error"]?.truth == true || block["status"]?.text == "failed" { return "Error: " }
+        return block["status"]?.text == "running" ? "Still running: " : ""
     }
 
     /// Converts a tool result. The user did not choose its content, so anything the model cannot read becomes a placeholder line.
@@ -135,7 +166,12 @@ struct ChatTurns {
                 // The chat template decides how much of the reasoning the model sees.
                 case "thinking": reasoning += Thought.text(token: block["signature"]) ?? block["thinking"]?.text ?? ""
                 case "tool_use": calls.append(Self.call(block))
-                case "text", "compaction", nil: try messageContent.add(block: block, "\(path).\(index)")
+                case "text", "document", "search_result", "compaction", nil:
+                    applyToolChanges(of: block)
+                    try messageContent.add(block: block, "\(path).\(index)")
+                case "image", "tool_result", "tool_addition", "tool_removal":
+                    throw .untranslatable(
+                        "\(path).\(index)", "an assistant message cannot have this block; move it to a user message")
                 // Skip tools that ran at Anthropic, and reasoning that only Anthropic can decrypt.
                 default: break
                 }
@@ -164,6 +200,7 @@ struct ChatTurns {
 /// Placeholders for content that the model cannot read.
 enum ContentPlaceholder {
     static let image = "[An image was here. This model cannot see images.]"
+    static let audio = "[A recording was here. It has to be transcribed first.]"
     static let document = "[A document was here that this model cannot read. Its text has to be extracted first.]"
 }
 
@@ -191,7 +228,13 @@ struct ChatContent {
         case "text":
             guard let text = block["text"]?.text else { throw .untranslatable("\(path).text", "expected a string") }
             add(text: text)
-        case "image": add(images: [try Self.image(block["source"], path)])
+        case "image":
+            guard block["transformations"]?["oversized_image"]?.text != "error" else {
+                throw .untranslatable(
+                    "\(path).transformations.oversized_image",
+                    "the server may scale an image down without an error; scale it yourself, and omit this field")
+            }
+            add(images: [try Self.image(block["source"], path)])
         case "document":
             for name in ["title", "context"] { if let text = block[name]?.text { add(text: text) } }
             try add(document: block["source"], "\(path).source")
@@ -201,7 +244,8 @@ struct ChatContent {
         // A summary of the earlier conversation.
         case "compaction": if let text = block["content"]?.text { add(text: text) }
         case .some(let type):
-            throw .untranslatable(path, "the server of this model does not accept \(type.prefix(100)) here")
+            throw .untranslatable(
+                path, "the server of this model does not accept \(type.prefix(100)) here; send text instead")
         case nil: throw .untranslatable("\(path).type", "it is missing")
         }
     }

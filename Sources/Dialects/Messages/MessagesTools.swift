@@ -3,20 +3,30 @@ import Base
 /// Converts the tools of an Anthropic Messages API request into chat completion functions.
 ///
 /// Tools that run at Anthropic are dropped if the model has others to call. They are rejected by name if `tool_choice` requires one, or if there
-/// are no others.
+/// are no others. Tools that the client runs are never dropped.
 struct MessagesTools {
     private(set) var functions: [WireValue] = []
 
     /// - Parameter loaded: Tools that the conversation has made callable. Of the deferred tools, only these are given to the model.
     init(_ root: WireValue, loaded: LoadedTools) throws(TranslationError) {
-        guard let value = root["tools"], !value.isNull else { return }
-        guard let tools = value.items else { throw .untranslatable("tools", "expected a list") }
+        let value = root["tools"] ?? .null
+        guard let declared = value.isNull ? [] : value.items else { throw .untranslatable("tools", "expected a list") }
+        let tools = declared + loaded.definitions
+        // A definition in the conversation replaces earlier ones of its name.
+        var latestIndex: [String?: Int] = [:]
+        for index in declared.count..<tools.count { latestIndex[tools[index]["name"]?.text] = index }
         let requiredName = root["tool_choice"]?["type"]?.text == "tool" ? root["tool_choice"]?["name"]?.text : nil
         var deferred: [WireValue] = []
         var hosted: (path: String, type: String)?
         var isSearchedByServer = false
-        for (index, tool) in (tools + loaded.definitions).enumerated() {
+        for (index, tool) in tools.enumerated() where latestIndex[tool["name"]?.text, default: index] == index {
+            if let name = tool["name"]?.text, loaded.removedNames.contains(name) { continue }
             let type = tool["type"]?.text ?? "custom"
+            guard !type.hasPrefix("computer_"), !type.hasPrefix("browser_") else {
+                throw .untranslatable(
+                    "tools.\(index)",
+                    "only Anthropic's models know the tool \(type.prefix(100)); define it with your own `input_schema`")
+            }
             guard let schema = type == "custom" ? tool["input_schema"] ?? Self.noParameters : Self.clientTool(type) else {
                 hosted = hosted ?? ("tools.\(index)", type)
                 if type.hasPrefix("tool_search") { isSearchedByServer = true }
@@ -24,6 +34,11 @@ struct MessagesTools {
                 continue
             }
             guard let name = tool["name"]?.text else { throw .untranslatable("tools.\(index).name", "expected a name") }
+            guard tool["allowed_callers"]?.items?.contains(.string("direct")) != false else {
+                throw .untranslatable(
+                    "tools.\(index).allowed_callers", "no code runs here that could call the tool; allow the caller `direct`"
+                )
+            }
             let function = Self.function(name, tool, schema)
             if tool["defer_loading"]?.truth == true, !loaded.names.contains(name), name != requiredName {
                 deferred.append(function)
@@ -46,10 +61,23 @@ struct MessagesTools {
 
     private static func function(_ name: String, _ tool: WireValue, _ schema: WireValue) -> WireValue {
         var function = [WirePair("name", .string(name))]
-        if let description = tool["description"]?.text { function.append(WirePair("description", .string(description))) }
+        if let description = description(of: tool) { function.append(WirePair("description", .string(description))) }
         function.append(WirePair("parameters", schema))
         if let strict = tool["strict"]?.truth { function.append(WirePair("strict", .bool(strict))) }
         return .members(["type": .string("function"), "function": .dictionary(function)])
+    }
+
+    /// The tool's description, followed by what else the model is told about it. A function has no other place for that.
+    private static func description(of tool: WireValue) -> String? {
+        var paragraphs = [tool["description"]?.text].compactMap(\.self)
+        if tool["type"]?.text?.hasPrefix("wait_") == true {
+            paragraphs.append("Waits until a tool call that is still running has a result.")
+        }
+        if let seconds = tool["max_wait_seconds"]?.integer { paragraphs.append("A wait lasts at most \(seconds) seconds.") }
+        if let examples = tool["input_examples"], examples.items?.isEmpty == false {
+            paragraphs.append("Examples of its input: " + String(decoding: examples.json, as: UTF8.self))
+        }
+        return paragraphs.isEmpty ? nil : paragraphs.joined(separator: "\n\n")
     }
 
     /// The input schema of an Anthropic-defined tool that the client runs. Anthropic's models know these schemas; others need them.
@@ -59,6 +87,7 @@ struct MessagesTools {
 
     private static let clientTools: KeyValuePairs<String, WireValue> = [
         "bash_2": schema(["command": "string", "restart": "boolean"], required: []),
+        "wait_": schema(["timeout_seconds": "integer"], required: []),
         "text_editor_": schema(fileFields, commands: ["view", "create", "str_replace", "insert"]),
         "memory_": schema(
             fileFields + [("old_path", "string"), ("new_path", "string")],
@@ -92,9 +121,10 @@ struct MessagesTools {
     }
 }
 
-/// Tools that became callable in the course of a conversation.
+/// Tools that became callable, or were withdrawn, in the course of a conversation.
 struct LoadedTools {
     var names: Set<String> = []
+    var removedNames: Set<String> = []
     /// Tool definitions, each in the format of a `tools` entry.
     var definitions: [WireValue] = []
 }

@@ -9,10 +9,10 @@ struct ResponsesInput {
     /// Images from tool results. Chat tool results are text only, so these follow in a user message.
     private var pendingImages: [WireValue] = []
     private(set) var hasResultImages = false
-    /// Tools added during the conversation, in the format of `tools` entries.
-    private(set) var addedTools: [WireValue] = []
-    /// The last `configuration_update`.
-    private(set) var configuration = WireValue.null
+    private(set) var toolChanges: [ToolChange] = []
+    /// The latest effort and text format that any `configuration_update` has set.
+    private(set) var effort: WireValue?
+    private(set) var format: WireValue?
 
     init(_ root: WireValue, acceptsImages: Bool) throws(TranslationError) {
         self.acceptsImages = acceptsImages
@@ -37,12 +37,8 @@ struct ResponsesInput {
             if let id = item["call_id"], !id.isNull { call(tool.rawValue, item[tool.member], id: id) }
             return
         }
-        if BuiltInTool.allCases.contains(where: { $0.outputType == type }) {
-            addedTools += item["tools"]?.items ?? []
-            let output = item["output"] ?? item["tools"] ?? item["status"] ?? .null
-            let id = item["call_id"] ?? item["id"]
-            if let id, !id.isNull { addToolResult(output.text ?? String(decoding: output.json, as: UTF8.self), id: id) }
-            return
+        if let tool = BuiltInTool.allCases.first(where: { $0.outputType == type }) {
+            return takeOutput(item, of: tool, at: path)
         }
         switch type {
         case "message": try takeMessage(item, at: path)
@@ -57,11 +53,15 @@ struct ResponsesInput {
             call(name, .members(["input": item["input"] ?? .string("")]), id: item["call_id"])
         case "function_call_output", "custom_tool_call_output":
             try takeOutput(item, at: "\(path).output")
-        case "additional_tools": addedTools += item["tools"]?.items ?? []
-        case "configuration_update": configuration = item
-        case "agent_message":
-            let texts = (item["content"]?.items ?? []).compactMap { $0["text"]?.text }
-            if !texts.isEmpty { add(ChatMessage(role: "user", content: .string(texts.joined(separator: "\n")))) }
+        case "additional_tools": toolChanges.append(.definitions(item["tools"]?.items ?? [], path: "\(path).tools"))
+        case "configuration_update": takeConfiguration(item, at: path)
+        case "agent_message": try takeAgentMessage(item, at: path)
+        case "current_time_reminder":
+            guard let time = item["current_time"]?.text else { return }
+            add(ChatMessage(role: "system", content: .string("The current time is \(time).")))
+        case "computer_call", "computer_call_output": throw ResponsesTools.unknownToModel(path, type)
+        case _ where type.hasPrefix("video_") && item["execution"]?.text == "client":
+            throw ResponsesTools.unknownToModel(path, type)
         case "item_reference":
             throw ResponsesTranslation.refusal(
                 path, "the node that you called does not resolve `item_reference`: send the item itself")
@@ -74,6 +74,21 @@ struct ResponsesInput {
         // Skip items of tools that ran at OpenAI: the assistant's text already has their outcome.
         default: break
         }
+    }
+
+    private mutating func takeConfiguration(_ item: WireValue, at path: String) {
+        if let value = item["reasoning"]?["effort"], !value.isNull { effort = value }
+        if let value = item["text"]?["format"], !value.isNull { format = value }
+        if let update = item["tools"] { toolChanges.append(.update(update, path: "\(path).tools")) }
+    }
+
+    /// A message from another agent becomes a user's message that names its author.
+    private mutating func takeAgentMessage(_ item: WireValue, at path: String) throws(TranslationError) {
+        if let author = item["author"]?.text {
+            let recipient = item["recipient"]?.text.map { " to \($0)" } ?? ""
+            add(ChatMessage(role: "user", content: .string("Message from \(author)\(recipient):")))
+        }
+        try takeMessage(item.with("role", .string("user")), at: path)
     }
 
     /// The text of a reasoning item, from the fullest form that the client has kept.
@@ -115,6 +130,15 @@ struct ResponsesInput {
         list[list.count - 1].calls.append(call)
     }
 
+    private mutating func takeOutput(_ item: WireValue, of tool: BuiltInTool, at path: String) {
+        if let tools = item["tools"]?.items { toolChanges.append(.definitions(tools, path: "\(path).tools")) }
+        // The output of a tool that OpenAI ran itself answers no call.
+        guard let id = item["call_id"] ?? (tool == .localShell ? item["id"] : nil), !id.isNull else { return }
+        let output = ["output", "tools", "status"].compactMap { item[$0] }.first { !$0.isNull } ?? .null
+        let label = item["status"]?.text == "failed" ? "Error: " : ""
+        addToolResult(label + (output.text ?? String(decoding: output.json, as: UTF8.self)), id: id)
+    }
+
     private mutating func takeOutput(_ item: WireValue, at path: String) throws(TranslationError) {
         let content = try ResponsesParts.content(item["output"], at: path)
         var texts = [content.text].compactMap(\.self)
@@ -124,6 +148,8 @@ struct ResponsesInput {
             } else if part["type"]?.text == "image_url" {
                 hasResultImages = true
                 if acceptsImages { pendingImages.append(part) } else { texts.append(ContentPlaceholder.image) }
+            } else if part["type"]?.text == "input_audio" {
+                texts.append(ContentPlaceholder.audio)
             } else {
                 texts.append(ContentPlaceholder.document)
             }
@@ -250,10 +276,29 @@ enum ResponsesParts {
             var file = WireValue.members(["file_data": data])
             if let name = part["filename"], !name.isNull { file = file.with("filename", name) }
             return .members(["type": .string("file"), "file": file])
-        case "input_audio": return part
+        case "input_audio": return try audio(part, at: path)
         default:
             throw ResponsesTranslation.refusal(
                 path, "a part must be input_text, input_image, input_file, input_audio or output_text")
         }
+    }
+
+    /// The names that chat completions have for the media types of recordings.
+    private static let audioFormats = [
+        "audio/wav": "wav", "audio/x-wav": "wav", "audio/mpeg": "mp3", "audio/mp3": "mp3", "audio/mp4": "mp4",
+        "audio/webm": "webm", "audio/ogg": "ogg",
+    ]
+
+    private static func audio(_ part: WireValue, at path: String) throws(TranslationError) -> WireValue {
+        // Earlier SDKs send the part as chat completions have it.
+        if part["input_audio"] != nil { return part }
+        guard let file = part["audio_url"]?.text.flatMap(EmbeddedFile.parts(url:)),
+            let format = audioFormats[part["format"]?["type"]?.text ?? file.mediaType]
+        else {
+            throw ResponsesTranslation.refusal(
+                path, "a recording must be sent as `audio_url`: a data: URL of a WAV, MP3, MP4, WebM or Ogg file")
+        }
+        let audio = WireValue.members(["data": .string(String(file.base64)), "format": .string(format)])
+        return .members(["type": .string("input_audio"), "input_audio": audio])
     }
 }

@@ -3,7 +3,7 @@ import Base
 /// Converts the tools and tool choice of a Responses API request to the chat completions format.
 ///
 /// Tools that run at OpenAI are dropped if the model has others to call. They are rejected by name if `tool_choice` requires one, or if there are
-/// no others.
+/// no others. Tools that the client runs are never dropped.
 struct ResponsesTools {
     private(set) var functions: [WireValue] = []
     /// The translated `tool_choice`; nil lets the server decide.
@@ -11,14 +11,55 @@ struct ResponsesTools {
     /// Tools by the names of their functions.
     private(set) var byName: [String: ClientTool] = [:]
     private var hosted: (path: String, type: String)?
+    /// The position of each function in `functions`, while tools are being added.
+    private var positions: [String: Int] = [:]
+    private var selection = ToolSelection()
 
     static let maxNamespaceBytes = 256
 
-    /// - Parameter added: Tools added during the conversation, in the format of `tools` entries.
-    init(_ root: WireValue, added: [WireValue] = []) throws(TranslationError) {
-        for (index, tool) in ((root["tools"]?.items ?? []) + added).enumerated() { try add(tool, at: "tools[\(index)]") }
+    init(_ root: WireValue, changes: [ToolChange] = []) throws(TranslationError) {
+        try apply(.definitions(root["tools"]?.items ?? [], path: "tools"))
+        for change in changes { try apply(change) }
+        functions = functions.filter { byName[$0["function"]?["name"]?.text ?? ""].map(selection.contains) ?? false }
         try choose(root["tool_choice"] ?? .null)
-        if functions.isEmpty, let hosted, choice?.text != "none" { throw Self.refusal(hosted.path, hosted.type) }
+        guard functions.isEmpty else { return }
+        if let hosted, choice?.text != "none" { throw Self.refusal(hosted.path, hosted.type) }
+        if choice?.text == "required" || choice?.pairs != nil {
+            throw ResponsesTranslation.refusal(
+                "tool_choice", "`tool_choice` requires a tool call, but there is no tool; add one to `tools`")
+        }
+    }
+
+    /// The failure for a tool that the client runs, but whose parameters only OpenAI's models have learned.
+    static func unknownToModel(_ path: String, _ type: String) -> TranslationError {
+        ResponsesTranslation.refusal(
+            path, "only OpenAI's models know \(type.prefix(100)); define the tool as a `function` with your own parameters")
+    }
+
+    private mutating func apply(_ change: ToolChange) throws(TranslationError) {
+        switch change {
+        case .definitions(let tools, let path):
+            for (index, tool) in tools.enumerated() { try add(tool, at: "\(path)[\(index)]") }
+        case .update(let update, let path):
+            if update["replace"]?.items != nil {
+                selection.set(.all, isActive: false)
+                hosted = nil
+            }
+            for reference in update["remove"]?.items ?? [] { selection.set(Self.group(reference), isActive: false) }
+            for list in ["replace", "add"] {
+                for (index, entry) in (update[list]?.items ?? []).enumerated() {
+                    if let tool = entry["definition"], !tool.isNull {
+                        try add(tool, at: "\(path).\(list)[\(index)].definition")
+                    } else if let reference = entry["reference"] {
+                        selection.set(Self.group(reference), isActive: true)
+                    }
+                }
+            }
+        }
+    }
+
+    private static func group(_ reference: WireValue) -> ToolSelection.Group {
+        reference["type"]?.text == "namespace" ? .namespace(reference["name"]?.text ?? "") : .function(name(reference))
     }
 
     private static func refusal(_ path: String, _ type: String) -> TranslationError {
@@ -40,9 +81,12 @@ struct ResponsesTools {
                     "\(path).name", "a namespace's name may have \(Self.maxNamespaceBytes) bytes")
             }
             for (index, inner) in (tool["tools"]?.items ?? []).enumerated() {
-                try add(inner, at: "\(path).tools[\(index)]", namespace: name.isEmpty ? nil : name)
+                let described = index == 0 ? Self.introducing(namespace: tool, in: inner) : inner
+                try add(described, at: "\(path).tools[\(index)]", namespace: name.isEmpty ? nil : name)
             }
             return
+        case "computer", "computer_use_preview": throw Self.unknownToModel(path, type)
+        case "video_read" where tool["execution"]?.text == "client": throw Self.unknownToModel(path, type)
         default:
             guard let builtIn = BuiltInTool(tool) else {
                 hosted = hosted ?? (path, type)
@@ -53,10 +97,26 @@ struct ResponsesTools {
         guard let name = tool["name"]?.text ?? (form == .function || form == .custom ? nil : type) else {
             throw ResponsesTranslation.refusal("\(path).name", "a \(type) tool needs a `name`")
         }
+        guard tool["allowed_callers"]?.items?.contains(.string("direct")) != false else {
+            throw ResponsesTranslation.refusal(
+                "\(path).allowed_callers", "no program runs here that could call the tool; allow the caller `direct`")
+        }
         let known = ClientTool(form: form, name: name, namespace: namespace)
+        byName[known.functionName] = known
+        selection.set(.function(known.functionName), isActive: true)
         // The same tool may be loaded more than once.
-        guard byName.updateValue(known, forKey: known.functionName) == nil else { return }
-        functions.append(known.function(tool))
+        if let position = positions[known.functionName] {
+            functions[position] = known.function(tool)
+        } else {
+            positions[known.functionName] = functions.count
+            functions.append(known.function(tool))
+        }
+    }
+
+    /// A namespace's first tool, with the namespace's description before its own. Chat completions have no other place for it.
+    private static func introducing(namespace: WireValue, in tool: WireValue) -> WireValue {
+        let paragraphs = [namespace, tool].compactMap { $0["description"]?.text }.filter { !$0.isEmpty }
+        return tool.with("description", .string(paragraphs.joined(separator: "\n\n")))
     }
 
     private mutating func choose(_ toolChoice: WireValue) throws(TranslationError) {
@@ -139,6 +199,12 @@ struct ClientTool: Equatable {
             }
         case .builtIn(let builtIn): parameters = parameters ?? builtIn.parameters
         }
+        func append(_ title: String, _ value: WireValue?) {
+            guard let value, !value.isNull, value.items?.isEmpty != true else { return }
+            description += (description.isEmpty ? "" : "\n\n") + title + String(decoding: value.json, as: UTF8.self)
+        }
+        append("Its output follows this JSON schema: ", tool["output_schema"])
+        append("These skills are available, each in the files at its path: ", tool["environment"]?["skills"])
         if !description.isEmpty { function.append(WirePair("description", .string(description))) }
         if let parameters, !parameters.isNull { function.append(WirePair("parameters", parameters)) }
         if form == .function, let strict = tool["strict"], !strict.isNull { function.append(WirePair("strict", strict)) }

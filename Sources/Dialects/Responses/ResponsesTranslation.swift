@@ -55,16 +55,12 @@ struct ResponsesRequest {
     }
 
     private mutating func translate() throws(TranslationError) {
-        if let prompt = root["prompt"], !prompt.isNull {
-            throw ResponsesTranslation.refusal(
-                "prompt", "prompts stored at OpenAI are not available here; send the text as `instructions` and `input`")
-        }
         put("model", root["model"])
         let input = try ResponsesInput(root, acceptsImages: server.acceptsImages)
         if input.hasResultImages { alternatives.insert(.images) }
         put("messages", .list(input.messages))
         put("max_tokens", root["max_output_tokens"])
-        let effort = input.configuration["reasoning"]?["effort"] ?? root["reasoning"]?["effort"]
+        let effort = input.effort ?? root["reasoning"]?["effort"]
         let thinking = ThinkingRequest(
             isWanted: effort?.text.map { $0 != "none" } ?? (ReasoningOptions(root).wantsSummary ? true : nil),
             effort: effort,
@@ -72,8 +68,8 @@ struct ResponsesRequest {
         members += thinking.members
         alternatives.formUnion(thinking.alternatives)
         put("verbosity", root["text"]?["verbosity"])
-        put("response_format", try format(input.configuration["text"]?["format"] ?? root["text"]?["format"]))
-        let tools = try ResponsesTools(root, added: input.addedTools)
+        put("response_format", try format(input.format ?? root["text"]?["format"]))
+        let tools = try ResponsesTools(root, changes: input.toolChanges)
         self.tools = tools.byName
         if !tools.functions.isEmpty {
             put("tools", .list(tools.functions))
@@ -81,8 +77,7 @@ struct ResponsesRequest {
             put("tool_choice", tools.choice)
         }
         let logprobs = root["top_logprobs"]?.integer ?? 0
-        let includes = root["include"]?.items?.contains { $0.text == "message.output_text.logprobs" } ?? false
-        if logprobs > 0 || includes {
+        if logprobs > 0 || Self.includesLogprobs(root) {
             put("logprobs", .bool(true))
             put("top_logprobs", .integer(Int64(logprobs)))
         }
@@ -97,6 +92,10 @@ struct ResponsesRequest {
             if name == "parallel_tool_calls", tools.functions.isEmpty { continue }
             put(name, pair.value)
         }
+    }
+
+    static func includesLogprobs(_ request: WireValue) -> Bool {
+        request["include"]?.items?.contains(.string("message.output_text.logprobs")) ?? false
     }
 
     /// `text.format` as `response_format`; nil for plain text.
