@@ -23,7 +23,9 @@ package struct ChatNormalizer {
             content = MergedContent(message["content"] ?? .null)
             role = message["role"]?.text
             hasName = message["name"] != nil
-            isUnfinished = !hasName && message["refusal"] == nil && message["tool_calls"]?.items?.isEmpty != false
+            let hasOtherOutput = ["audio", "function_call"].contains { message[$0]?.isNull == false }
+            let hasCalls = message["tool_calls"]?.items?.isEmpty == false
+            isUnfinished = !hasName && message["refusal"] == nil && !hasCalls && !hasOtherOutput
             thought = ["reasoning_content", "reasoning"].compactMap { name in message[name].map { WirePair(name, $0) } }
         }
 

@@ -18,6 +18,13 @@ private func turns(_ lines: [String]) -> [WireValue] {
 }
 
 @Suite struct ChatNormalizerTests {
+    @Test("an assistant's other output is not lost in a merge", arguments: ["audio", "function_call"])
+    func otherOutput(_ name: String) {
+        var messages = turns(["user: a", "assistant: b", "assistant: c"])
+        messages[1] = messages[1].with(name, .members(["id": .string("1")]))
+        #expect(ChatNormalizer.strict(messages) == messages)
+    }
+
     @Test(
         "instructions go first or are merged into an adjacent message",
         arguments: [
