@@ -32,87 +32,121 @@ final class InputTokens: ResponseRewriter {
         return Array(#"{"object":"response.input_tokens","input_tokens":\#(tokens)}"#.utf8)
     }
 
-    /// Converts a Responses API request to an Anthropic Messages request with roughly the same prompt.
+    /// Converts a Responses API request to an Anthropic Messages request with the same prompt. Both translate to chat completions, so this
+    /// counts and rejects what a response would.
     ///
-    /// - Throws: if there is nothing to count.
+    /// - Throws: also if there is nothing to count.
     static func messagesRequest(_ request: WireValue) throws(APIError) -> WireValue {
-        var turns: [(role: String, blocks: [WireValue])] = []
-        for item in InputItems.of(request["input"], name: "") {
-            let (role, blocks) = turn(item)
-            guard !blocks.isEmpty else { continue }
-            // Tool results must be grouped after their calls.
-            if turns.last?.role == role { turns[turns.count - 1].blocks += blocks } else { turns.append((role, blocks)) }
+        let hasInput = request["input"]?.isNull == false
+        let chat: WireValue
+        do throws(TranslationError) {
+            chat = try Translation.of(hasInput ? request : request.with("input", .list([])), .response, requestID: "").chat
+        } catch { throw APIError(error) }
+        var instructions = ""
+        var turns: [Turn] = []
+        for message in chat["messages"]?.items ?? [] {
+            if message["role"]?.text == "system" {
+                instructions = message["content"]?.text ?? ""
+            } else {
+                try append(message, to: &turns)
+            }
         }
-        var instructions = request["instructions"]?.text ?? ""
-        if turns.isEmpty, !instructions.isEmpty { (turns, instructions) = ([("user", [text(instructions)])], "") }
+        if turns.isEmpty, !instructions.isEmpty {
+            turns = [Turn(role: "user", blocks: [text(instructions)])]
+            instructions = ""
+        }
         guard !turns.isEmpty else { throw .missingInput }
         var pairs = [WirePair("model", request["model"] ?? .null)]
         if !instructions.isEmpty { pairs.append(WirePair("system", .string(instructions))) }
-        pairs.append(
-            WirePair(
-                "messages",
-                .list(turns.map { .members(["role": .string($0.role), "content": .list($0.blocks)]) })))
-        let tools = (request["tools"]?.items ?? []).filter { $0["type"]?.text == "function" }.map { tool in
-            WireValue.members([
-                "name": tool["name"] ?? .null, "description": .string(tool["description"]?.text ?? ""),
-                "input_schema": tool["parameters"].flatMap { $0.isNull ? nil : $0 } ?? .members(["type": .string("object")]),
-            ])
-        }
-        if !tools.isEmpty { pairs.append(WirePair("tools", .list(tools))) }
+        pairs.append(WirePair("messages", .list(turns.map(\.value))))
+        if let tools = chat["tools"]?.items { pairs.append(WirePair("tools", .list(tools.map(tool)))) }
         return .dictionary(pairs)
     }
 
-    private static func turn(_ item: WireValue) -> (role: String, blocks: [WireValue]) {
-        switch item["type"]?.text {
-        case "message":
-            let role = item["role"]?.text == "assistant" ? "assistant" : "user"
-            return (role, (item["content"]?.items ?? []).compactMap(block))
-        case "function_call":
-            let arguments = item["arguments"]?.text.flatMap { try? WireJSON.parse(Array($0.utf8)) }
-            return (
-                "assistant",
-                [
-                    .members([
-                        "type": .string("tool_use"), "id": item["call_id"] ?? .string(""),
-                        "name": item["name"] ?? .string(""),
-                        "input": arguments.flatMap { $0.pairs == nil ? nil : $0 } ?? .members([:]),
-                    ])
-                ]
-            )
-        case "function_call_output":
-            let output = item["output"]?.text ?? item["output"].map { String(decoding: $0.json, as: UTF8.self) } ?? ""
-            return (
-                "user",
-                [
-                    .members([
-                        "type": .string("tool_result"), "tool_use_id": item["call_id"] ?? .string(""),
-                        "content": .string(output),
-                    ])
-                ]
-            )
-        // Chat templates omit the reasoning of earlier turns.
-        case "reasoning": return ("assistant", [])
-        // The item's JSON is about as long as what the model would see.
-        default: return ("user", [text(String(decoding: item.json, as: UTF8.self))])
+    /// A message of the Messages API.
+    private struct Turn {
+        let role: String
+        var blocks: [WireValue]
+
+        var value: WireValue { .members(["role": .string(role), "content": .list(blocks)]) }
+    }
+
+    private static func append(_ message: WireValue, to turns: inout [Turn]) throws(APIError) {
+        var blocks = try Self.blocks(of: message["content"])
+        switch message["role"]?.text {
+        case "assistant":
+            if let thought = message["reasoning"] {
+                blocks.insert(.members(["type": .string("thinking"), "thinking": thought, "signature": .string("")]), at: 0)
+            }
+            blocks += (message["tool_calls"]?.items ?? []).map(toolUse)
+            if !blocks.isEmpty { turns.append(Turn(role: "assistant", blocks: blocks)) }
+            return
+        case "tool":
+            blocks = [
+                .members([
+                    "type": .string("tool_result"), "tool_use_id": message["tool_call_id"] ?? .null,
+                    "content": .list(blocks),
+                ])
+            ]
+        default:
+            // The images of tools follow their results. Inside a result, they are acceptable to a model without image support too.
+            let images = blocks.filter(isImage)
+            if !images.isEmpty, let result = turns.last?.blocks.last, result["type"]?.text == "tool_result" {
+                turns[turns.count - 1].blocks.removeLast()
+                let content = (result["content"]?.items ?? []) + images
+                blocks = [result.with("content", .list(content))] + blocks.filter { !isImage($0) }
+            }
         }
+        // Tool results must be grouped after their calls.
+        if turns.last?.role == "user" {
+            turns[turns.count - 1].blocks += blocks
+        } else if !blocks.isEmpty {
+            turns.append(Turn(role: "user", blocks: blocks))
+        }
+    }
+
+    private static func blocks(of content: WireValue?) throws(APIError) -> [WireValue] {
+        var blocks: [WireValue] = []
+        for part in content?.text.map({ [text($0)] }) ?? content?.items ?? [] {
+            if let written = part["text"]?.text {
+                if !written.isEmpty { blocks.append(text(written)) }
+            } else if let url = part["image_url"]?["url"]?.text {
+                blocks.append(.members(["type": .string("image"), "source": source(url)]))
+            } else {
+                throw APIError(
+                    400, code: "unsupported_parameter", parameter: "input",
+                    "only text and images can be counted; omit recordings and other files from `input`")
+            }
+        }
+        return blocks
     }
 
     private static func text(_ text: String) -> WireValue { .members(["type": .string("text"), "text": .string(text)]) }
 
-    private static func block(_ part: WireValue) -> WireValue? {
-        if let content = part["text"]?.text ?? part["refusal"]?.text { return content.isEmpty ? nil : text(content) }
-        guard part["type"]?.text == "input_image", let url = part["image_url"]?.text else { return nil }
-        return .members(["type": .string("image"), "source": source(url)])
-    }
+    private static func isImage(_ block: WireValue) -> Bool { block["type"]?.text == "image" }
 
     private static func source(_ url: String) -> WireValue {
-        let parts = url.split(separator: ";base64,", maxSplits: 1)
-        guard url.hasPrefix("data:"), parts.count == 2 else {
+        guard let file = EmbeddedFile.parts(url: url) else {
             return .members(["type": .string("url"), "url": .string(url)])
         }
         return .members([
-            "type": .string("base64"), "media_type": .string(String(parts[0].dropFirst(5))),
-            "data": .string(String(parts[1])),
+            "type": .string("base64"), "media_type": .string(file.mediaType), "data": .string(String(file.base64)),
+        ])
+    }
+
+    private static func toolUse(_ call: WireValue) -> WireValue {
+        let arguments = call["function"]?["arguments"]?.unwrapped
+        return .members([
+            "type": .string("tool_use"), "id": call["id"] ?? .null, "name": call["function"]?["name"] ?? .null,
+            "input": .dictionary(arguments?.pairs ?? []),
+        ])
+    }
+
+    private static func tool(_ tool: WireValue) -> WireValue {
+        let function = tool["function"]
+        return .members([
+            "name": function?["name"] ?? .null, "description": function?["description"] ?? .string(""),
+            "input_schema": function?["parameters"] ?? .members(["type": .string("object")]),
         ])
     }
 }
