@@ -22,8 +22,8 @@ extension NodeAPI {
 
 /// Converts a response that holds a summary into a compaction (platform.openai.com/docs/api-reference/responses/compact).
 final class Compaction: ResponseRewriter {
-    /// The conversation's items as JSON.
-    private let items: [(json: String, isUsers: Bool)]
+    /// The conversation's items as JSON, and whether each stays beside the summary.
+    private let items: [(json: String, isKept: Bool)]
     let heldBytes: Int
     private let createdAt: UInt64
 
@@ -31,9 +31,14 @@ final class Compaction: ResponseRewriter {
     ///   - items: the conversation.
     ///   - createdAt: seconds since 1970.
     init(of items: [WireValue], at createdAt: UInt64) {
-        self.items = items.map { (WireJSON.buffer(of: $0).text, $0["role"]?.text == "user") }
+        self.items = items.map { (WireJSON.buffer(of: $0).text, Self.isKept($0)) }
         heldBytes = self.items.reduce(0) { $0 + $1.json.utf8.count }
         self.createdAt = createdAt
+    }
+
+    /// A summary replaces neither the user's messages nor the items that configure later turns.
+    private static func isKept(_ item: WireValue) -> Bool {
+        item["role"]?.text == "user" || ["additional_tools", "configuration_update"].contains(item["type"]?.text)
     }
 
     private static let summaryPrompt = """
@@ -43,9 +48,11 @@ final class Compaction: ResponseRewriter {
 
     /// A request for a summary of `items`, by the model and with the instructions of `request`.
     static func summaryRequest(_ request: WireValue, _ items: [WireValue]) -> WireValue {
+        // The summary must be plain text, whatever format an update has set.
+        let messages = items.filter { $0["type"]?.text != "configuration_update" }
         var pairs = [
             WirePair("model", request["model"] ?? .null),
-            WirePair("input", .list(items + InputItems.of(.string(summaryPrompt), name: "question"))),
+            WirePair("input", .list(messages + InputItems.of(.string(summaryPrompt), name: "question"))),
             WirePair("store", .bool(false)),
         ]
         if let instructions = request["instructions"], !instructions.isNull {
@@ -71,7 +78,7 @@ final class Compaction: ResponseRewriter {
         let output =
             summary.isEmpty
             ? items.map { WireValue.literal($0.json) }
-            : items.filter(\.isUsers).map { WireValue.literal($0.json) } + [
+            : items.filter(\.isKept).map { WireValue.literal($0.json) } + [
                 .members([
                     "id": .string("cmp_\(id)"), "type": .string("compaction"),
                     "encrypted_content": .string(Self.pack(summary)),
