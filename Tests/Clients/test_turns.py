@@ -187,12 +187,15 @@ def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathl
         with contextlib.closing(sqlite3.connect(project / ".crush/crush.db")) as history:
             printed = str(history.execute("SELECT parts FROM messages WHERE role = 'assistant'").fetchall())
     assert f"It says {note}" in ((project / "note.txt").read_text() if client == "aider" else printed), printed
-    assert [body.get("stream") for body in server.bodies if note in json.dumps(body)][:1] == [True]
+    with_note = next(body for body in server.bodies if note in json.dumps(body))
+    assert with_note.get("stream") is True and QUESTION in json.dumps(with_note)
     accepted = sum(refusal(body) is None for body in server.bodies)
-    wait_for("all requests are counted", lambda: (answers(mesh) - before).total() >= accepted, 30)
+    # The tool runner of Anthropic's SDK continues a thread, and sends all messages once that is refused.
+    expected = {("messages", "4xx"): 1} if client == "anthropic" else {}
+    wait_for("all requests are counted", lambda: (answers(mesh) - before).total() >= accepted + len(expected), 30)
     answered = answers(mesh) - before
     refused = {key: count for key, count in answered.items() if not key[1].startswith("2")}
-    assert not refused
+    assert refused == expected
     for name, value in {"client": client, "requests": answered.total(), "refused": sum(refused.values()),
                         "routes": " ".join(sorted({route for route, _ in answered}))}.items():
         record_property(name, value)
@@ -220,3 +223,22 @@ def test_the_steps_of_the_users_page(client: str, mesh: Mesh, installed: pathlib
         stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=240,
         env={"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
     assert f"It says {note}" in done.stdout + (project / "note.txt").read_text(), done.stdout + done.stderr
+
+
+def test_claude_code_sends_everything_once_a_thread_is_refused(
+        mesh: Mesh, server: StrictServer, installed: pathlib.Path, tmp_path: pathlib.Path):
+    """It uses threads only where it believes that it calls Anthropic, as behind a transparent proxy."""
+    note = f"note-{secrets.token_hex(8)}"
+    (tmp_path / "note.txt").write_text(f"{note}\n")
+    pattern, *arguments = COMMANDS["claude-code"]
+    log = tmp_path / "debug.log"
+    done = subprocess.run(
+        [next(installed.glob(pattern)), *arguments, "--debug-file", log], cwd=tmp_path, stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, timeout=240, env={
+            "HOME": str(tmp_path), "PATH": os.environ["PATH"], "ANTHROPIC_BASE_URL": mesh.node("alpha").api,
+            "ANTHROPIC_AUTH_TOKEN": mesh.tokens["user"], "ANTHROPIC_MODEL": MODEL,
+            "_CLAUDE_CODE_ASSUME_FIRST_PARTY_BASE_URL": "1", "CLAUDE_CODE_TETHER_LIVE": "1"})
+    assert f"It says {note}" in done.stdout, done.stdout + done.stderr
+    [with_result] = [json.dumps(body) for body in server.bodies if note in json.dumps(body)]
+    assert QUESTION in with_result
+    assert "thread_unsupported_request" in log.read_text()
