@@ -1,0 +1,115 @@
+"""The manual's requests, as printed, get real vLLM's answer through a site that lacks the model."""
+
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import httpx
+import pytest
+from federation import CHAT, model, request
+from harness import PROGRAM, Mesh
+from pages import PAGES
+from processes import free_port
+from programs import SECONDS, UPSTREAM_MODEL, Vllm, running
+
+MODEL = "smollm2-135m-instruct"
+#: The other models that examples name.
+ALIASES = ["chat", "m", "llama-8b", "llama-3.3-70b", "meta-llama/Meta-Llama-3.1-8B-Instruct"]
+ADDRESSES = r"http://127\.0\.0\.1:(\d+|PORT)|https://(NODE|\w+\.example\.org)"
+MESSAGES = '[{"role": "user", "content": "Hello."}]'
+#: What pages have said before their Python examples.
+PYTHON_START = f"""
+import os, openai
+TOKEN = os.environ["TOKEN"]
+client = openai.OpenAI(base_url=os.environ["NODE_URL"] + "/v1", api_key=TOKEN)
+messages = {MESSAGES}
+"""
+#: In place of a login, which would store the node's address.
+SHELL_START = 'meshnode() { "$PROGRAM" "$@" --node "$NODE_URL"; }\n'
+COMPLETION = r'"finish_reason": ?"(stop|length)"'
+#: Page, words by which to find the example, lines that show its result, and what they print.
+EXAMPLES = [
+    ("docs/users.md", "curl -N", "", r"data: \[DONE\]"),
+    ("docs/users.md", "stream=True", "", r"\w"),
+    ("docs/users.md", "await fetch", "", r"\w"),
+    ("docs/first.md", "chat/completions", "", COMPLETION),
+    ("docs/join.md", "curl", "", COMPLETION),
+    ("docs/usage.md", "curl", "", COMPLETION),
+    ("docs/compatibility.md", "client.messages.create", "", r"\w"),
+    ("docs/compatibility.md", "output_text", "", r"\w"),
+    ("docs/compatibility.md", "previous_response_id", "print(first.store)", "True"),
+    ("docs/requests.md", "Idempotency-Key", "print(answer.to_json())", COMPLETION),
+    ("docs/requests.md", "Mesh-Resume", "for chunk in stream: print(chunk.to_json())", COMPLETION),
+    ("docs/requests.md", "def ask", "", r"\w"),
+    ("docs/batches.md", "meshnode batch submit", "cat answers.jsonl", COMPLETION),
+]
+
+
+@pytest.fixture(scope="module")
+def sites(vllm: Vllm, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mesh]:
+    folder = tmp_path_factory.mktemp("manual")
+    topology = folder / "topology.json5"
+    topology.write_text(json.dumps({
+        "federation": "tests-manual", "responses": {"store": True}, "clusters": {"sophia": "oakridge"},
+        "sites": [{"site": "argonne"},
+                  {"site": "oakridge", "models": [{**model(vllm.url), "id": MODEL, "aliases": ALIASES}]}]}))
+    with Mesh(topology, folder) as mesh:
+        yield mesh
+
+
+@pytest.fixture(scope="module")
+def simulated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    command = [PROGRAM, "emulate", "inference", "--model", UPSTREAM_MODEL, "--port", port]
+    with running(command, f"{url}/health", tmp_path_factory.mktemp("simulated"), {}):
+        yield url
+
+
+def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: str = "") -> str:
+    """Runs an example with the reader's own address and token, and returns what it prints."""
+    example = PAGES[page].example(marker)
+    url, token = sites.node("argonne").api, sites.tokens["user"]
+    text = "\n".join([*(line for _, line in example.typed), then])
+    text = re.sub(ADDRESSES, url, text).replace("[…]", MESSAGES)
+    text = re.sub(r"(?<=Bearer )TOKEN|YOUR TOKEN", token, text)
+    command = {
+        "python": [sys.executable, "-c", PYTHON_START + text], "js": ["node", "--input-type=module", "-e", text],
+    }.get(example.language, ["sh", "-euc", SHELL_START + text])
+    (home / "requests.jsonl").write_text(PAGES["docs/batches.md"].example('"custom_id"').text)
+    environment = {"HOME": str(home), "PATH": os.environ["PATH"], "NODE_URL": url, "PROGRAM": str(PROGRAM.resolve()),
+                   **dict.fromkeys(["TOKEN", "MESHNODE_KEY", "MESHNODE_TOKEN"], token)}
+    ended = subprocess.run(command, cwd=home, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                           timeout=SECONDS)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout
+
+
+def test_the_readmes_curl_line(sites: Mesh, tmp_path: pathlib.Path):
+    printed = run_example(sites, tmp_path, "README.md", "curl -i")
+    head, _, body = printed.partition("\n\n")
+    assert head.startswith("HTTP/1.1 200 OK\n") and "\nX-Mesh-Site: oakridge" in head, printed
+    assert json.loads(body)["usage"]["completion_tokens"] > 0
+
+
+# Most set no limit on the answer, and the small model may fill its context.
+@pytest.mark.further
+@pytest.mark.parametrize(("page", "marker", "then", "expected"), EXAMPLES,
+                         ids=[f"{row[0]}: {row[1]}" for row in EXAMPLES])
+def test_other_examples(sites: Mesh, tmp_path: pathlib.Path, page: str, marker: str, then: str, expected: str):
+    printed = run_example(sites, tmp_path, page, marker, then)
+    assert re.search(expected, printed), printed
+
+
+@pytest.mark.parametrize("declared", [None, "application/x-www-form-urlencoded", "Application/JSON; charset=utf-8"])
+def test_the_simulated_server_is_as_strict(vllm: Vllm, simulated: str, declared: str | None):
+    def ask(url: str) -> tuple[int, object]:
+        answer = httpx.post(f"{url}/v1/chat/completions", headers={"Content-Type": declared} if declared else {},
+                            content=json.dumps(request(CHAT, 1, model=UPSTREAM_MODEL)), timeout=SECONDS)
+        return answer.status_code, answer.json().get("error")
+
+    assert ask(simulated) == ask(vllm.url)
