@@ -28,6 +28,7 @@ class Member:
         self.log = configuration.with_suffix(".log")
         address = json.loads(configuration.read_text())["listen"]["api"]
         self.client = httpx.Client(base_url=f"http://{address}", timeout=60)
+        self.environment: dict[str, str] = {}
         self.process: subprocess.Popen | None = None
 
     def start(self, program: pathlib.Path) -> None:
@@ -38,7 +39,7 @@ class Member:
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
                 [program, "serve", "--config", self.configuration], stdin=subprocess.DEVNULL, stdout=output,
-                stderr=output, env={**os.environ, "NO_PROXY": "*"})
+                stderr=output, env={**os.environ, "NO_PROXY": "*", **self.environment})
 
     def await_ready(self) -> None:
         wait_for(f"{self.site} is ready or ended",

@@ -14,6 +14,7 @@ import subprocess
 import tarfile
 from collections.abc import Iterator
 
+from cluster import job_model
 from federations import Member, federation, know_each_other, start_together
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import ROOT
@@ -251,7 +252,8 @@ def busy(program: pathlib.Path, folder: pathlib.Path) -> Iterator[list[Member]]:
             "alpha": {
                 "models": [
                     {"id": "near", "backend": server}, {"id": "tasks", "backend": tasks},
-                    {"id": "cold", "backend": server, "start": {"command": ["/bin/true"], "expectedSeconds": 5}}],
+                    {"id": "cold", "backend": server, "start": {"command": ["/bin/true"], "expectedSeconds": 5}},
+                    job_model("attached", scheduler="none")],
                 "globusCompute": {"clientId": CLIENT, "secretFile": str(folder / "secret"),
                                   "services": {"auth": globus.url, "compute": globus.url}},
                 "tracing": {"endpoint": f"http://127.0.0.1:{collector.getsockname()[1]}"},
@@ -284,6 +286,7 @@ def environment() -> list[str]:
     text = sources_text()
     read = re.findall(r'(?:\b(?:getenv|value|variables?|environ\.get|environment)\(|\benviron\[)"([A-Z_]+)"', text)
     # Some are read by way of a list. The journal's fields and what a process hands to its child have such names, too.
-    read += re.findall(r'"(MESHNODE_(?!AUDIT|NODE|PARENT)[A-Z]+|GLOBUS_[A-Z_]*CLIENT_[A-Z]+|LANG|LC_[A-Z]+)"', text)
+    read += re.findall(r'"(MESHNODE_(?!AUDIT|NODE|PARENT)[A-Z_]+|GLOBUS_[A-Z_]*CLIENT_[A-Z]+|LANG|LC_[A-Z]+)"', text)
     read += re.findall(r'"((?i:https?|all|no)_(?i:proxy))"', text)
-    return sorted(set(read))
+    # Only the emulation of Globus sets this one.
+    return sorted(set(read) - {"EMULATION_PID"})

@@ -124,8 +124,8 @@ def test_the_release_gets_a_current_part_of_a_large_catalog(released: pathlib.Pa
             wait_for("the release sees adapters", lambda: old.knows("new", "lora-0040"), 60)
             assert old.chat("lora-0040").is_success and old.chat("m").is_success
             del server.cards[1:501]
-            wait_for("the release sees the change", lambda: old.knows("new", "lora-0540"), 60)
-            assert not old.knows("new", "lora-0040")
+            wait_for("the release sees the change",
+                     lambda: old.knows("new", "lora-0540") and not old.knows("new", "lora-0040"), 60)
 
 
 def test_all_programs_in_one_mesh(released_programs: dict[str, pathlib.Path], stub: Stub, tmp_path: pathlib.Path):

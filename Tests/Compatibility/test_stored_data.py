@@ -1,151 +1,46 @@
 """The state directory that each released program left opens in this one, whole.
 
 One node is started on a copy of each. An archive holds some of everything that a node stores; `made.json` in it has the
-names and values to look for. `write_state.py` writes the archive of a new release.
+names and values to look for. `write_state.py` writes the archive of a new release. Jobs and model starts are in
+`test_stored_jobs.py`.
 """
 
 import contextlib
-import dataclasses
-import functools
 import hashlib
 import json
 import pathlib
 import re
-import socket
-import sqlite3
-import tarfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-import httpx
 import pytest
 from globus_emulation import emulation
 from harness import ROOT, run
-from nodes import serving
-from processes import free_port, wait_for
+from heritage import question
+from processes import wait_for
 from releases import RELEASES
-from sites import COMPILER, Clock
-from stub import Stub
-from write_state import ISSUER_PORT
+from stored_state import SECONDS, Restored, closed_port, one, restored, unpack
 
-HERE = pathlib.Path(__file__).parent
-SECONDS = 60
 DAY_SECONDS = 86400
 NODES = {"site-a": "site-a/a1", "site-b": "site-b/b1"}
-# What the `made.json` of later releases has, too.
-MADE_BY_CE80511 = {
-    "addresses": {"server": "127.0.0.1:18451", "nobody": "127.0.0.1:18453"}, "auditHead": {"sequence": 18},
-    "statements": [{"peer": "site-b/b1", "requests": 1}],
-    "quotas": [{"rule": "daily", "subject": "user:static:alice", "taken": 187, "borrowed": 0}],
-}
+# An unfinished batch, running jobs and some tests add to the accounts of these models.
+MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job"}
 
 since_7408211 = pytest.mark.parametrize("release", RELEASES[1:])
-
-
-@dataclasses.dataclass
-class Restored:
-    """A node that runs on the old state."""
-
-    folder: pathlib.Path
-    client: httpx.Client
-    made: dict
-    now: float
-    environment: dict[str, str]
-    server: Stub
-    peer: socket.socket
-
-    def get(self, path: str, user: str = "olga", token: str | None = None) -> httpx.Response:
-        token = token or f"heritage-token-of-{user}"
-        return self.client.get(path, headers={"Authorization": f"Bearer {token}"})
-
-    def read(self, path: str, user: str = "olga", token: str | None = None) -> dict:
-        answer = self.get(path, user, token)
-        assert answer.status_code == 200, f"{path}: {answer.status_code} {answer.text[:300]}"
-        return answer.json()
-
-    def run(self, *arguments: object) -> str:
-        done = run(*arguments, environment=self.environment)
-        assert done.returncode == 0, f"exit {done.returncode}: {done.stdout}{done.stderr}"
-        return done.stdout
-
-    def expect_until(self, end: float) -> None:
-        """Skips a test of something that was stored until `end` only."""
-        if self.now >= end:
-            day = time.strftime("%Y-%m-%d", time.gmtime(end))
-            pytest.skip(f"expired on {day}; the node's clock can be set back only with a C compiler")
-
-
-def shifted_clock(folder: pathlib.Path, now: int) -> dict[str, str]:
-    """The environment in which a program sees the time `now`; empty without a C compiler."""
-    if COMPILER is None:
-        return {}
-    return {**Clock(folder, now - int(time.time())).environment, "TZ": "UTC"}
-
-
-def unpack(release: str, folder: pathlib.Path, **addresses: str) -> tuple[pathlib.Path, dict]:
-    """The node's folder and its `made.json`. `addresses` replace those of the servers that the node knew."""
-    with tarfile.open(HERE / release / "state.tar.gz") as archive:
-        archive.extractall(folder, filter="data")
-    directory = folder / f"state-{release}/node"
-    made = (MADE_BY_CE80511 if release == "ce80511" else {}) | json.loads((directory / "made.json").read_text())
-    configuration = directory / "node.json5"
-    text = configuration.read_text()
-    replacements = {old: addresses[name] for name, old in made["addresses"].items()}
-    for old in re.findall(r'\b(?:api|mesh)"?: "([0-9.:]+)"', text):
-        replacements[old] = f"127.0.0.1:{free_port()}"
-    text = re.sub(r"127\.0\.0\.1:\d+", lambda found: replacements.get(found[0], found[0]), text)
-    configuration.write_text(re.sub(r'"port": \d+', f'"port": {addresses["nobody"].partition(":")[2]}', text))
-    return directory, made
-
-
-@contextlib.contextmanager
-def closed_port(port: int = 0) -> Iterator[str]:
-    """An address at which every connection is refused: it is bound, and nobody listens."""
-    with socket.socket() as closed:
-        # Other test runs may hold the same fixed port.
-        closed.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, bool(port))
-        closed.bind(("127.0.0.1", port))
-        yield f"127.0.0.1:{closed.getsockname()[1]}"
-
-
-@contextlib.contextmanager
-def restored(release: str, folder: pathlib.Path) -> Iterator[Restored]:
-    with (contextlib.closing(Stub()) as server, closed_port() as nobody, closed_port(ISSUER_PORT),
-          socket.create_server(("127.0.0.1", 0)) as peer):
-        directory, made = unpack(release, folder, server=f"127.0.0.1:{server.port}", nobody=nobody, globus=nobody)
-        with contextlib.closing(sqlite3.connect(directory / "state/mesh.db")) as database, database:
-            database.execute("UPDATE nodes SET address = ?", [f"127.0.0.1:{peer.getsockname()[1]}"])
-        configuration = directory / "node.json5"
-        api = re.search(r'\bapi"?: "([0-9.:]+)"', configuration.read_text())[1]
-        # Invitations, keys and quotas of that day have expired by the real clock.
-        now = made["madeAt"] + 30
-        environment = shifted_clock(folder, now)
-        with (httpx.Client(base_url=f"http://{api}", timeout=60) as client,
-              serving(configuration, environment) as (process, log)):
-            node = Restored(directory, client, made, now if environment else time.time(), environment, server, peer)
-            wait_for("the node is ready or ended", lambda: process.poll() is not None or node.get("/readyz").is_success,
-                     SECONDS)
-            assert process.poll() is None, f"the node does not start on the old state:\n{log.read_text()}"
-            yield node
+since_f4750146 = pytest.mark.parametrize("release", RELEASES[2:])
 
 
 @pytest.fixture(scope="module")
-def restore(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], Restored]]:
-    """Starts each release's node once, in whatever order the tests ask for them."""
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Restored]]:
+    """All start at once, because each waits some seconds for the peer that it knew."""
     with contextlib.ExitStack() as stack:
-        yield functools.cache(lambda release: stack.enter_context(restored(release, tmp_path_factory.mktemp(release))))
+        yield {release: stack.enter_context(restored(release, tmp_path_factory.mktemp(release)))
+               for release in RELEASES}
 
 
 @pytest.fixture
-def node(restore: Callable[[str], Restored], release: str) -> Restored:
-    return restore(release)
-
-
-def one(items: list[dict], **fields: object) -> dict:
-    """The one item that has these fields."""
-    found = [item for item in items if all(item.get(name) == value for name, value in fields.items())]
-    assert len(found) == 1, f"{len(found)} items with {fields} in {json.dumps(items, indent=1)}"
-    return found[0]
+def node(nodes: dict[str, Restored], release: str) -> Restored:
+    nodes[release].await_ready()
+    return nodes[release]
 
 
 def expect_rows(found: list[dict], expected: list[dict]) -> None:
@@ -155,9 +50,8 @@ def expect_rows(found: list[dict], expected: list[dict]) -> None:
     assert len(found) == len(expected) > 0
 
 
-def without_resumed(rows: list[dict]) -> list[dict]:
-    """The unfinished batch adds to the accounts of its model while the tests run."""
-    return [row for row in rows if row["model"] != "slow"]
+def without_models_in_use(rows: list[dict]) -> list[dict]:
+    return [row for row in rows if row["model"] not in MODELS_IN_USE]
 
 
 def expect_five_answers(node: Restored, batch: dict, user: str) -> None:
@@ -204,7 +98,7 @@ def test_audit_log_is_verified(node: Restored):
 
 def test_accounts(node: Restored):
     found = node.read("/mesh/usage?by=user,model,project")["rows"]
-    expect_rows(without_resumed(found), without_resumed(node.made["usage"]))
+    expect_rows(without_models_in_use(found), without_models_in_use(node.made["usage"]))
 
 
 def test_statement_of_accounts(node: Restored):
@@ -306,7 +200,7 @@ def test_api_key_of_an_openid_user(node: Restored):
 @pytest.mark.parametrize("scope", ["entered", "served"])
 def test_accounts_by_peer(node: Restored, scope: str):
     found = node.read(f"/mesh/usage?by=peer,model&scope={scope}")["rows"]
-    expect_rows(without_resumed(found), without_resumed(node.made["usageByPeer"][scope]))
+    expect_rows(without_models_in_use(found), without_models_in_use(node.made["usageByPeer"][scope]))
 
 
 @since_7408211
@@ -380,7 +274,8 @@ def test_unfinished_batch_on_the_files_of_a_site(node: Restored):
 def test_globus_functions(release: str, tmp_path: pathlib.Path):
     """Sites allow functions by UUID. A function gets a new one only if its text has changed."""
     with closed_port() as nobody, emulation(tmp_path) as globus:
-        directory, _ = unpack(release, tmp_path, server=nobody, nobody=nobody, globus=globus.url.removeprefix("http://"))
+        directory, _ = unpack(release, tmp_path, server=nobody, nobody=nobody, vllm=nobody,
+                              globus=globus.url.removeprefix("http://"))
         stored = json.loads((directory / "state/globus-functions.json").read_text())
         done = run("globus", "register", "--config", directory / "node.json5", "--json")
     assert done.returncode == 0, done.stderr
@@ -410,5 +305,41 @@ def test_entries_that_syslog_did_not_get(node: Restored):
     assert ": 1 to " in one(entries, subject="syslog")["detail"]
 
 
+@since_f4750146
+def test_continued_response(node: Restored):
+    items = node.read(f"/v1/responses/{node.made['continuedResponse']}/input_items?order=asc", "carol")["data"]
+    assert [item["content"][0]["text"] for item in items] == ["First.", "from the stub", "Second."]
+
+
+@since_f4750146
+def test_reference_to_an_item_of_a_response(node: Restored):
+    items = [{"type": "item_reference", "id": node.made["responseItem"]}, {"role": "user", "content": "Third."}]
+    answer = node.post("/v1/responses", "carol", {"model": "slow", "input": items})
+    assert answer.status_code == 200, answer.text
+    assert b"from the stub" in node.server.request_with("Third.")["body"]
+
+
+@since_f4750146
+def test_cache_salt(node: Restored):
+    """With another salt, the server would no longer find the user's cached prompts."""
+    node.await_state("salted", "running")
+    answer = node.post("/v1/chat/completions", "carol", question("salted"))
+    assert answer.status_code == 200, answer.text
+    assert node.vllm.generated[-1]["cache_salt"] == node.made["cacheSalt"]
+
+
+@since_f4750146
+def test_name_of_an_openid_user(node: Restored):
+    node.expect_until(node.made["madeAt"] + 399 * DAY_SECONDS)
+    assert node.post("/mesh/purge", "olga", {"user": node.made["seenName"]}).json()["removed"]["names"] == 1
+
+
+@since_f4750146
+def test_announced_maintenance(node: Restored):
+    node.expect_until(node.made["madeAt"] + 2999 * DAY_SECONDS)
+    wait_for("it is announced", lambda: node.offer("chat")["maintenance"] == node.made["maintenance"], SECONDS)
+
+
 def test_no_file_was_set_aside(node: Restored):
     assert not list((node.folder / "state").rglob("*.damaged-*"))
+    assert "is damaged" not in node.log.read_text()

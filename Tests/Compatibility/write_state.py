@@ -1,8 +1,8 @@
-"""Lets a release write a state directory with some of everything that a node stores, for test_stored_data.py.
+"""Lets a release write a state directory with some of everything that a node stores, for the tests `test_stored_*.py`.
 
     MESHNODE=$(scripts/released-program COMMIT) .build-venv/bin/python Tests/Compatibility/write_state.py COMMIT
 
-Writes COMMIT/state.tar.gz beside this file, in about a minute. Run it once for a release, after adding here what
+Writes COMMIT/state.tar.gz beside this file, in about two minutes. Run it once for a release, after adding here what
 that release is the first to store. It needs a C compiler and the loopback ports 11401 to 11403, and it uses
 /tmp/heritage.
 """
@@ -25,23 +25,20 @@ from unittest import mock
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
-import httpx
+import write_jobs
+from cluster import Cluster
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from federations import Member
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import PROGRAM, ROOT, run
+from harness import PROGRAM, ROOT
+from heritage import ISSUER_PORT, MESH_ADDRESSES, ROLES, SECONDS, Node, backend, command, question
 from issuer_stub import IssuerStub
 from processes import free_port, wait_for
+from server_stand_in import NAME, StandIn
 from sites import DAY, Clock
 from stub import CHAT_MODEL, Stub
 
-SECONDS = 120
 TEN_YEARS_DAYS = 3650
-ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}
-# These addresses are part of the stored data, so a restored node dials them. No test listens below port 12000.
-MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402"}
-ISSUER_PORT = 11403
 # Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.
 SITE_FILES = pathlib.Path("/tmp/heritage")
 SHARED_TOKENS = 200
@@ -51,15 +48,15 @@ README = """\
 # What a node of release {commit} left on its disk
 
 `node/` is the folder of `site-a/a1` in the federation `heritage` after a clean stop: configuration, certificates and
-state. `Tests/Compatibility/write_state.py` wrote it, and `test_stored_data.py` reads it. `node/made.json` has the names
-and values to look for. The other node, `site-b/b1`, is not kept.
+state. `Tests/Compatibility/write_state.py` wrote it, and `test_stored_*.py` read it. `node/made.json` has the names
+and values to look for, and the scripts of the jobs that were running. The other node, `site-b/b1`, is not kept.
 
 All keys and tokens are for this test alone. The static token of NAME is `heritage-token-of-NAME`.
 
-The certificates last ten years. Invitations, API keys, quotas and unfinished batches expire sooner, so the tests set
-the node's clock to `madeAt`.
+The certificates last ten years. Invitations, API keys, quotas, jobs and unfinished batches expire sooner, so the tests
+set the node's clock to `madeAt`.
 
-Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; node-hours of a scheduler's jobs.
+Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; jobs of Slurm or Globus Compute.
 """
 
 
@@ -69,45 +66,9 @@ class FixedIssuer(IssuerStub):
         super().server_bind()
 
 
-class Node(Member):
-    """A node with the tokens of `ROLES`. A user is a name of those, or a whole token."""
-
-    def call(self, user: str, method: str, path: str, **body: object) -> httpx.Response:
-        token = f"heritage-token-of-{user}" if user in ROLES else user
-        return self.client.request(method, path, headers={"Authorization": f"Bearer {token}"}, **body)
-
-    def ask(self, user: str, path: str, **body: object) -> dict:
-        """GET, or POST if there is a body."""
-        answer = self.call(user, "POST" if body else "GET", path, **body)
-        assert answer.is_success, f"{path}: {answer.status_code} {answer.text}"
-        return answer.json()
-
-    def infer(self, user: str, model: str, **fields: object) -> httpx.Response:
-        return self.call(user, "POST", "/v1/chat/completions", json=question(model, **fields))
-
-    def request_id(self, user: str, model: str, **fields: object) -> str:
-        return self.infer(user, model, **fields).raise_for_status().headers["x-request-id"]
-
-    def command(self, user: str, *arguments: object) -> str:
-        return command(*arguments, "--node", self.client.base_url, token=f"heritage-token-of-{user}")
-
-    def configure(self, **fields: object) -> None:
-        self.configuration.write_text(json.dumps(json.loads(self.configuration.read_text()) | fields, indent=2))
-
-
-def command(*arguments: object, token: str | None = None) -> str:
-    done = run(*arguments, token=token, environment={"MESHNODE_PASSPHRASE": "the passphrase of heritage"})
-    assert done.returncode == 0, done
-    return done.stdout.strip()
-
-
 def count(file: str, rows: str) -> int:
     with contextlib.closing(sqlite3.connect(f"file:{FOLDER}/state/{file}?mode=ro", uri=True)) as database:
         return database.execute(f"SELECT count(*) FROM {rows}").fetchone()[0]
-
-
-def question(model: str, text: str = "Hello.", **fields: object) -> dict:
-    return {"model": model, "max_tokens": 8, "messages": [{"role": "user", "content": text}], **fields}
 
 
 def batch_lines(model: str, held: int = 0) -> str:
@@ -166,10 +127,6 @@ def accounts(reconcile_seconds: float) -> dict:
     return {"requestDays": TEN_YEARS_DAYS, "totalDays": 10 * TEN_YEARS_DAYS, "reconcileSeconds": reconcile_seconds}
 
 
-def backend(server: str) -> dict:
-    return {"kind": "openai", "url": f"http://{server}/v1", "upstreamModel": CHAT_MODEL}
-
-
 def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
     server, globus = addresses["server"], f"http://{addresses['globus']}"
     command("federation", "create", "heritage", "--site", "site-a", "--node", "a1", "--node-directory", FOLDER,
@@ -185,7 +142,9 @@ def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
         models=[*({"id": model, "backend": backend(server)} for model in ("chat", "slow", "scarce")),
                 {"id": "tasks", "backend": tasks},
                 {"id": "late", "backend": backend(addresses["nobody"]),
-                 "start": {"command": ["/bin/true"], "expectedSeconds": 5}}],
+                 "start": {"command": ["/bin/true"], "expectedSeconds": 5}},
+                {"id": "salted", "backend": backend(addresses["vllm"], upstream=NAME)},
+                *write_jobs.models(addresses)],
         globusCompute={"clientId": CLIENT, "secretFile": "globus.secret",
                        "services": {"auth": globus, "compute": globus}},
         clusters={"sophia": "site-a"},
@@ -277,6 +236,24 @@ def write_objects(node: Node, commit: str) -> dict:
             "batch": submit(node, "alice", batch_lines("chat"), completed=5)}
 
 
+def write_conversation(node: Node) -> dict:
+    """The second response shares its first items with the first."""
+    first = node.ask("carol", "/v1/responses", json={"model": "slow", "input": "First.", "store": True})
+    second = node.ask("carol", "/v1/responses", json={
+        "model": "slow", "input": "Second.", "store": True, "previous_response_id": first["id"]})
+    return {"continuedResponse": second["id"], "responseItem": second["output"][0]["id"]}
+
+
+def write_cache_salt(node: Node, vllm: StandIn) -> dict:
+    wait_for("the model runs", lambda: node.request_id("carol", "salted"), SECONDS)
+    return {"cacheSalt": vllm.generated[-1]["cache_salt"]}
+
+
+def write_name(node: Node, issuer: IssuerStub) -> dict:
+    """This user has no key, so only `names.db` has the name."""
+    return {"seenName": node.ask(issuer.token(sub="2", email="grace@example.org"), "/v1/whoami")["username"]}
+
+
 def submit_at_site(node: Node, name: str, lines: str, state: str) -> str:
     source = SITE_FILES / f"{name}.jsonl"
     source.write_text(lines)
@@ -284,6 +261,8 @@ def submit_at_site(node: Node, name: str, lines: str, state: str) -> str:
     batch = wait_for("the function is registered", lambda: node.ask(
         "bob", "/resource_server/sophia/vllm/v1/batches", json=order), SECONDS)["batch_id"]
     wait_for(f"the batch is {state}", lambda: node.ask("bob", f"/resource_server/v1/batches/{batch}") == state, SECONDS)
+    wait_for("its progress is stored",
+             lambda: count("site-batches.db", f"batches WHERE id = '{batch}' AND progress IS NOT NULL"), SECONDS)
     return batch
 
 
@@ -308,9 +287,11 @@ def write_decisions(node: Node, server: str) -> dict:
     node.command("olga", "block", "user", "mallory", "--reason", "took what was not theirs")
     node.command("olga", "block", "model", "far", "--reason", "wrong weights", "--for", "3000d")
     node.command("olga", "pin", "late")
+    maintenance = node.ask("olga", "/mesh/maintenance", json={"from": "3000d", "until": "3001d"})["maintenance"]
     join(node, "site-d", "d1", server)
     node.command("olga", "federation", "revoke", "site-d", "--reason", "left the federation")
-    return {"invitation": node.command("olga", "federation", "invite", "site-c", "--nodes", 2, "--expires", "30d")}
+    invitation = node.command("olga", "federation", "invite", "site-c", "--nodes", 2, "--expires", "30d")
+    return {"invitation": invitation, "maintenance": maintenance}
 
 
 def read_back(node: Node) -> dict:
@@ -331,10 +312,15 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     nobody = stack.enter_context(socket.socket())
     nobody.bind(("127.0.0.1", 0))  # Bound and not listening: every connection is refused.
     issuer, server = stack.enter_context(FixedIssuer("example.org")), stack.enter_context(holding_server())
+    vllm = stack.enter_context(contextlib.closing(StandIn()))
+    cluster = stack.enter_context(contextlib.closing(Cluster(pathlib.Path("cluster"))))
+    cluster.fix_job_keys()
     addresses = {"server": server, "nobody": f"127.0.0.1:{nobody.getsockname()[1]}",
+                 "vllm": f"127.0.0.1:{vllm.server.server_port}",
                  "globus": stack.enter_context(emulation(pathlib.Path.cwd())).url.removeprefix("http://")}
     with mock.patch.dict(os.environ, Clock(pathlib.Path.cwd(), -3 * DAY).environment):
         node = stack.enter_context(contextlib.closing(found(addresses, issuer)))
+        node.environment = cluster.environment
         node.start(PROGRAM)
     write_daily_totals(node)
     peer = stack.enter_context(contextlib.closing(configured(
@@ -343,6 +329,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     start(node, peer)
 
     made = {"commit": commit, "addresses": addresses, **write_keys(node, issuer), **write_objects(node, commit)}
+    made |= write_conversation(node) | write_cache_salt(node, vllm) | write_name(node, issuer)
     requests = write_requests(node, peer, first_tokens=100)
     made["siteBatch"] = submit_at_site(node, "finished", batch_lines("tasks"), "completed")
     write_borrowed_quota(node)
@@ -351,11 +338,16 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
         wait_for(what, lambda path=path, field=field: node.ask("olga", path)[field], SECONDS)
     wait_for("the accounts are compared", lambda: count("usage.db", "accountGroups WHERE open > 0") == 0, SECONDS)
 
+    write_jobs.write_unpinned_models(node)
+
     # From here on the nodes do not compare their accounts, so that some records stay open.
     for member in (peer, node):
         member.stop()
         member.configure(accounts=accounts(reconcile_seconds=3600))
     start(node, peer)
+    write_jobs.write_starts(node, peer, vllm)
+    write_jobs.write_jobs(node, peer, cluster)
+    made["scriptByHand"] = write_jobs.attach_by_hand(node, cluster)
     requests += write_requests(node, peer, first_tokens=200)
     made |= {"requests": requests, "request": requests[0]["id"], "farRequest": requests[4]["id"],
              "failedRequest": node.infer("bob", "chat", stub_status=400).headers["x-request-id"]}
@@ -363,7 +355,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     made |= write_purged_user(node) | write_decisions(node, server)
     made["unfinishedBatch"] = submit(node, "carol", batch_lines("slow", held=3), completed=2)
     made["unfinishedSiteBatch"] = submit_at_site(node, "unfinished", batch_lines("tasks", held=3), "running")
-    made |= read_back(node)
+    made |= read_back(node) | write_jobs.read_back(node, cluster)
     check_groups()
     node.stop()
     return made | {"madeAt": int(time.time())}
@@ -384,7 +376,7 @@ def check_groups() -> None:
 
 def check_paths() -> None:
     for path in FOLDER.rglob("*"):
-        for local in (pathlib.Path.cwd(), ROOT, PROGRAM):
+        for local in (pathlib.Path.cwd(), ROOT, PROGRAM, pathlib.Path(sys.executable)):
             assert path.is_dir() or bytes(local) not in path.read_bytes(), f"{path} contains the local path {local}"
 
 

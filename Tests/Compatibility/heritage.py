@@ -1,0 +1,60 @@
+"""The nodes of the federation `heritage`, in which a release writes the state that the tests open."""
+
+import json
+
+import httpx
+from federations import Member
+from harness import run
+from stub import CHAT_MODEL
+
+SECONDS = 120
+ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}
+# These addresses are part of the stored data, so a restored node dials them. No test listens below port 12000.
+MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402"}
+ISSUER_PORT = 11403
+#: A model that a start command has loaded, and that its server still has when the state is opened.
+STARTED_MODEL = "started"
+
+
+class Node(Member):
+    """A node with the tokens of `ROLES`. A user is a name of those, or a whole token."""
+
+    def call(self, user: str, method: str, path: str, **body: object) -> httpx.Response:
+        token = f"heritage-token-of-{user}" if user in ROLES else user
+        return self.client.request(method, path, headers={"Authorization": f"Bearer {token}"}, **body)
+
+    def ask(self, user: str, path: str, **body: object) -> dict:
+        """GET, or POST if there is a body."""
+        answer = self.call(user, "POST" if body else "GET", path, **body)
+        assert answer.is_success, f"{path}: {answer.status_code} {answer.text}"
+        return answer.json()
+
+    def infer(self, user: str, model: str, **fields: object) -> httpx.Response:
+        return self.call(user, "POST", "/v1/chat/completions", json=question(model, **fields))
+
+    def offer(self, model: str) -> dict:
+        models = self.ask("olga", "/mesh/catalog")["models"]
+        return next(entry["sites"][0] for entry in models if entry["id"] == model)
+
+    def request_id(self, user: str, model: str, **fields: object) -> str:
+        return self.infer(user, model, **fields).raise_for_status().headers["x-request-id"]
+
+    def command(self, user: str, *arguments: object) -> str:
+        return command(*arguments, "--node", self.client.base_url, token=f"heritage-token-of-{user}")
+
+    def configure(self, **fields: object) -> None:
+        self.configuration.write_text(json.dumps(json.loads(self.configuration.read_text()) | fields, indent=2))
+
+
+def command(*arguments: object, token: str | None = None) -> str:
+    done = run(*arguments, token=token, environment={"MESHNODE_PASSPHRASE": "the passphrase of heritage"})
+    assert done.returncode == 0, done
+    return done.stdout.strip()
+
+
+def backend(server: str, upstream: str = CHAT_MODEL) -> dict:
+    return {"kind": "openai", "url": f"http://{server}/v1", "upstreamModel": upstream}
+
+
+def question(model: str, text: str = "Hello.", **fields: object) -> dict:
+    return {"model": model, "max_tokens": 8, "messages": [{"role": "user", "content": text}], **fields}
