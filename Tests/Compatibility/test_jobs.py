@@ -1,4 +1,4 @@
-"""A released node sends requests to a model that runs as jobs."""
+"""A released node sends requests to a model that runs as jobs, and its own jobs outlast an upgrade."""
 
 import contextlib
 import os
@@ -6,9 +6,14 @@ import signal
 import subprocess
 
 import httpx
+import pytest
+from cluster import Cluster, job_model
+from federations import federation, know_each_other, start_together
+from harness import PROGRAM, run
 from job_sites import SECONDS, Sites, model
 from nodes import TOKENS, write_configuration
 from processes import free_port, wait_for
+from releases import RELEASES
 
 
 def test_a_released_node_uses_an_attached_server(released, tmp_path):
@@ -29,3 +34,34 @@ def test_a_released_node_uses_an_attached_server(released, tmp_path):
                 f"http://{listen['api']}/v1/chat/completions", headers={"Authorization": f"Bearer {TOKENS['user']}"},
                 json={"model": "m", "messages": [{"role": "user", "content": "Hi."}]}).raise_for_status()
         assert wait_for("it is answered", ask, SECONDS).json()["choices"][0]["message"]["content"] == "server Hi."
+
+
+@pytest.mark.parametrize("release", RELEASES[2:])
+def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):
+    """Only a user of the other site has asked for it, so nothing but the stored demand keeps it."""
+    sites = {"gpu": {"models": [job_model("m", sites=["*"]), job_model("unused")]}, "entry": {}}
+    with contextlib.closing(Cluster(tmp_path / "cluster")) as cluster, federation(tmp_path, sites) as (gpu, entry):
+        def server_process():
+            know_each_other([gpu, entry], {"gpu": "m"})
+            answer = wait_for("it is answered", lambda: entry.chat("m").raise_for_status(), SECONDS)
+            return answer.json()["choices"][0]["message"]["content"].split()[0]
+
+        def jobs(name):
+            [plan] = [plan for plan in gpu.read("/mesh/jobs")["models"] if plan["id"] == name]
+            return [(job["id"], job["name"], job["state"]) for job in plan["jobs"]]
+
+        gpu.environment = cluster.environment
+        start_together({gpu: released, entry: released})
+        wait_for("a request has caused a job", lambda: entry.chat("m") and cluster.actions(), SECONDS)
+        process = server_process()
+        wait_for("the job serves", lambda: jobs("m")[0][2] == "serving", SECONDS)
+        [job] = jobs("m")
+
+        gpu.stop()
+        gpu.start(PROGRAM)
+        wait_for("the job serves again", lambda: jobs("m") == [job], SECONDS)
+        # Once the node has submitted a job for another model, it has also decided about this one.
+        assert run("pin", "unused", "--node", gpu.client.base_url, token=TOKENS["operator"]).returncode == 0
+        wait_for("the other job is submitted", lambda: len(cluster.actions()) > 1 and jobs("unused"), SECONDS)
+        assert server_process() == process and jobs("m") == [job]
+        assert len([action for action in cluster.actions() if "-unused-" not in action]) == 1, cluster.actions()
