@@ -62,6 +62,6 @@ def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):
         wait_for("the job serves again", lambda: jobs("m") == [job], SECONDS)
         # Once the node has submitted a job for another model, it has also decided about this one.
         assert run("pin", "unused", "--node", gpu.client.base_url, token=TOKENS["operator"]).returncode == 0
-        wait_for("the other job is submitted", lambda: len(cluster.actions()) > 1 and jobs("unused"), SECONDS)
+        wait_for("the other job is submitted", lambda: jobs("unused")[0][0], SECONDS)
         assert server_process() == process and jobs("m") == [job]
         assert len([action for action in cluster.actions() if "-unused-" not in action]) == 1, cluster.actions()
