@@ -16,10 +16,18 @@ package enum NativeSchema {
 
     // MARK: Messages
 
-    /// The fields that servers read on this route. They read others, such as `seed` and `min_p`, only in chat completions.
-    private static let messagesFields: Set<String> = [
-        "model", "messages", "system", "max_tokens", "stop_sequences", "stream", "temperature", "top_k", "top_p", "tools",
-        "tool_choice", "cache_salt",
+    /// Fields that only the translation honors, rejects or withholds. An unknown field may be the server's own, and changes no route.
+    private static let translatedFields = ChatBody.dropped.union(chatOnlyFields).union([
+        "output_config", "output_format", "service_tier", "container", "mcp_servers", "compaction",
+    ])
+    /// Fields that servers read in chat completions, but ignore on their Messages route.
+    private static let chatOnlyFields: Set<String> = [
+        "add_generation_prompt", "add_special_tokens", "allowed_token_ids", "bad_words", "chat_template",
+        "chat_template_kwargs", "continue_final_message", "documents", "frequency_penalty", "grammar", "ignore_eos",
+        "include_stop_str_in_output", "json_schema", "logit_bias", "max_completion_tokens", "min_p", "min_tokens",
+        "parallel_tool_calls", "presence_penalty", "priority", "reasoning_effort", "repeat_penalty", "repetition_penalty",
+        "response_format", "seed", "skip_special_tokens", "stop", "stop_token_ids", "structured_outputs",
+        "truncate_prompt_tokens", "typical_p",
     ]
     private static let messagesToolFields: Set<String> = [
         "type", "name", "description", "input_schema", "cache_control", "eager_input_streaming",
@@ -27,7 +35,7 @@ package enum NativeSchema {
 
     private static func acceptsMessages(_ root: WireValue) -> Bool {
         let messages = root["messages"]?.items ?? []
-        return hasOnly(messagesFields, root)
+        return (root.pairs ?? []).allSatisfy { !translatedFields.contains($0.name) }
             && isText(root["system"] ?? .null) && messages.last?["role"]?.text == "user"
             && messages.allSatisfy(accepts(message:))
             && ["auto", nil].contains(root["tool_choice"]?["type"]?.text) && hasOnly(["type"], root["tool_choice"])

@@ -126,7 +126,7 @@ def test_nodes_act_as_judged(path: str, translating: Pair, native: Pair):
 
 @pytest.mark.parametrize("path", [MESSAGES, RESPONSES])
 def test_a_plain_request_takes_the_servers_own_route(native: Pair, path: str):
-    assert native.server.received(native.ask(path)).path == path
+    assert native.server.received(native.ask(path, from_the_future=1)).path == path
 
 
 @pytest.mark.parametrize("path", [MESSAGES, RESPONSES, CHAT])

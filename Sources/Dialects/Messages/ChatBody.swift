@@ -17,7 +17,7 @@ struct ChatBody {
 
     /// Fields that do not affect the response, or only how Anthropic runs, checks and bills it. Some contain data about the client's machine,
     /// which must not be forwarded. `UnsupportedFields` has rejected the values of `thread` and `resumption` that do affect it.
-    private static let dropped: Set<String> = [
+    static let dropped: Set<String> = [
         "betas", "billing_policy", "cache_control", "context_management", "diagnostics", "fallback_credit_token",
         "fallbacks", "inference_geo", "metadata", "resumption", "safeguards", "server_timeout_minutes", "speed", "thinking",
         "thread", "user_profile_id", "workspace_id",
