@@ -11,9 +11,10 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from federations import Member, federation, know_each_other, start_together
+from federations import ROLES, Member, federation, know_each_other, start_together
 from harness import PROGRAM
 from processes import wait_for
+from recording_server import RecordingServer
 from server_stand_in import NAME, StandIn
 from stub import CHAT_MODEL, USAGE, Stub
 
@@ -99,6 +100,25 @@ def test_anthropic(pair: tuple[Member, Member], is_streamed: bool):
         assert text == "".join(f"é{index} " for index in range(5))
     else:
         assert answer.json()["content"] == [{"type": "text", "text": "from the stub"}]
+
+
+@pytest.mark.parametrize("release", ["f4750146"])
+@pytest.mark.parametrize("is_entry_released", [True, False])
+def test_one_current_node_corrects_the_content_type_and_refuses_a_thread(
+        released: pathlib.Path, tmp_path: pathlib.Path, is_entry_released: bool):
+    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
+        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
+        with federation(tmp_path, {"entry": {}, "serving": {"models": [model]}}) as (entry, serving):
+            old, new = (entry, serving) if is_entry_released else (serving, entry)
+            start_together({old: released, new: PROGRAM})
+            wait_for("the model is known", lambda: entry.knows("serving", "m"), SECONDS)
+            body = {"model": "m", "max_tokens": 8, "messages": QUESTION}
+            headers = {**ROLES["user"], "Content-Type": "application/x-www-form-urlencoded"}
+            answer = entry.client.post("/v1/chat/completions", content=json.dumps(body), headers=headers)
+            assert server.received(answer).content_types == ["application/json"]
+            thread = {"type": "continue", "previous_message_id": "msg_1"}
+            refused = entry.post("/v1/messages", json={**body, "thread": thread})
+            assert refused.status_code == 400 and "thread" in refused.text, refused.text
 
 
 def test_new_routes_reach_the_release_by_routes_that_it_knows(mixed: dict[str, Member]):
