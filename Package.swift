@@ -24,10 +24,19 @@ let optimizedInReleases = isBuiltForTests ? unoptimized : released
 let unchecked: [SwiftSetting] =
     isBuiltForTests ? [] : [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
-/// Swift 6.3 drops the return to the caller's executor between a call of an actor and that of an async function which inherits its caller's
-/// isolation. That function then touches a loop's state on the actor's thread. The modules of the request path keep the pass,
-/// because a request takes up to 18 % more instructions without it. They must not make two such calls in a row.
+/// A pass of Swift 6.3 removes hops back to the caller's executor that are needed, so that a loop's state is touched on another thread
+/// (`Tests/Scripts/LostHops.swift`).
 let keepingHops: [SwiftSetting] = [.unsafeFlags(["-Xllvm", "-sil-disable-pass=optimize-hop-to-executor"])]
+
+/// Without that pass, a request takes up to 18 % more instructions. So the modules of the request path keep it in a build that is checked:
+/// `build_release` in `scripts/lib.sh` names a directory for the compiler's output, and `scripts/check-hops` searches that for lost hops.
+func hops(of module: String) -> [SwiftSetting] {
+    guard ["Transport", "Routing", "API"].contains(module), let directory = Context.environment["MESHNODE_SIL_DIRECTORY"]
+    else {
+        return keepingHops
+    }
+    return [.unsafeFlags(["-sil-output-dir", "\(directory)/\(module)"])]
+}
 
 /// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
 let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
@@ -38,7 +47,7 @@ func module(
 ) -> Target {
     .target(
         name: name, dependencies: dependencies, exclude: exclude, resources: resources,
-        swiftSettings: ["Transport", "Routing", "API"].contains(name) ? settings : settings + keepingHops)
+        swiftSettings: settings + hops(of: name))
 }
 
 /// A feature of the node. None depends on another.

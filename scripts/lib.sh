@@ -10,7 +10,25 @@ fail() {
     say "$(basename "$0"): $*"
     exit 1
 }
+# Reports a check that did not run. scripts/test lists these at its end, and fails for them with --all.
+left_out() { say "LEFT OUT: $*"; }
 have() { command -v "$1" >/dev/null 2>&1; }
+
+# Prints the IDs of a process's children, of their children, and so on.
+descendants() { # pid
+    for child in $(grep -ls "^PPid:[[:space:]]*$1\$" /proc/[0-9]*/status | cut -d / -f 3); do
+        echo "$child"
+        descendants "$child"
+    done
+}
+
+# What a script starts in the background ignores Ctrl-C, and would go on after the script's end.
+stop_children_at_exit() {
+    # shellcheck disable=SC2046
+    trap 'kill $(descendants $$) 2>/dev/null || :' EXIT
+    trap 'say ""; say "Interrupted. What is built is kept: run this again to go on."; exit 130' INT
+    trap 'exit 143' TERM HUP
+}
 
 require_swift() {
     # Swiftly puts the toolchain here and changes the login shell's PATH only.
@@ -93,6 +111,8 @@ package_name() { # need packager
     ip:*) echo iproute ;;
     nft:*) echo nftables ;;
     node:*) echo nodejs ;;
+    tsc:apt) echo node-typescript ;;
+    tsc:*) echo typescript ;;
     prometheus:dnf) echo golang-github-prometheus ;;
     prometheus:zypper) echo golang-github-prometheus-prometheus ;;
     softhsm2-util:apt) echo softhsm2 libengine-pkcs11-openssl ;;
@@ -203,14 +223,19 @@ prepare_python() {
         cp "$requirements" "$venv/installed"
 }
 
-# Builds a product in .build/release as packages have it: with Swift's runtime linked in. `launch`, if set, goes before the command.
+# Builds a product in .build/release as packages have it: with Swift's runtime linked in, and checked for lost hops.
 build_release() { # product [argument...]
     # Spread over the program, the functions of the request path take a fifth more time. Without gold, the build does without their order.
     if command -v ld.gold >/dev/null; then
         set -- "$@" -Xswiftc -use-ld=gold -Xlinker "--section-ordering-file=$root/scripts/link-order.txt"
     fi
-    # shellcheck disable=SC2086
-    ${launch:-} swift build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2
+    require python3
+    # The modules that Package.swift compiles with the faulty pass, and where it makes them write their SIL.
+    sil=$root/.build/sil
+    mkdir -p "$sil/Transport" "$sil/Routing" "$sil/API"
+    MESHNODE_SIL_DIRECTORY=$sil swift build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2 || return
+    # The products of the benchmarks lack the module API. They are only measured.
+    [ "$1" != meshnode ] || scripts/check-hops "$sil"/* >&2
 }
 
 # Exports MESHNODE: the program that it names already, or a release build.
