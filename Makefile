@@ -1,9 +1,13 @@
 # Names for the commands people look for here. Each is one script or one command; none needs make.
-.PHONY: demo test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
+.PHONY: demo install test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
 .PHONY: deb rpm tarball packages check-floor check-packages
 
 demo:
 	scripts/demo
+
+# Reads PREFIX and DESTDIR.
+install:
+	@scripts/install
 
 test:
 	scripts/test
