@@ -62,7 +62,7 @@ class RealServers:
         wait_until_gone([process.pid for process in self.processes], 10)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def real_servers():
     if subprocess.run([ROOT / "scripts/real-llm", "available"]).returncode != 0:
         pytest.skip("the real model is not here: scripts/real-llm prepare")
@@ -78,15 +78,15 @@ def stub():
     server.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def mesh(tmp_path_factory: pytest.TempPathFactory, stub: Stub):
-    """Three sites, not to be harmed."""
+    """Three sites, not to be harmed. For one file only: idle meshes would take a fourth of the tests' CPU time."""
     folder = tmp_path_factory.mktemp("mesh")
     with Mesh(write_topology("three.json5", folder, STUB_PORT=stub.port), folder) as running:
         yield running
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def real_mesh(tmp_path_factory: pytest.TempPathFactory, real_servers: RealServers):
     """Three sites, of which beta and gamma have the real model; not to be harmed."""
     folder = tmp_path_factory.mktemp("real")
