@@ -35,7 +35,7 @@ jobs:
         run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git zstd
       - uses: actions/checkout@v4
         with:
-          # The compatibility tests build the released programs from the history.
+          # `scripts/test --all` builds the released programs from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Trust the checkout, which belongs to another user
@@ -46,6 +46,7 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - uses: actions/cache@v4
+        if: matrix.machine == 'x86-64'
         with:
           path: .build-releases
           key: releases-${{ matrix.machine }}-${{ hashFiles('Tests/Compatibility/*/api.txt') }}

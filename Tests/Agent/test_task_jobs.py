@@ -8,6 +8,8 @@ from facility import MODEL, SECONDS, Facility, described
 from job_sites import Traffic
 from processes import wait_for
 
+pytestmark = pytest.mark.long
+
 #: A job takes tasks for 60 s, and asks for its successor after 15 s.
 SHORT_JOBS = {"drain_period: 39600": "drain_period: 60", "+ 37800": "+ 15"}
 

@@ -2,9 +2,12 @@
 
 import json
 
+import pytest
 from job_sites import SECONDS, Federation, Traffic, model
 from processes import wait_for
 from test_lending import site
+
+pytestmark = pytest.mark.long
 
 
 def test_another_site_starts_the_model_before_announced_maintenance(slurm, tmp_path):

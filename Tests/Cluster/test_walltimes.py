@@ -1,7 +1,10 @@
 """Steady streams from another site, while Slurm ends one job after another."""
 
+import pytest
 from job_sites import SECONDS, Sites, Traffic, model
 from processes import wait_for
+
+pytestmark = pytest.mark.long
 
 WALLTIMES = 10
 

@@ -1,0 +1,40 @@
+name: Long tests
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      image: swift:6.3.1-bookworm
+      # Tests make network and mount namespaces, and need orphaned processes to be reaped.
+      options: --privileged --init
+    env:
+      CI: "true"
+    steps:
+      - name: Install what the actions need
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: scripts/test --long
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs
+          # With the inputs at which a fuzzer failed.
+          path: |
+            .build-logs
+            .build-fuzz/*-*
+          include-hidden-files: true

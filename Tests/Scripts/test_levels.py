@@ -1,0 +1,69 @@
+"""What each level of scripts/test runs and reports. Every part is a stand-in that only prints how it was called."""
+
+import pytest
+from checkout import Checkout
+
+# It skips or fails if the variable SKIP or FAIL occurs in its command line.
+PART = """#!/bin/sh
+call="${0##*/} $*"
+echo "$call" >>"$STAND_INS/calls"
+case $call in *"${SKIP:-nothing}"*) echo "SKIPPED [2] test_x.py:7: there is no chromium" ;; esac
+case $call in *"${FAIL:-nothing}"*) echo "FAILED test_x.py::test_y" && exit 1 ;; esac
+"""
+CHECKS = ["check-clients", "check-globus", "check-openid", "check-slurm", "check-tarball", "check-vllm"]
+SCRIPTS = [*CHECKS, "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate"]
+
+
+@pytest.fixture
+def project(checkout: Checkout) -> Checkout:
+    benchmarks = [f"Benchmarks/{name}" for name in ("budgets", "growth", "soak")]
+    for path in [*(f"scripts/{name}" for name in SCRIPTS), *benchmarks, ".build-venv/bin/python"]:
+        checkout.write_program(path, PART)
+    for path in ("Tests/Mesh/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
+        checkout.write(path, "")
+    return checkout
+
+
+def calls(project: Checkout) -> str:
+    return (project.stand_ins / "calls").read_text()
+
+
+def test_the_first_level_needs_no_release_and_ends_with_what_it_left_out(project: Checkout):
+    left_out = project.run("scripts/test", SKIP="Tests/Mesh").partition("\nLeft out:\n")[2].splitlines()
+    assert "released-program" not in calls(project)
+    assert "-m not releases" in calls(project)
+    assert [line.split(":")[0].strip() for line in left_out] == [
+        "[2] test_x.py", "scripts/test --all", "scripts/test --long"]
+
+
+@pytest.mark.parametrize(("level", "expected"), [
+    ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long", "check-globus -m not long",
+               "check-vllm \n", "check-clients \n", "check-openid \n", "check-tarball \n"]),
+    ("--long", ["soak", "fuzz", "check-slurm -m long", "check-globus -m long", "check-vllm --all", "--all --long"])])
+def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
+    project.run("scripts/test", level)
+    assert [call for call in expected if call not in calls(project)] == []
+
+
+@pytest.mark.parametrize(("environment", "named"), [
+    ({"SKIP": "Tests/Mesh"}, "there is no chromium"), ({"SKIP": "check-slurm -m"}, "there is no chromium"),
+    ({"FAIL": "real-llm"}, "the tests with the real model")])
+def test_all_fails_if_anything_is_skipped(project: Checkout, environment: dict[str, str], named: str):
+    assert named in project.run("scripts/test", "--all", status=1, **environment).partition("\nLeft out:\n")[2]
+
+
+@pytest.mark.parametrize(("failing", "part"), [("Tests/Mesh", "mesh tests"), ("check-slurm -m", "real Slurm")])
+def test_a_failure_is_named_at_the_end_and_the_other_parts_still_run(project: Checkout, failing: str, part: str):
+    output = project.run("scripts/test", "--all", status=1, FAIL=failing)
+    assert output.endswith(f"FAILED test_x.py::test_y\ntest: failed: {part}\n")
+    assert "check-tarball" in calls(project)
+
+
+def test_no_mesh_is_started_after_a_failed_build(project: Checkout):
+    (project.stand_ins / "fail").touch()
+    assert 'cannot go on without the part "build"' in project.run("scripts/test", status=1)
+    assert "Tests/Mesh" not in calls(project)
+
+
+def test_ctrl_c_ends_the_builds_in_the_background(project: Checkout):
+    assert "run this again" in project.interrupt_during_build("scripts/test", "--all")
