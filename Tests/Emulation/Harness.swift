@@ -34,7 +34,8 @@ struct Harness {
         async -> Result<BufferedHTTPResponse, TransportError>
     {
         let upstream = upstream
-        let fields: [(StaticString, String)] = contentType.map { [("Content-Type", $0)] } ?? []
+        let name: StaticString = "Content-Type"
+        let fields = contentType.map { [(name, $0)] } ?? []
         return await client.run { context in
             do throws(TransportError) {
                 return .success(
