@@ -39,8 +39,6 @@ class Checkout:
         self.write_program("scripts/check-hops", "#!/bin/sh\n")
         self.environment = {**os.environ, "PATH": f"{self.stand_ins}:{os.environ['PATH']}",
                             "STAND_INS": str(self.stand_ins)}
-        for name in ("MAKEFLAGS", "PREFIX", "DESTDIR", "PROGRAM"):
-            self.environment.pop(name, None)
 
     def write(self, path: str | pathlib.Path, text: str) -> pathlib.Path:
         file = self.root / path

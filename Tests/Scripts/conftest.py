@@ -1,4 +1,4 @@
-"""Tests of the project's scripts. They may install packages, so they are not cut off from the machine's network."""
+"""Tests of the project's scripts."""
 
 import pathlib
 import sys
@@ -9,6 +9,8 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 pytest.register_assert_rewrite("checkout")
 
 from checkout import Checkout  # noqa: E402
+
+pytest_plugins = ["isolation"]
 
 
 @pytest.fixture

@@ -5,7 +5,8 @@ import shutil
 import pytest
 from checkout import ROOT, Checkout
 
-pytestmark = pytest.mark.skipif(not shutil.which("micromamba"), reason="Biome needs micromamba")
+pytestmark = pytest.mark.skipif(
+    not any(ROOT.glob(".build-biome/*/bin/biome")), reason="Biome is not here: scripts/lint --prepare")
 
 OLD = "Sources/Console/Page/format.js"
 NEW = "Sources/Console/Page/new file.js"
@@ -26,8 +27,6 @@ def project(checkout: Checkout) -> Checkout:
     checkout.write("Tests/Mesh/requirements.txt", "")
     checkout.write(".build-venv/installed", "")
     checkout.write_program(".build-venv/bin/mypy", "#!/bin/sh\n")
-    # The tests share one installation.
-    (ROOT / ".build-biome").mkdir(exist_ok=True)
     (checkout.root / ".build-biome").symlink_to(ROOT / ".build-biome")
     return checkout
 
