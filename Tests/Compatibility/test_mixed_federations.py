@@ -13,10 +13,13 @@ from collections.abc import Iterator
 import pytest
 from federations import ROLES, Member, federation, know_each_other, start_together
 from harness import PROGRAM
+from nodes import TOKENS
 from processes import wait_for
 from recording_server import RecordingServer
 from server_stand_in import NAME, StandIn
 from stub import CHAT_MODEL, USAGE, Stub
+from test_connect import connected
+from test_login_commands import User
 
 SECONDS = 60
 DAY_TOKENS = 200
@@ -119,6 +122,22 @@ def test_one_current_node_corrects_the_content_type_and_refuses_a_thread(
             thread = {"type": "continue", "previous_message_id": "msg_1"}
             refused = entry.post("/v1/messages", json={**body, "thread": thread})
             assert refused.status_code == 400 and "thread" in refused.text, refused.text
+
+
+@pytest.mark.parametrize("release", ["f4750146"])
+def test_connect_corrects_the_content_type_for_the_release(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
+        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
+        with federation(tmp_path, {"old": {"models": [model]}}) as (old,):
+            old.start(released)
+            wait_for("the model runs", lambda: old.knows("old", "m"), SECONDS)
+            (tmp_path / "home").mkdir()
+            user = User(tmp_path / "home")
+            user.environment["MESHNODE_TOKEN"] = TOKENS["user"]
+            with connected(user, "--node", str(old.client.base_url)) as local:
+                body = json.dumps({"model": "m", "messages": QUESTION})
+                answer = local.http.post("/v1/chat/completions", content=body, headers={"Content-Type": "text/plain"})
+                assert server.received(answer).content_types == ["application/json"]
 
 
 def test_new_routes_reach_the_release_by_routes_that_it_knows(mixed: dict[str, Member]):
