@@ -55,4 +55,17 @@ import Testing
         }
         #expect(harness.machine.nodes.state(of: hash) == .unreachable)
     }
+
+    @Test(arguments: [false, true])
+    func aRelayedRefutationDoesNotEraseAnotherNodesVerdictOnALossyNetwork(hasVerdict: Bool) {
+        var harness = Harness()
+        harness.introduce("n0")
+        let hash = node("n0").digestHash
+        for _ in 0..<64 { harness.machine.losses.updateAverages(failed: true) }
+        harness.machine.nodes.touch(hash) { $0.failedAt = harness.now }
+        harness.machine.suspect(hash)
+        harness.machine.nodes.touch(hash) { $0.suspicion?.hasVerdict = hasVerdict }
+        _ = harness.receive(harness.item("n0", .identity(identity(of: node("n0"))), sequence: 2))
+        #expect(harness.machine.nodes.state(of: hash) == (hasVerdict ? .suspect : .alive))
+    }
 }

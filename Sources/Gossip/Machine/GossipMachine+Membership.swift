@@ -88,10 +88,10 @@ extension GossipMachine {
     /// Handles a newer identity of an accused node, which refutes the claims against it.
     ///
     /// On a lossy network, a relayed identity may arrive long after it was signed, and the node may have died since. A node that does not respond
-    /// to us is therefore probed again first.
+    /// to us, and on which we or another node have reached a verdict, is therefore probed again first.
     mutating func acceptRefutation(_ hash: UInt64, from peer: NodeID) {
         unconfirmedSuspicions[hash] = nil
-        guard isLossy, let entry = nodes[hash], entry.state == .unreachable, entry.id != peer,
+        guard isLossy, let entry = nodes[hash], entry.hasVerdict, entry.id != peer,
             let failedAt = entry.failedAt, now.seconds(since: failedAt) < settings.troubleSeconds
         else { return setState(hash, .alive) }
         var suspicion = Suspicion(startedAt: now, minSeconds: 0, maxSeconds: 0, confirmationsNeeded: 0, accusers: [me])
@@ -237,6 +237,8 @@ extension GossipMachine {
 }
 
 extension NodeEntry {
+    fileprivate var hasVerdict: Bool { state == .unreachable || suspicion?.hasVerdict == true }
+
     fileprivate var offersEndpoints: Bool {
         catalogRecord?.record.catalog?.models.contains { $0.direct != nil } ?? false
     }
