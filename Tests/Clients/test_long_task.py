@@ -49,7 +49,7 @@ def test_a_task_outlasts_the_token(client: str, installed: pathlib.Path, tmp_pat
     laptop = Laptop(tmp_path / "home", clock)
     project = tmp_path / "project"
     project.mkdir()
-    (project / "work").write_text(WORK.format(python=sys.executable, clock=str(clock.file)))
+    (project / "work").write_text(WORK.format(python=pathlib.Path(sys.executable).resolve(), clock=str(clock.file)))
     (project / "work").chmod(0o700)
     program, *arguments = COMMANDS[client]
     command = [next(installed.glob(program)), *arguments, *OPTIONS[client]]

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -15,7 +16,7 @@ import pytest
 from workers import Worker
 
 # A server of its own, as MESHNODE_BATCH_SERVER starts them.
-OWN_SERVER = f"{sys.executable} {pathlib.Path(__file__).with_name('batch_server.py')} {{port}} {{model}}"
+OWN_SERVER = shlex.join([sys.executable, str(pathlib.Path(__file__).with_name("batch_server.py"))]) + " {port} {model}"
 
 
 class Server(BaseHTTPRequestHandler):
@@ -169,14 +170,15 @@ def test_links_do_not_lead_out_of_what_is_allowed(run, tmp_path: pathlib.Path):
 def test_a_link_put_in_place_of_the_requests_is_not_read(run, tmp_path: pathlib.Path):
     """The user replaces the file while the inference server starts, which can take an hour."""
     (tmp_path / "theirs").write_text(line("theirs", "secret"))
-    command = f"sh -c 'ln -sfn {tmp_path}/theirs {tmp_path}/in.jsonl; exec {OWN_SERVER}'"
+    command = shlex.join(["sh", "-c", f"ln -sfn {tmp_path}/theirs {tmp_path}/in.jsonl; exec {OWN_SERVER}"])
     result = run(line("mine"), environment={"MESHNODE_BATCH_SERVER": command})
     assert [entry["custom_id"] for entry in lines(result["results_file"])] == ["mine"]
 
 
 def test_a_link_put_in_place_of_the_output_folder_is_not_followed(run, tmp_path: pathlib.Path):
     (tmp_path / "theirs").mkdir()
-    command = f"sh -c 'mv {tmp_path}/out {tmp_path}/moved; ln -s {tmp_path}/theirs {tmp_path}/out; exec {OWN_SERVER}'"
+    script = f"mv {tmp_path}/out {tmp_path}/moved; ln -s {tmp_path}/theirs {tmp_path}/out; exec {OWN_SERVER}"
+    command = shlex.join(["sh", "-c", script])
     run(line("mine"), output_folder_path=str(tmp_path / "out"), environment={"MESHNODE_BATCH_SERVER": command})
     assert not list((tmp_path / "theirs").iterdir())
     assert [entry["custom_id"] for entry in lines(tmp_path / "moved/in.results.jsonl")] == ["mine"]
@@ -240,7 +242,7 @@ def test_a_server_of_its_own_is_started_and_ended(run, beside):
     result = run(line("a", "own"), environment={"MESHNODE_BATCH_SERVER": OWN_SERVER})
     assert result["num_responses"] == 1 and not beside.asked
     assert lines(result["results_file"])[0]["response"]["body"]["model"] == "served"
-    ended = run(line("b"), environment={"MESHNODE_BATCH_SERVER": f"{sys.executable} -c 'raise SystemExit(7)'"})
+    ended = run(line("b"), environment={"MESHNODE_BATCH_SERVER": shlex.join([sys.executable, "-c", "raise SystemExit(7)"])})
     assert "ended with 7" in ended["error"]
 
 

@@ -15,7 +15,7 @@ def is_available() -> bool:
 def environment() -> dict[str, str]:
     """The variables by which a program finds the provider."""
     text = subprocess.run([SCRIPT, "environment"], check=True, capture_output=True, text=True).stdout
-    return dict(pair.split("=", 1) for pair in text.split())
+    return dict(pair.split("=", 1) for pair in text.splitlines())
 
 
 def damaged(folder: pathlib.Path) -> dict[str, str]:

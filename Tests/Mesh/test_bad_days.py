@@ -8,6 +8,7 @@ import os
 import pathlib
 import re
 import resource
+import shlex
 import signal
 import socket
 import sqlite3
@@ -25,6 +26,8 @@ from processes import free_port, wait_for
 from rawhttp import chat_request, exchange
 from stub import CHAT_MODEL, Stub
 from test_audit import Receiver, syslog
+
+QUOTED_PROGRAM = shlex.quote(str(PROGRAM))
 
 SECONDS = 60
 SO_ATTACH_FILTER = 26
@@ -113,7 +116,7 @@ def test_a_stop_resets_no_connection_that_waited(place: Place):
 def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, place: Place):
     port = free_port()
     script = f"""cd {tmp_path}; grep SigIgn /proc/self/status >signals; ls -l /proc/self/fd >descriptors
-        {PROGRAM} emulate inference --port {port} --model late &
+        {QUOTED_PROGRAM} emulate inference --port {port} --model late &
         (until [ -e go ]; do sleep 0.05; done; head -c 1000000 /dev/zero && touch written) &"""
     (tmp_path / "start.sh").write_text(script)
     change(place, models=[{"id": "late", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
@@ -132,7 +135,7 @@ def test_a_start_command_may_leave_its_server_behind(tmp_path: pathlib.Path, pla
 
 def test_a_start_command_may_print_much(place: Place):
     port = free_port()
-    script = f"seq 200000 && seq 200000 >&2 && {{ {PROGRAM} emulate inference --port {port} --model loud & }}"
+    script = f"seq 200000 && seq 200000 >&2 && {{ {QUOTED_PROGRAM} emulate inference --port {port} --model loud & }}"
     change(place, models=[{"id": "loud", "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}"},
                            "start": {"command": ["sh", "-c", script], "expectedSeconds": 5}}])
     with serving(place.configuration, prefix=[*AS_PROCESS_1, "--mount-proc"]):

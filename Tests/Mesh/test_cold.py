@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shlex
 import signal
 import sys
 from collections.abc import Iterator
@@ -102,7 +103,7 @@ def cold(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cold]:
     # As a script that submits a job: it says so and ends, what it began lives on.
     (folder / "start.sh").write_text(
         f'echo "$1 $3" >> {folder}/starts\n'
-        f'setsid {sys.executable} {folder}/server.py "$2" "$3" </dev/null >/dev/null 2>&1 &\n'
+        f'setsid {shlex.quote(sys.executable)} {folder}/server.py "$2" "$3" </dev/null >/dev/null 2>&1 &\n'
         f'echo $! >> {folder}/pids\necho $! > {folder}/pid-$3\n')
     (folder / "stop.sh").write_text(f'echo "$1" >> {folder}/stops\nkill "$(cat {folder}/pid-$1)"\n')
     (folder / "note.sh").write_text(f'echo "beta $1" >> {folder}/starts\n')

@@ -36,7 +36,7 @@ def remote(tmp_path: pathlib.Path) -> Iterator[Remote]:
 @pytest.mark.parametrize("spell", [os.path.abspath, os.path.relpath])
 def test_the_service_gets_token_and_ca(remote: Remote, monkeypatch: pytest.MonkeyPatch, spell: Callable[..., str]):
     home = remote.laptop.home
-    (home / "systemctl").write_text(f"#!{sys.executable}{SYSTEMCTL}")
+    (home / "systemctl").write_text(f"#!{os.path.realpath(sys.executable)}{SYSTEMCTL}")
     (home / "systemctl").chmod(0o700)
     monkeypatch.chdir(remote.folder)
     remote.laptop.environment |= {"PATH": str(home), "MESHNODE_CA": spell(remote.web.file)}

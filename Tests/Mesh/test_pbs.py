@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shlex
 import signal
 import sys
 
@@ -18,7 +19,8 @@ def pbs(tmp_path):
     folder.mkdir()
     stand_in = pathlib.Path(__file__).with_name("pbs_stand_in.py")
     for name in ("qsub", "qselect", "qstat", "qdel"):
-        (folder / name).write_text(f'#!/bin/sh\nexec {sys.executable} {stand_in} {folder} {name} "$@"\n')
+        command = shlex.join([sys.executable, str(stand_in), str(folder), name])
+        (folder / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (folder / name).chmod(0o755)
     yield folder
     for path in folder.glob("*.json"):
