@@ -24,20 +24,27 @@ httpx._transports.default.create_ssl_context = functools.cache(httpx.create_ssl_
 def pytest_configure(config: pytest.Config) -> None:
     if not PROGRAM.exists():
         raise pytest.UsageError(f"{PROGRAM} is not built; scripts/test builds it")
+    config.addinivalue_line("markers", "slow: in one of SLOW_FILES")
     # What a shell starts in its background ignores Ctrl-C, and so would all that we start.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-# Files whose tests take longest. The last file to begin decides when all workers are done, so these begin first.
-LONGEST = ["test_connect.py", "test_findings.py", "test_returning.py", "test_bad_days.py",
-           "test_console.py", "test_joining.py", "test_continue.py", "test_terminal.py", "test_cold.py", "test_gossip_hosts.py",
-           "test_rotation.py", "test_globus_faults.py", "test_batches.py", "test_openapi.py", "test_guides.py", "test_first.py",
-           "test_blocks.py", "test_receipts.py", "test_anthropic.py"]
+# Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all` runs them.
+# The last file to begin decides when all workers are done, so these begin first, in this order.
+SLOW_FILES = [f"test_{name}.py" for name in """
+    memory continue openapi outbound real_model server_habits connect patience globus_faults owners_first simulate returning
+    quoted_names joining batches user_page guides console ordinary_use setup observability distance globus_commands gossip_hosts
+    globus_jobs rotation connect_network globus findings state revocation start_commands bad_days clients first_batches terminal
+    trust proxy service provenance blocks variants vouching browser_calls""".split()]
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {name: place for place, name in enumerate(LONGEST)}
-    items.sort(key=lambda item: places.get(item.path.name, len(LONGEST)))
+    places = {name: place for place, name in enumerate(SLOW_FILES)}
+    items.sort(key=lambda item: places.get(item.path.name, len(SLOW_FILES)))
+    for item in items:
+        if item.path.name in places:
+            item.add_marker("slow")
 
 
 class RealServers:

@@ -32,12 +32,21 @@ def test_the_first_level_needs_no_release_and_ends_with_what_it_left_out(project
     left_out = project.run("scripts/test", SKIP="Tests/Mesh").partition("\nLeft out:\n")[2].splitlines()
     assert "released-program" not in calls(project)
     assert "-m not releases" in calls(project)
+    assert "-m not slow" in calls(project)
     assert [line.split(":")[0].strip() for line in left_out] == [
         "[2] test_x.py", "scripts/test --all", "scripts/test --long"]
 
 
+@pytest.mark.parametrize("arguments", [["--all"], ["-k", "real_model"]])
+def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str]):
+    project.run("scripts/test", *arguments)
+    assert "Tests/Mesh" in calls(project)
+    assert "not slow" not in calls(project)
+
+
 @pytest.mark.parametrize(("level", "expected"), [
     ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long", "check-globus -m not long",
+               "simulate --program",
                "check-vllm \n", "check-clients \n", "check-openid \n", "check-tarball \n"]),
     ("--long", ["soak", "fuzz", "check-slurm -m long", "check-globus -m long", "check-vllm --all", "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
