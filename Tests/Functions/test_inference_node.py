@@ -1,6 +1,7 @@
 """Our inference function, when the node cannot be reached or leaves: nothing is lost that can be kept, nothing runs on that nobody
 waits for."""
 
+import contextlib
 import ssl
 import warnings
 
@@ -175,7 +176,8 @@ def test_a_clean_close_by_the_node_is_named(node, server, infer):
     worker = infer()
     call, upstream = begin(node, server)
     call.socket.settimeout(0)
-    with pytest.raises((BlockingIOError, ssl.SSLWantReadError)):
+    # unwrap() sends close_notify and then reads: it finds nothing yet, or that the function has already hung up.
+    with contextlib.suppress(OSError):
         call.socket.unwrap()
     assert upstream.ended()
     assert aborted(worker, 9) == "the node closed the connection"
