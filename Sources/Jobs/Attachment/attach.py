@@ -27,6 +27,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import IO
 
@@ -34,7 +35,11 @@ PROTOCOL = "meshnode-attach/1"
 REPORT_SECONDS = 2.0
 RETRY_SECONDS = 0.25
 TIMEOUT_SECONDS = 10.0
+#: How many spare connections are kept, and how many are opened at once, outside a burst.
 SPARE_CONNECTIONS = 16
+DIALS = 4
+#: A burst raises both by up to this much. The node keeps at most 64 spare connections.
+MAX_SURGE = 44
 #: The node closes a spare connection well before this age, unless the network has lost it.
 SPARE_SECONDS = 120.0
 LOG_TAIL_BYTES = 8192
@@ -288,6 +293,54 @@ class End:
         self.unsent = b""
 
 
+class SpareDialer:
+    """Opens the spare connections that are missing. It opens more at once while requests use them up faster than they
+    come, which doubles the pace with each round of dials, and fewer after a failure."""
+
+    def __init__(self, node: Node, deliver: Callable[[ssl.SSLSocket], None]) -> None:
+        self.node, self.deliver = node, deliver
+        self.lock = threading.Lock()
+        self.surge = 0
+        self.dials = 0
+        self.spares = 0
+
+    def start_dials(self) -> None:
+        with self.lock:
+            while self.dials < min(DIALS + self.surge, SPARE_CONNECTIONS + self.surge - self.spares):
+                try:
+                    threading.Thread(target=self.dial, daemon=True).start()
+                except RuntimeError:
+                    # The job may start no more threads now. The relay calls again.
+                    return
+                self.dials += 1
+
+    def dial(self) -> None:
+        connection = None
+        try:
+            connection = self.node.open_spare()
+        except OSError:
+            with self.lock:
+                self.surge //= 2
+            time.sleep(2 * RETRY_SECONDS)
+        with self.lock:
+            self.dials -= 1
+            self.spares += connection is not None
+        if connection:
+            self.deliver(connection)
+        self.start_dials()
+
+    def on_used(self) -> None:
+        with self.lock:
+            if self.spares < SPARE_CONNECTIONS:
+                self.surge = min(self.surge + 1, MAX_SURGE)
+            self.spares -= 1
+
+    def on_closed_unused(self) -> None:
+        with self.lock:
+            self.surge = max(self.surge - 1, 0)
+            self.spares -= 1
+
+
 class Relay:
     """Keeps spare connections to the node, and joins each to the server when a request arrives on it."""
 
@@ -301,27 +354,21 @@ class Relay:
         self.doubted_at = 0.0
         #: Ends for which the server's backlog had no room.
         self.unconnected: list[End] = []
-        self.missing = threading.Semaphore(SPARE_CONNECTIONS)
+        self.dialer = SpareDialer(node, self.deliver)
         self.opened: queue.SimpleQueue[ssl.SSLSocket] = queue.SimpleQueue()
         self.wakeup, self.waker = os.pipe()
         self.poller.register(self.wakeup, select.EPOLLIN)
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
-        for _ in range(4):
-            threading.Thread(target=self.open_spares, daemon=True).start()
 
-    def open_spares(self) -> None:
-        while self.missing.acquire():
-            try:
-                self.opened.put(self.node.open_spare())
-                os.write(self.waker, b".")
-            except OSError:
-                time.sleep(2 * RETRY_SECONDS)
-                self.missing.release()
+    def deliver(self, spare: ssl.SSLSocket) -> None:
+        self.opened.put(spare)
+        os.write(self.waker, b".")
 
     def run(self) -> None:
         swept_at = 0.0
         while True:
+            self.dialer.start_dials()
             # Ends are looked up first, so that an event never meets a later socket with the same descriptor.
             events = [(self.ends.get(descriptor), mask) for descriptor, mask in
                       self.poller.poll(0.005 if self.unconnected else 0.5)]
@@ -376,9 +423,9 @@ class Relay:
         if local is None:
             return self.close(end)
         end.other, local.other, local.unsent = local, end, data
-        self.connect(local)
         if self.spares.pop(end, None) is not None:
-            self.missing.release()
+            self.dialer.on_used()
+        self.connect(local)
 
     def connect(self, local: End) -> None:
         if local.other is None or local.socket.fileno() < 0:
@@ -433,7 +480,7 @@ class Relay:
         if end.other:
             self.forget(end.other)
         if self.spares.pop(end, None) is not None:
-            self.missing.release()
+            self.dialer.on_closed_unused()
 
 
 class Job:
