@@ -8,6 +8,8 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
         case connectionLost
         /// A deadline passed.
         case timedOut
+        /// A request waited too long for a connection, while others got theirs. The peer is up.
+        case congested
         /// The peer has vanished without closing the connection.
         case unresponsive
         /// Cancelled locally: the client disconnected, another attempt won, or the process is shutting down.
@@ -51,7 +53,7 @@ public struct TransportError: Error, Equatable, Sendable, CustomStringConvertibl
     /// Whether one side rejected the other, as opposed to the caller disconnecting or timing out before authentication.
     public var wasRejected: Bool {
         switch code {
-        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .unresponsive, .cancelled: false
+        case .handshakeCut, .connectionLost, .endOfStream, .timedOut, .congested, .unresponsive, .cancelled: false
         default: true
         }
     }

@@ -45,8 +45,7 @@ final class AttachedConnections: StreamDialer {
         }
     }
 
-    func dial(with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError) -> Stream
-    {
+    func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError) -> Stream {
         while true {
             guard !isSilent else { throw TransportError(.connectionLost, "its job no longer reports") }
             let waiter = OneShotWaiter()
@@ -54,14 +53,20 @@ final class AttachedConnections: StreamDialer {
                 guard let stream = socket.stream(on: dialer.loop) else {
                     throw TransportError(.system, "no more connections fit")
                 }
-                try client?.begin(stream)
                 return stream
             }
-            let outcome = await waiter.wait(for: client ?? RequestCancellation(loop: dialer.loop), deadline: deadline)
+            let outcome = await waiter.wait(for: RequestCancellation(loop: dialer.loop), deadline: deadline)
             guard outcome != .granted else { continue }
             state.withLock { $0.waiters.removeAll { $0 === waiter } }
-            throw client?.reason ?? TransportError(.timedOut, "its job opens no connection")
+            throw TransportError(.timedOut, "its job opens no connection")
         }
+    }
+
+    /// The job replaces a connection only once a request has come on it. One that stayed with a worker would be missed by the others.
+    func takeBack(_ stream: Stream) -> Bool {
+        guard let socket = stream.release(keepingTLS: true) else { return false }
+        add(socket)
+        return true
     }
 
     private func take(orWaitWith waiter: OneShotWaiter) -> OwnedSocket? {

@@ -5,6 +5,7 @@ import Configuration
 import Host
 import NodeCore
 import Routing
+import Synchronization
 import Transport
 
 /// The node's listening sockets, and the limits that all connections share.
@@ -52,6 +53,10 @@ struct Ports: Sendable {
             page.counter(
                 "meshnode_connections_refused_total", "Connections closed at once because of `limits.connections`.",
                 refusals.count)
+            page.counter(
+                "meshnode_connections_shed_total",
+                "New connections that an overloaded node closed unserved, because the client had left or waited too long.",
+                refusals.shed.load(ordering: .relaxed))
             page.gauge("meshnode_held_bodies_bytes", "Memory that counts against `limits.heldBodiesBytes`.", memory.inUse)
             page.counter(
                 "meshnode_held_bodies_refused_total", "Times that a request was refused such memory.", memory.refusals)
@@ -110,6 +115,11 @@ struct Ports: Sendable {
                     "connections",
                     "connections are refused: raise limits.connections, of which one address may use a quarter; limit=\(connectionLimit.value)"
                 )
+            },
+            onShed: { [refusals, log = environment.log] in
+                refusals.shed.add(1, ordering: .relaxed)
+                log.warnThrottled(
+                    "shed", "new connections arrive faster than this node can serve them: give it more CPU time")
             })
     }
 
@@ -132,11 +142,12 @@ struct Ports: Sendable {
     }
 }
 
-/// Counts the connections that were closed because of a limit.
+/// Counts the connections that were closed because of a limit or of overload.
 private final class RefusedConnections: Sendable {
     private static let recentNanoseconds: UInt64 = 15 * 60 * 1_000_000_000
 
     private let state = Locked((count: 0, lastAt: UInt64(0)))
+    let shed = Atomic<Int>(0)
 
     func add() { state.withLock { $0 = ($0.count + 1, mesh_monotonic_ns()) } }
 

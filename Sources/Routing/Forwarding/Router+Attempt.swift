@@ -230,6 +230,9 @@ extension Router {
                         call.upstream, fresh: call.needsFreshConnection, for: request.cancellation, deadline: deadline))
             } catch {
                 request.cancellation.attempts.0 = nil
+                if error.code == .congested {
+                    return .ended(request.loop.now < request.deadline ? .refused(retryAfterSeconds: 1) : .failed(.deadline))
+                }
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
                 guard call.relaysLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned else {
                     return .ended(

@@ -45,16 +45,14 @@ public final class RelayDialer: StreamDialer {
         return Array(all[first...] + all[..<first])
     }
 
-    public func dial(
-        with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
-    ) async throws(TransportError) -> Stream {
+    public func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError) -> Stream {
         var reasons: [String] = []
         for relay in rotatedRelays() {
             let limit = min(deadline, dialer.loop.now &+ Self.tryNanoseconds)
             do throws(TransportError) {
-                return try await dial(over: relay, dialer, for: client, deadline: limit)
+                return try await dial(over: relay, dialer, isForRequest: isForRequest, deadline: limit)
             } catch {
-                if error.code == .cancelled || dialer.loop.now >= deadline { throw error }
+                if dialer.loop.now >= deadline { throw error }
                 reasons.append("\(relay.node): \(error.message)")
             }
         }
@@ -65,21 +63,19 @@ public final class RelayDialer: StreamDialer {
     }
 
     private func dial(
-        over relay: RelayNode, _ dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
+        over relay: RelayNode, _ dialer: Dialer, isForRequest: Bool, deadline: UInt64
     ) async throws(TransportError) -> Stream {
         if relay.node == me {
             guard let broker,
-                let stream = await broker.takeOrWait(target, on: dialer.loop, isWanted: { client?.receiverIsGone != true })?
-                    .stream(on: dialer.loop)
+                let stream = await broker.takeOrWait(target, on: dialer.loop, isWanted: { true })?.stream(on: dialer.loop)
             else {
                 throw TransportError(.connectionLost, "it has no reverse connection to this node")
             }
-            try client?.begin(stream)
             return stream
         }
         return try await dialer.switched(
             over: relay.upstream, target: MeshPort.relayPath.description,
-            fields: [(MeshPort.targetField, target.description)], for: client, deadline: deadline,
+            fields: [(MeshPort.targetField, target.description)], isForRequest: isForRequest, deadline: deadline,
             checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: relay.node) })
     }
 }

@@ -42,6 +42,7 @@ static inline int mesh_epoll_delete(int ep, int fd) { return epoll_ctl(ep, EPOLL
 static inline int mesh_setsockopt(int fd, int level, int option, int value) { return setsockopt(fd, level, option, &value, sizeof value); }
 static inline int mesh_socket_error(int fd) { int e = 0; socklen_t n = sizeof e; return getsockopt(fd, SOL_SOCKET, SO_ERROR, &e, &n) < 0 ? errno : e; }
 static inline uint64_t mesh_monotonic_ns(void) { struct timespec t; clock_gettime(CLOCK_MONOTONIC, &t); return (uint64_t)t.tv_sec * 1000000000ull + (uint64_t)t.tv_nsec; }
+static inline uint64_t mesh_thread_cpu_ns(void) { struct timespec t; clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t); return (uint64_t)t.tv_sec * 1000000000ull + (uint64_t)t.tv_nsec; }
 static inline uint64_t mesh_realtime_ns(void) { struct timespec t; clock_gettime(CLOCK_REALTIME, &t); return (uint64_t)t.tv_sec * 1000000000ull + (uint64_t)t.tv_nsec; }
 // 1 where something keeps the system's clock right, 0 where nothing does, -1 where the kernel does not tell; its own estimate of the error, in us.
 static inline int mesh_clock_is_synchronised(long *error) { struct timex t; memset(&t, 0, sizeof t); int state = adjtimex(&t); if (error) *error = t.maxerror; return state < 0 ? -1 : state != TIME_ERROR; }

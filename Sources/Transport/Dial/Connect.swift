@@ -2,24 +2,17 @@ import CLinux
 import Glibc
 
 /// Opens a TCP connection to a host. Name resolution and all connection attempts share the deadline.
-public func connect(
-    _ loop: Loop, to target: HostPort, for client: RequestCancellation? = nil, deadline: UInt64
-) async throws(TransportError) -> Stream {
-    let waiter = client ?? RequestCancellation(loop: loop)
+public func connect(_ loop: Loop, to target: HostPort, deadline: UInt64) async throws(TransportError) -> Stream {
+    let waiter = RequestCancellation(loop: loop)
     let addresses = try await Resolver.shared.resolve(target, for: waiter, deadline: deadline)
-    if addresses.count == 1 { return try await connect(loop, to: addresses[0], for: client, deadline: deadline) }
+    if addresses.count == 1 { return try await connect(loop, to: addresses[0], deadline: deadline) }
     return try await connect(toFirstOf: addresses, for: waiter, deadline: deadline)
 }
 
 /// Opens a TCP connection.
-///
-/// - Parameter client: cancels the attempt when the request is cancelled.
-public func connect(
-    _ loop: Loop, to address: SocketAddress, for client: RequestCancellation? = nil, deadline: UInt64
-) async throws(TransportError) -> Stream {
+public func connect(_ loop: Loop, to address: SocketAddress, deadline: UInt64) async throws(TransportError) -> Stream {
     let descriptor = try beginConnecting(to: address)
     guard let stream = Stream(descriptor: descriptor, loop: loop) else { throw .loopIsFull }
-    try client?.begin(stream)
     stream.canWrite = false
     let writeTimeout = stream.writeTimeout
     stream.writeTimeout = deadline > loop.now ? deadline - loop.now : 1
@@ -66,7 +59,6 @@ func connect(toFirstOf addresses: [SocketAddress], for client: RequestCancellati
             }
             loop.remove(attempt)
             guard let stream = Stream(descriptor: attempt.descriptor, loop: loop) else { throw .loopIsFull }
-            try client.begin(stream)
             return stream
         }
         guard loop.now < deadline else {

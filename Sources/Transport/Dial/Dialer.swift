@@ -3,24 +3,29 @@ import Synchronization
 /// Opens connections on one loop: directly, through a proxy or through a relay, with TLS if the upstream uses it.
 public final class Dialer {
     public let loop: Loop
+    private let handshakes: HandshakeQueue
 
-    init(loop: Loop) { self.loop = loop }
+    init(loop: Loop) {
+        self.loop = loop
+        handshakes = HandshakeQueue(loop: loop)
+    }
 
     /// Connects and performs the TLS handshake.
     ///
     /// - Parameters:
     ///   - tls: nil for a plaintext connection.
     ///   - readsAhead: false if TLS will later be shut down with `Stream.endTLS`.
+    ///   - isForRequest: whether a user's request waits for it.
     ///   - deadline: monotonic nanoseconds.
     func open(
-        _ upstream: Upstream, tls: TLSContext?, readsAhead: Bool = true, for client: RequestCancellation?, deadline: UInt64
+        _ upstream: Upstream, tls: TLSContext?, readsAhead: Bool = true, isForRequest: Bool, deadline: UInt64
     ) async throws(TransportError) -> Stream {
-        let stream = try await connectRaw(upstream, for: client, deadline: deadline)
+        let stream = try await connectRaw(upstream, isForRequest: isForRequest, deadline: deadline)
         guard let tls else { return stream }
         do throws(TransportError) {
-            upstream.handshakes?.count(onRequest: client != nil)
+            upstream.handshakes?.count(onRequest: isForRequest)
             try await stream.startTLS(
-                tls, serverName: upstream.serverName, readsAhead: readsAhead, deadline: deadline)
+                tls, serverName: upstream.serverName, readsAhead: readsAhead, queue: handshakes, deadline: deadline)
             return stream
         } catch {
             let explained = stream.explain(error, calling: upstream.target)
@@ -29,19 +34,18 @@ public final class Dialer {
         }
     }
 
-    private func connectRaw(_ upstream: Upstream, for client: RequestCancellation?, deadline: UInt64)
+    private func connectRaw(_ upstream: Upstream, isForRequest: Bool, deadline: UInt64)
         async throws(TransportError)
         -> Stream
     {
         switch upstream.dialPath {
-        case .direct: return try await connect(loop, to: upstream.target, for: client, deadline: deadline)
-        case .over(let other): return try await other.dial(with: self, for: client, deadline: deadline)
+        case .direct: return try await connect(loop, to: upstream.target, deadline: deadline)
+        case .over(let other): return try await other.dial(with: self, isForRequest: isForRequest, deadline: deadline)
         case .proxy(let proxy):
             let stream: Stream
             do throws(TransportError) {
-                stream = try await connect(loop, to: proxy.address, for: client, deadline: deadline)
+                stream = try await connect(loop, to: proxy.address, deadline: deadline)
             } catch {
-                guard error.code != .cancelled else { throw error }
                 throw TransportError(.proxy, "proxy \(proxy.name) cannot be reached: \(error.message)")
             }
             do throws(TransportError) {
@@ -72,6 +76,7 @@ extension Dialer {
     ///
     /// - Parameters:
     ///   - target: the target of the request, a POST without a body.
+    ///   - isForRequest: whether a user's request waits for it.
     ///   - interimTimeout: maximum nanoseconds between interim responses, if the server may take long; if nil, `deadline` covers everything.
     ///   - checkPeer: inspects the connection before anything is sent, and throws to reject the peer.
     ///   - interim: called for each interim response.
@@ -79,14 +84,13 @@ extension Dialer {
     /// - Throws: also `.connectionLost` with the server's reason if it refuses the upgrade.
     public func switched(
         over upstream: Upstream, target: String, fields: [(StaticString, String)] = [],
-        for client: RequestCancellation? = nil,
-        interimTimeout: UInt64? = nil, deadline: UInt64,
+        isForRequest: Bool = false, interimTimeout: UInt64? = nil, deadline: UInt64,
         checkPeer: (Stream) throws(TransportError) -> Void, interim: (Stream) -> Void = { _ in }
     ) async throws(TransportError) -> Stream {
         guard let tls = upstream.security.tls else {
             throw TransportError(.tls, "a connection to \(upstream.target) is not secured")
         }
-        let stream = try await open(upstream, tls: tls, readsAhead: false, for: client, deadline: deadline)
+        let stream = try await open(upstream, tls: tls, readsAhead: false, isForRequest: isForRequest, deadline: deadline)
         do throws(TransportError) {
             try checkPeer(stream)
             let connection = HTTPClientConnection(stream: stream, upstream: upstream)
@@ -138,10 +142,18 @@ public protocol StreamDialer: Sendable {
     ///
     /// - Parameters:
     ///   - dialer: opens any intermediate connections, on the loop that will own the result.
-    ///   - client: cancels the attempt when the request is cancelled.
+    ///   - isForRequest: whether a user's request waits for it.
     ///   - deadline: monotonic nanoseconds.
-    func dial(with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
-        -> Stream
+    func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError) -> Stream
+
+    /// Offers an unused result of `dial` that nobody waits for any more.
+    ///
+    /// - Returns: false if the worker's pool is to keep it, which is the default.
+    func takeBack(_ stream: Stream) -> Bool
+}
+
+extension StreamDialer {
+    public func takeBack(_ stream: Stream) -> Bool { false }
 }
 
 extension Upstream {

@@ -43,7 +43,7 @@ extension ConnectionPool {
     public func missingSpares(_ upstream: Upstream, _ policy: KeepWarmPolicy) -> Int {
         guard policy.spareConnections > 0 else { return 0 }
         let entry = entry(of: upstream)
-        let coming = entry.openCount - entry.idle.count + entry.dialingCount
+        let coming = entry.openCount - entry.idle.count + entry.dialStarts.count
         return max(policy.spareConnections - readyCount(upstream, policy) - coming, 0)
     }
 
@@ -54,15 +54,8 @@ extension ConnectionPool {
         while missingSpares(upstream, policy) > 0, loop.now &+ upstream.settings.connectTimeout < deadline,
             pacer.takeToken(now: loop.now)
         {
-            try await release(try await dialSpare(upstream, deadline: deadline), after: ping)
+            try await release(try await acquire(upstream, fresh: true, deadline: deadline), after: ping)
         }
-    }
-
-    private func dialSpare(_ upstream: Upstream, deadline: UInt64) async throws(TransportError) -> HTTPClientConnection {
-        let entry = entry(of: upstream)
-        entry.dialingCount += 1
-        defer { entry.dialingCount -= 1 }
-        return try await acquire(upstream, fresh: true, deadline: deadline)
     }
 
     private func release(_ connection: HTTPClientConnection, after ping: Ping) async throws(TransportError) {

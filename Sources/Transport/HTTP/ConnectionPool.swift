@@ -1,7 +1,7 @@
 import CLinux
 import Glibc
 
-/// One worker's keep-alive connections to upstreams. It reuses the newest idle connection and dials if there is none.
+/// One worker's keep-alive connections to upstreams. It reuses the newest idle connection, and queues callers if there is none.
 public final class ConnectionPool {
     private final class Sweeper: TimerNode {
         /// Weak, because the loop may hold the timer after the pool is gone.
@@ -22,7 +22,7 @@ public final class ConnectionPool {
     private let watch: ConnectionWatch
     var pacer = HandshakePacer()
     /// Total number of connections dialed.
-    public private(set) var dialCount = 0
+    public internal(set) var dialCount = 0
 
     /// For use on `loop` only.
     public init(loop: Loop) {
@@ -34,28 +34,26 @@ public final class ConnectionPool {
     /// Returns a connection that is ready for a request. Return it with `release`.
     ///
     /// - Parameters:
-    ///   - fresh: always dial a new connection; used to retry after a stale one.
-    ///   - client: cancels the attempt when the request is cancelled.
+    ///   - fresh: take only a newly dialed connection; used to retry after a stale one.
+    ///   - client: ends the wait when the request is cancelled.
     ///   - deadline: monotonic nanoseconds.
+    /// - Throws: also `.congested`, if a client's request has waited in vain for an upstream that is up.
     public func acquire(
         _ upstream: Upstream, fresh: Bool = false, for client: RequestCancellation? = nil, deadline: UInt64 = .max
     ) async throws(TransportError) -> HTTPClientConnection {
         if let reason = client?.reason { throw reason }
         if !fresh, let connection = acquireIdle(upstream, for: client) { return connection }
-        let security = upstream.security
-        dialCount += 1
-        let limit = min(deadline, loop.now &+ upstream.settings.connectTimeout)
-        let stream = try await dialer.open(upstream, tls: security.tls, for: client, deadline: limit)
+        return try await awaitConnection(entry(of: upstream), fresh: fresh, for: client, deadline: deadline)
+    }
+
+    /// Makes a newly dialed stream a connection of this pool.
+    func adopt(_ stream: Stream, generation: UInt64, in entry: UpstreamConnections) -> HTTPClientConnection {
         if let session = stream.tls { pacer.onHandshake(nanoseconds: session.handshakeNanoseconds) }
         let connection = HTTPClientConnection(
-            stream: stream, upstream: upstream, generation: security.generation,
-            retireAt: loop.now &+ upstream.settings.lifetime
-        )
-        let entry = entry(of: upstream)
+            stream: stream, upstream: entry.upstream, generation: generation,
+            retireAt: loop.now &+ entry.upstream.settings.lifetime)
         connection.poolEntry = entry
-        entry.noteUse(now: loop.now)
         watch.add(connection)
-        begin(connection, isReused: false)
         return connection
     }
 
@@ -116,7 +114,12 @@ public final class ConnectionPool {
         guard connection.isReusable,
             connection.canServe(generation: security.generation, grace: grace(of: entry, security), now: loop.now)
         else { return connection.stream.close() }
-        guard entry.idle.count < connection.upstream.settings.idleConnections else { return connection.stream.close() }
+        if entry.waiters.isEmpty { keepIdle(connection, in: entry) } else { offer(connection, to: entry, isNew: false) }
+    }
+
+    @inline(__always)
+    func keepIdle(_ connection: HTTPClientConnection, in entry: UpstreamConnections) {
+        guard entry.idle.count < entry.maxIdle else { return connection.stream.close() }
         connection.idleSince = loop.now
         entry.idle.append(connection)
     }
@@ -135,7 +138,7 @@ public final class ConnectionPool {
                 connection.stream.close()
                 return true
             }
-            if entry.idle.isEmpty, entry.openCount == 0 { entries[key] = nil }
+            if entry.openCount == 0, entry.dialStarts.isEmpty, entry.waiters.isEmpty { entries[key] = nil }
         }
         if !entries.isEmpty { armSweeper() }
     }
@@ -219,8 +222,12 @@ final class UpstreamConnections {
     var idle: [HTTPClientConnection] = []
     /// Number of open connections, idle or in use.
     var openCount = 0
-    /// Number of spare connections that are being dialed.
-    var dialingCount = 0
+    let maxIdle: Int
+    /// The callers that found no idle connection.
+    var waiters = WaitQueue<ConnectionWaiter>()
+    /// When each dial in flight began, in monotonic nanoseconds.
+    var dialStarts: [UInt64] = []
+    var window = DialWindow()
 
     private var recentPeak = 0
     private var previousPeak = 0
@@ -228,7 +235,10 @@ final class UpstreamConnections {
     /// Length of each of the two windows over which the peak is measured.
     private static let peakNanoseconds: UInt64 = 300_000_000_000
 
-    init(_ upstream: Upstream) { self.upstream = upstream }
+    init(_ upstream: Upstream) {
+        self.upstream = upstream
+        maxIdle = upstream.settings.idleConnections
+    }
 
     /// Closes the connections that have been idle since a time or earlier.
     func closeIdle(since time: UInt64) {

@@ -30,17 +30,17 @@ final class HTTPServerConnection {
     }
 
     /// Serves requests until one side ends the connection.
-    func run() async {
+    func run(handshakes: HandshakeQueue) async {
         // The attachment may retain the exchange.
         defer { exchange.attachment = nil }
-        guard await accept() else { return }
+        guard await accept(handshakes: handshakes) else { return }
         while await serveOne() {}
         stream.close()
     }
 
     /// Checks the client's address and completes the TLS handshake. Returns false if the connection was closed instead.
     @inline(never)
-    private func accept() async -> Bool {
+    private func accept(handshakes: HandshakeQueue) async -> Bool {
         let security = service.secured.current
         generation = security.generation
         // Get the address now: the kernel only reports it while the peer is connected.
@@ -53,7 +53,7 @@ final class HTTPServerConnection {
         }
         if let tls = security.tls {
             do throws(TransportError) {
-                try await stream.startTLS(tls, deadline: worker.loop.now &+ service.timeouts.head)
+                try await stream.startTLS(tls, queue: handshakes, deadline: worker.loop.now &+ service.timeouts.head)
             } catch {
                 stream.close()
                 service.handler.refused(error, from: address)

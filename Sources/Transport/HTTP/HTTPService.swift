@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Synchronization
 
 /// Timeouts for clients, in nanoseconds.
@@ -36,6 +37,8 @@ public final class HTTPService: Sendable {
     let onShortage: @Sendable () -> Void
     /// Called for each connection that is closed because of a limit.
     private let onRefusal: @Sendable () -> Void
+    /// Called for each connection that is closed unserved, because its client left or its time ran out while the loop was overloaded.
+    private let onShed: @Sendable () -> Void
     private let connections = Atomic<Int>(0)
     /// Number of open connections per source network.
     private let networks = Locked<[UInt64: Int]>([:])
@@ -45,8 +48,10 @@ public final class HTTPService: Sendable {
         timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), maximumConnections: Limit = Limit(10_000),
         memory: MemoryBudget = MemoryBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
         isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false },
-        onShortage: @escaping @Sendable () -> Void = {}, onRefusal: @escaping @Sendable () -> Void = {}
+        onShortage: @escaping @Sendable () -> Void = {}, onRefusal: @escaping @Sendable () -> Void = {},
+        onShed: @escaping @Sendable () -> Void = {}
     ) {
+        self.onShed = onShed
         self.onRefusal = onRefusal
         self.onShortage = onShortage
         self.isShared = isShared
@@ -85,6 +90,12 @@ public final class HTTPService: Sendable {
         connections.subtract(1, ordering: .relaxed)
         onRefusal()
         return nil
+    }
+
+    func shed(_ descriptor: Int32, _ slot: Slot) {
+        close(descriptor)
+        connectionEnded(slot)
+        onShed()
     }
 
     func connectionEnded(_ slot: Slot) {

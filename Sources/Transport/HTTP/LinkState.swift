@@ -10,6 +10,7 @@ public struct LinkState: ~Copyable, Sendable {
     /// Signed, because `Atomic.min` compares unsigned values as if they were.
     private let shortestRoundTrip = Atomic<Int>(.max)
     private let usedAt = Atomic<UInt64>(0)
+    private let lastSupply = Atomic<UInt64>(0)
 
     /// Whether the peer is known to be unreachable. Requests that get nothing from it then end.
     public var isGone: Bool { gone.load(ordering: .relaxed) }
@@ -22,6 +23,11 @@ public struct LinkState: ~Copyable, Sendable {
     public func recordRoundTrip(nanoseconds: UInt64) {
         shortestRoundTrip.min(Int(clamping: nanoseconds), ordering: .relaxed)
     }
+
+    /// When a caller that had to wait for a connection last got one, in monotonic nanoseconds.
+    var suppliedAt: UInt64 { lastSupply.load(ordering: .relaxed) }
+
+    func recordSupply(now: UInt64) { lastSupply.store(now, ordering: .relaxed) }
 
     /// Records that a user's request goes there.
     public func recordUse(now: UInt64) { usedAt.store(now, ordering: .relaxed) }

@@ -40,6 +40,10 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
     /// Tasks that continue after the next poll.
     private var yielded: [UnsafeContinuation<Void, Never>] = []
 
+    /// For a task that has yielded: whether the poll before it found other work.
+    private(set) var isBusy = false
+    private(set) lazy var handshakes = HandshakeScheduler(loop: self)
+
     /// Connections with authenticated peers, tracked so that they can be closed when a peer is no longer trusted.
     var authenticatedConnections: [ObjectIdentifier: any AuthenticatedConnection] = [:]
 
@@ -150,8 +154,21 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
             now = mesh_monotonic_ns()
             for index in 0..<max(0, Int(count)) { deliver(events[index]) }
             fireTimers()
-            while let task = yielded.popLast() { task.resume() }
+            if !yielded.isEmpty { resumeYielded(events: count) }
         }
+    }
+
+    @inline(never)
+    private func resumeYielded(events: Int32) {
+        isBusy = events > 0 || !jobs.isEmpty
+        while let task = yielded.popLast() { task.resume() }
+    }
+
+    /// Starts `body` on this loop and does not wait for it. It may use the loop's state, like its caller.
+    func spawn(_ body: @escaping () async -> Void) {
+        assertCurrent()
+        let task = LoopTask(body: body)
+        Task(executorPreference: self) { await LoopActor(loop: self).run(task) }
     }
 
     /// Lets every connection that is ready have its turn first.
@@ -221,6 +238,21 @@ public final class Loop: SerialExecutor, TaskExecutor, @unchecked Sendable {
         for node in due { node.expired() }
         due.removeAll(keepingCapacity: true)
     }
+}
+
+/// `@unchecked Sendable`: `body` is made on the loop's thread, and runs only there.
+private struct LoopTask: @unchecked Sendable {
+    let body: () async -> Void
+}
+
+/// Isolates a task to a loop. With the executor preference alone, it could be suspended between checking for an event and waiting for it.
+private actor LoopActor {
+    private let loop: Loop
+    nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
+
+    init(loop: Loop) { self.loop = loop }
+
+    func run(_ task: LoopTask) async { await task.body() }
 }
 
 /// The text of the current `errno`.

@@ -38,6 +38,8 @@ public actor Worker {
     let context: WorkerContext
     private var acceptors: [Acceptor] = []
     private var connections: [ObjectIdentifier: HTTPServerConnection] = [:]
+    /// The connections that are not established yet, by service.
+    private var handshakes: [ObjectIdentifier: HandshakeQueue] = [:]
     private var draining = false
 
     public init(index: Int) throws(TransportError) {
@@ -74,7 +76,8 @@ public actor Worker {
     public func serve(_ socket: ListeningSocket, _ service: HTTPService) {
         if draining { return }
         let descriptor = socket.shared ? fcntl(socket.descriptors[0], F_DUPFD_CLOEXEC, 0) : socket.descriptors[context.index]
-        let acceptor = Acceptor(descriptor: descriptor, isShared: socket.shared, loop: loop) { connection in
+        let queue = handshakes(of: service)
+        let acceptor = Acceptor(descriptor: descriptor, isShared: socket.shared, loop: loop, queue: queue) { connection in
             self.assumeIsolated { $0.accepted(connection, service) }
         }
         acceptors.append(acceptor)
@@ -87,8 +90,23 @@ public actor Worker {
             Glibc.close(descriptor)
             return
         }
-        Task(executorPreference: loop) { await self.serveConnection(descriptor, slot, service) }
+        let arrival = HandshakeQueue.Arrival(descriptor: descriptor, deadline: loop.now &+ service.timeouts.head) {
+            isAdmitted in
+            guard isAdmitted else { return service.shed(descriptor, slot) }
+            Task(executorPreference: self.loop) { await self.serveConnection(descriptor, slot, service) }
+        }
+        handshakes(of: service).add(arrival)
     }
+
+    private func handshakes(of service: HTTPService) -> HandshakeQueue {
+        if let known = handshakes[ObjectIdentifier(service)] { return known }
+        let created = HandshakeQueue(loop: loop)
+        handshakes[ObjectIdentifier(service)] = created
+        return created
+    }
+
+    /// Connections that are accepted, and not served yet.
+    private var arrivalCount: Int { handshakes.values.reduce(0) { $0 + $1.arrivalCount } }
 
     /// When descriptors are scarce, closes the longest-idle client connections. If there are none, only loopback clients are admitted.
     ///
@@ -124,7 +142,7 @@ public actor Worker {
         let connection = HTTPServerConnection(stream: stream, service: service, worker: context)
         connections[ObjectIdentifier(connection)] = connection
         connection.isDraining = draining
-        await connection.run()
+        await connection.run(handshakes: handshakes(of: service))
         connections[ObjectIdentifier(connection)] = nil
     }
 
@@ -134,9 +152,9 @@ public actor Worker {
     @discardableResult
     public func drain() -> Bool {
         draining = true
-        let hadQueued = acceptors.reduce(false) { $1.close() || $0 }
+        for acceptor in acceptors { acceptor.close() }
         acceptors.removeAll()
-        return connections.values.reduce(hadQueued) { $1.drain() || $0 }
+        return connections.values.reduce(arrivalCount > 0) { $1.drain() || $0 }
     }
 
     /// Closes every inbound and outbound connection on this loop whose peer is no longer trusted. Pending operations fail immediately with
@@ -161,7 +179,7 @@ public actor Worker {
     }
 
     /// Connections that still serve a request.
-    public var openConnections: Int { connections.count }
+    public var openConnections: Int { connections.count + arrivalCount }
 }
 
 /// Runs `body` on a new detached thread.

@@ -82,13 +82,16 @@ final class Acceptor: Source {
     private let accepted: (Int32) -> Void
     /// Whether another process shares the socket and its accept queue.
     private let isShared: Bool
+    /// Where the accepted connections wait, if anywhere.
+    private let queue: HandshakeQueue?
     private var pause: Pause?
     private var isOpen = true
 
     /// Maximum connections accepted before yielding to other work.
     private static let maxAcceptsPerEvent = 64
 
-    init(descriptor: Int32, isShared: Bool, loop: Loop, accepted: @escaping (Int32) -> Void) {
+    init(descriptor: Int32, isShared: Bool, loop: Loop, queue: HandshakeQueue? = nil, accepted: @escaping (Int32) -> Void) {
+        self.queue = queue
         self.isShared = isShared
         self.loop = loop
         self.accepted = accepted
@@ -99,6 +102,7 @@ final class Acceptor: Source {
 
     override func ready(_ events: UInt32) {
         for _ in 0..<Self.maxAcceptsPerEvent {
+            if let queue, !queue.hasRoom { return awaitRoom(in: queue) }
             let connection = mesh_accept4(descriptor)
             if connection >= 0 {
                 accepted(connection)
@@ -111,6 +115,13 @@ final class Acceptor: Source {
             case EMFILE, ENFILE, ENOBUFS, ENOMEM: return backOff()
             default: return
             }
+        }
+    }
+
+    private func awaitRoom(in queue: HandshakeQueue) {
+        loop.remove(self)
+        queue.onceThereIsRoom { [weak self] in
+            if let self, self.isOpen { self.start() }
         }
     }
 
@@ -127,10 +138,8 @@ final class Acceptor: Source {
     }
 
     /// Accepts the queued connections, which closing would reset, then closes the socket.
-    ///
-    /// - Returns: whether any were queued.
-    func close() -> Bool {
-        guard isOpen else { return false }
+    func close() {
+        guard isOpen else { return }
         isOpen = false
         if let pause { loop.disarm(pause) }
         loop.remove(self)
@@ -141,7 +150,6 @@ final class Acceptor: Source {
         }
         Glibc.close(descriptor)
         for connection in queued { accepted(connection) }
-        return !queued.isEmpty
     }
 
     private final class Pause: TimerNode {

@@ -33,17 +33,6 @@ public final class RequestCancellation {
     /// Why the work must stop; nil if it may continue.
     public var reason: TransportError? { interruption ?? (receiverIsGone ? .cancelled : nil) }
 
-    /// Registers an attempt so that cancellation aborts it.
-    ///
-    /// - Throws: if the work was cancelled while there was nothing to abort, such as during a DNS lookup or a relay request. The attempt is then
-    ///   closed.
-    public func begin(_ attempt: Stream) throws(TransportError) {
-        attempts.0 = attempt
-        guard let reason else { return }
-        attempt.close()
-        throw reason
-    }
-
     private func abortAttempts(_ error: TransportError) {
         attempts.0?.fail(error)
         attempts.1?.fail(error)

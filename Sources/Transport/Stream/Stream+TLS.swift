@@ -39,10 +39,12 @@ extension Stream {
     /// - Parameters:
     ///   - serverName: for a client, the name sent as SNI and checked against the certificate if the context verifies host names.
     ///   - readsAhead: false if TLS will be shut down with `endTLS`, so that no later byte is consumed.
+    ///   - queue: the handshakes that this one takes turns with. By default it has a queue of its own.
     ///   - deadline: monotonic nanoseconds.
     /// - Throws: `.tls` with the reason why either side refused; `.timedOut`.
     public func startTLS(
-        _ context: TLSContext, serverName: String? = nil, readsAhead: Bool = true, deadline: UInt64
+        _ context: TLSContext, serverName: String? = nil, readsAhead: Bool = true, queue: HandshakeQueue? = nil,
+        deadline: UInt64
     ) async throws(TransportError) {
         precondition(tls == nil && input.isEmpty && output.isEmpty, "TLS starts on a fresh stream")
         guard let session = TLSSession(context: context, descriptor: descriptor) else {
@@ -69,10 +71,13 @@ extension Stream {
         }
         readDeadline = deadline
         defer { readDeadline = .max }
+        let queue = queue ?? HandshakeQueue(loop: loop)
         while true {
+            await queue.awaitTurn()
+            try checkOpen()
             ERR_clear_error()
             let startedAt = mesh_monotonic_ns()
-            let result = SSL_do_handshake(session.ssl)
+            let result = loop.handshakes.charge { SSL_do_handshake(session.ssl) }
             session.handshakeNanoseconds &+= mesh_monotonic_ns() &- startedAt
             if result == 1 {
                 guard !context.requiresApplicationProtocol || !applicationProtocol.isEmpty else {

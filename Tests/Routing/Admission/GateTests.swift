@@ -20,7 +20,7 @@ private func withClient<Result: Sendable>(
             accepted.alarm?.ring()
         }
         acceptor.start()
-        defer { _ = acceptor.close() }
+        defer { acceptor.close() }
         guard let clientEnd = try? await connect(context.loop, to: socket.address, deadline: .max) else {
             return nil as Result?
         }

@@ -75,11 +75,11 @@ private final class FailingRelays: StreamDialer {
         left = Atomic(lost)
     }
 
-    func dial(with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64) async throws(TransportError)
+    func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError)
         -> Transport.Stream
     {
         guard left.subtract(1, ordering: .relaxed).newValue < 0 else { throw TransportError(code, "the carrier is gone") }
-        return try await connect(dialer.loop, to: address, for: client, deadline: deadline)
+        return try await connect(dialer.loop, to: address, deadline: deadline)
     }
 }
 

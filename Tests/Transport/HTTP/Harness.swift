@@ -98,3 +98,12 @@ final class ClosedPort {
 
     deinit { close(descriptor) }
 }
+
+/// Waits on a worker until a condition holds. The test fails if it never does.
+func waitOn(_ context: WorkerContext, until condition: () -> Bool, sourceLocation: SourceLocation = #_sourceLocation) async {
+    let alarm = Alarm(loop: context.loop)
+    let deadline = generousDeadline(context)
+    while !condition(), context.loop.now < deadline { await alarm.sleep(nanoseconds: 1_000_000) }
+    let holds = condition()
+    #expect(holds, sourceLocation: sourceLocation)
+}

@@ -86,43 +86,6 @@ import Testing
         #expect(cancelled.count == 2)
     }
 
-    /// Dials only after the client has disconnected.
-    private struct LateDialer: StreamDialer {
-        let address: SocketAddress
-
-        func dial(
-            with dialer: Dialer, for client: RequestCancellation?, deadline: UInt64
-        ) async throws(TransportError) -> Transport.Stream {
-            let alarm = Alarm(loop: dialer.loop)
-            while client?.receiverIsGone == false { await alarm.sleep(nanoseconds: 1_000_000) }
-            return try await connect(dialer.loop, to: address, for: client, deadline: deadline)
-        }
-    }
-
-    @Test func aDisconnectBeforeDialingCancelsTheAttempt() async throws {
-        let origin = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "far") }
-        defer { origin.stop() }
-        let upstream = Upstream(
-            target: HostPort(host: origin.address.host, port: origin.address.port), tls: nil,
-            dialPath: .over(LateDialer(address: origin.address)))
-        let outcomes = Recorder()
-        let proxy = try await Servers.start { exchange in
-            do throws(TransportError) {
-                try await exchange.worker.pool.acquire(upstream, for: exchange.cancellation).stream.close()
-                outcomes.add("connected")
-            } catch { outcomes.add("\(error.code)") }
-            exchange.stream.close()
-        }
-        defer { proxy.stop() }
-        let entry = proxy.upstream()
-        await proxy.client.run { context in
-            _ = await fetch(context, entry, deadline: context.loop.now + 100_000_000)
-            let alarm = Alarm(loop: context.loop)
-            while outcomes.all.isEmpty { await alarm.sleep(nanoseconds: 1_000_000) }
-        }
-        #expect(outcomes.all == ["cancelled"])
-    }
-
     @Test func aPortInUseIsAnErrorAlthoughLoopsShareOne() throws {
         let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 2)
         defer { socket.close() }
