@@ -53,7 +53,7 @@ private func backUp(_ loop: Loop) {
             }
             let share = Double(steps * stepNanoseconds) / Double(mesh_thread_cpu_ns() - startedAt)
             #expect((share < 0.1) == isBusy, "\(share)")
-            context.loop.remove(source)
+            if isBusy { context.loop.remove(source) }
             withExtendedLifetime(pair) {}
         }
     }
