@@ -297,4 +297,25 @@ extension ConfigurationCursor {
         refuse(allowed: "\(forms.joined(separator: " or ")), without user, query and fragment")
         return "\(schemes.first ?? "http")://localhost"
     }
+
+    /// An object that is passed through unchanged, as JSON.
+    func jsonObject() -> String {
+        guard case .object = value?.content, let value else {
+            refuse(allowed: "an object { … }")
+            return "{}"
+        }
+        let text = value.json
+        guard text.utf8.count <= 65_536 else {
+            fail("found an object of \(text.utf8.count) bytes; allowed: at most 65536")
+            return "{}"
+        }
+        return text
+    }
+
+    /// A UUID (RFC 9562 §4), lowercased.
+    package func uuid() -> String {
+        string(
+            length: 36...36, allowed: "a UUID such as facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", where: Names.isUUID
+        ).lowercased()
+    }
 }

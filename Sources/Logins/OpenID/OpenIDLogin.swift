@@ -97,7 +97,7 @@ public struct OpenIDLogin: Sendable {
 
     private func token(_ grant: String, _ form: [(String, String)]) async throws(ServiceError) -> IssuedToken {
         let reply = try service.json(await post(.token, [("grant_type", grant)] + form))
-        guard let token = IssuedToken(reply, atMost: OpenIDService.maxTokenBytes) else {
+        guard let token = IssuedToken(reply, atMost: WebToken.maxBytes) else {
             throw ServiceError(.protocolViolation, "\(service.issuer) returned an invalid response: no access token")
         }
         return token

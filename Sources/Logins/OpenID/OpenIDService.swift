@@ -44,17 +44,11 @@ struct OpenIDMetadata: Sendable {
     }
 }
 
-func isVisibleASCII(_ text: String, atMost bytes: Int) -> Bool {
-    (1...bytes).contains(text.utf8.count) && text.utf8.allSatisfy { (33...126).contains($0) }
-}
-
 /// Calls one OpenID provider, without retries.
 struct OpenIDService: Sendable {
     let issuer: String
     let web: WebClient
 
-    /// Maximum size of a token, in bytes. Entra's tokens contain up to 200 groups.
-    static let maxTokenBytes = 16_384
     private static let maxResponseBytes = 1 << 20
     private static let timeoutSeconds = 10.0
 

@@ -234,7 +234,7 @@ public struct SplitMix64: RandomNumberGenerator, Sendable {
 
     public mutating func next() -> UInt64 {
         state &+= 0x9e37_79b9_7f4a_7c15
-        return Choice.mix(state)
+        return AffinityKey.mix(state)
     }
 }
 

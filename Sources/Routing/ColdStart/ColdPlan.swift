@@ -66,7 +66,7 @@ enum ColdPlan: Equatable {
     /// The rendezvous hash that breaks ties.
     static func weight(of candidate: Candidate) -> UInt64 {
         let key = UInt64(AffinityKey.tag(candidate.variant.id)) &* 0xff51_afd7_ed55_8ccd
-        return Choice.mix(key ^ UInt64(candidate.tag) &* 0x9e37_79b9_7f4a_7c15)
+        return AffinityKey.mix(key ^ UInt64(candidate.tag) &* 0x9e37_79b9_7f4a_7c15)
     }
 }
 

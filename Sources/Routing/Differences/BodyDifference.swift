@@ -17,7 +17,7 @@ struct BodyOutline: Sendable {
     }
 
     private static let pieceBytes = 128...2048
-    private static let gears: [UInt64] = (1...256).map { Choice.mix($0 &* 0x9e37_79b9_7f4a_7c15) }
+    private static let gears: [UInt64] = (1...256).map { AffinityKey.mix($0 &* 0x9e37_79b9_7f4a_7c15) }
 
     init(_ body: UnsafeRawBufferPointer, _ pieces: [Piece]) {
         (digest, size) = (Digest.sha256(body), body.count)

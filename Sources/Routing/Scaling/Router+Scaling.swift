@@ -17,7 +17,7 @@ extension Router {
         var (eligible, unfunded, hash): (UInt64, UInt64, UInt64) = (0, 0, 0)
         for (index, candidate) in routes.candidates.enumerated() where candidate.isOwn && mayEverServe(candidate, needs) {
             let isUnfunded = candidate.isRemote && candidate.variant.start?.excludes(needs.user?.identity) == true
-            let (bit, tag) = (UInt64(1) << UInt64(index), Choice.mix(UInt64(candidate.tag) << 1 | (isUnfunded ? 1 : 0)))
+            let (bit, tag) = (UInt64(1) << UInt64(index), AffinityKey.mix(UInt64(candidate.tag) << 1 | (isUnfunded ? 1 : 0)))
             if candidate.isLocal, needs.policy == .home {
                 (eligible, unfunded, hash) = (bit, 0, tag)
                 break

@@ -99,7 +99,7 @@ import Transport
         }
         var places: [String: Int] = [:]
         for key in UInt64(1)...600 {
-            let key = Choice.mix(key)
+            let key = AffinityKey.mix(key)
             guard let found = place(key, entry: "x") else { return #expect(Bool(false), "nothing was found") }
             #expect(place(key, entry: "y") == found)
             let missing = found == "s3" ? "s4" : "s3"
