@@ -136,6 +136,9 @@ let package = Package(
         .target(name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
+        .testTarget(
+            name: "FuzzTests", dependencies: ["Configuration", "TestSupport"], path: "Tests/Fuzz",
+            exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
             "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",

@@ -1,9 +1,13 @@
 import Glibc
 
-/// Called by libFuzzer for every input. Which reader is driven is set when the program is started.
+/// Called by libFuzzer for every input. Which parser is driven is set when the program is started.
 @_cdecl("LLVMFuzzerTestOneInput")
 public func fuzzOneInput(_ start: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
-    target.run(Array(UnsafeBufferPointer(start: start, count: count)))
+    do {
+        try target.run(Array(UnsafeBufferPointer(start: start, count: count)))
+    } catch {
+        fatalError("\(error)")
+    }
     return 0
 }
 
