@@ -162,6 +162,7 @@ private func names(_ events: [WireValue]) -> [String] {
             "context_length_exceeded"
         ),
         (chunk("{}", reason: "abort") + "data: [DONE]\n\n", "the server aborted its response", "server_error"),
+        (#"data: {"choices":["# + "\n\n", "the server sent an event that is not JSON", "server_error"),
     ])
     func anErrorEndsWithAFailedEvent(_ last: String, _ message: String, _ code: String) throws {
         let (events, rest) = try events([chunk(#"{"content":"Hi"}"#), last, chunk(#"{"content":"late"}"#)])

@@ -50,7 +50,7 @@ public final class ResponseRecorder: ResponseRewriter {
                 output += event.bytes
                 continue
             }
-            if let response = root.object("response", Self.responseMembers) {
+            if let response = root.object("response", Self.responseMembers), !response.isEmpty {
                 stamp(response, into: &output)
             } else {
                 renamingItem(of: root).forEachPiece(of: event.bytes) { output += $0 }

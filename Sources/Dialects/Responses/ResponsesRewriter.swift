@@ -40,25 +40,33 @@ final class ResponsesRewriter: ResponseRewriter {
                 if !event.isBlank { output.append(contentsOf: event.bytes) }
                 continue
             }
-            if data.elementsEqual("[DONE]".utf8) {
-                hasEnded = true
-                // A stream without a finish reason was truncated; omitting the final event signals that to the client.
-                if streamAssembler.isComplete { _ = streamAssembler.finish(now: now) }
-            } else if let chunk = try? WireJSON.parse(data, limits: .response) {
-                if let error = FirstError(event: chunk) {
-                    hasEnded = true
-                    _ = streamAssembler.fail(
-                        Dialect.responses.worded(error.message, code: error.clientCode),
-                        code: BrokenStream.code(error.clientCode), reason: StreamErrorCode.of(status: error.status))
-                } else {
-                    streamAssembler.take(chunk)
-                }
-            }
+            if event.isSplit { event.text.withUnsafeBytes(take) } else { take(data) }
             if streamAssembler.bytes > maxBytes, !hasEnded {
                 hasEnded = true
                 _ = streamAssembler.fail("the response is larger than \(maxBytes) bytes")
             }
             if output.isEmpty { output = streamAssembler.events.take() } else { output += streamAssembler.events.take() }
+        }
+    }
+
+    private func take(_ data: UnsafeRawBufferPointer) {
+        if data.elementsEqual("[DONE]".utf8) {
+            hasEnded = true
+            // A stream without a finish reason was truncated; omitting the final event signals that to the client.
+            if streamAssembler.isComplete { _ = streamAssembler.finish(now: now) }
+        } else if let chunk = try? WireJSON.parse(data, limits: .response) {
+            if let error = FirstError(event: chunk) {
+                hasEnded = true
+                _ = streamAssembler.fail(
+                    Dialect.responses.worded(error.message, code: error.clientCode),
+                    code: BrokenStream.code(error.clientCode), reason: StreamErrorCode.of(status: error.status))
+            } else {
+                streamAssembler.take(chunk)
+            }
+        } else if !data.allSatisfy(WireJSON.isSpace) {
+            // Without this event's text, the response would look complete but have a gap.
+            hasEnded = true
+            _ = streamAssembler.fail("the server sent an event that is not JSON")
         }
     }
 

@@ -56,13 +56,14 @@ public struct FormReader {
                 }
                 state = .head
             case .head:
-                guard let found = find(Array("\r\n\r\n".utf8)) else {
-                    guard buffer.count - at <= InferenceBody.maxPartHeadBytes else {
-                        throw Self.malformed("a part's head is too long")
-                    }
-                    return nil
+                let blankLine = Array("\r\n\r\n".utf8)
+                let found = find(blankLine)
+                // The blank line may have arrived in part.
+                guard (found ?? buffer.count - blankLine.count + 1) - at <= InferenceBody.maxPartHeadBytes else {
+                    throw Self.malformed("a part's head is too long")
                 }
-                let head = String(decoding: buffer[at..<found], as: UTF8.self)
+                guard let found else { return nil }
+                let head = FormPartHead(buffer[at..<found])
                 // If the value is empty, the head's final CRLF may also be the one before the next boundary.
                 at = found + 2
                 state = .value
@@ -94,52 +95,12 @@ public struct FormReader {
         buffer.withUnsafeBytes { InferenceBody.find(word, in: $0, from: at) }
     }
 
-    /// Parses the field name and file name from a part's headers (RFC 7578 §4.2).
-    private static func part(_ head: String) throws(HTTPSyntaxError) -> Event {
-        var name: String?
-        var fileName: String?
-        for line in head.split(whereSeparator: \.isNewline) where line.lowercased().hasPrefix("content-disposition:") {
-            for (key, value) in parameters(line) {
-                if key == "name" {
-                    guard name == nil else { throw malformed("a part has two names") }
-                    name = value
-                } else if key == "filename" {
-                    fileName = value
-                }
-            }
-        }
-        guard let name else { throw malformed("a part has no name") }
-        return .part(name: name, fileName: fileName)
-    }
-
-    /// Parses `; key="value"` parameters. Clients escape a quote in a value as `\"` or `%22`.
-    private static func parameters(_ line: Substring) -> [(String, String)] {
-        var found: [(String, String)] = []
-        var rest = line.drop { $0 != ";" }
-        while rest.first == ";" {
-            rest = rest.dropFirst().drop { $0 == " " || $0 == "\t" }
-            let key = rest.prefix { $0 != "=" && $0 != ";" }
-            rest = rest.dropFirst(key.count)
-            guard rest.first == "=" else { continue }
-            rest = rest.dropFirst()
-            var value = ""
-            if rest.first == "\"" {
-                rest = rest.dropFirst()
-                while let next = rest.popFirst(), next != "\"" {
-                    if next == "\\", rest.first == "\"" || rest.first == "\\", let escaped = rest.popFirst() {
-                        value.append(escaped)
-                    } else {
-                        value.append(next)
-                    }
-                }
-                rest = rest.drop { $0 != ";" }
-            } else {
-                value = String(rest.prefix { $0 != ";" })
-                rest = rest.dropFirst(value.count)
-            }
-            found.append((key.lowercased(), value.replacing("%22", with: "\"")))
-        }
-        return found
+    /// The field name and file name of a part (RFC 7578 §4.2).
+    private static func part(_ head: FormPartHead) throws(HTTPSyntaxError) -> Event {
+        let names = head.parameters.filter { $0.name == "name" }
+        guard let name = names.first else { throw malformed("a part has no name") }
+        guard names.count == 1 else { throw malformed("a part has two names") }
+        return .part(name: name.value.text, fileName: head.parameters.last { $0.name == "filename" }?.value.text)
     }
 
     private static func malformed(_ reason: String) -> HTTPSyntaxError {

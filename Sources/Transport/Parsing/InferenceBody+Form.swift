@@ -49,7 +49,7 @@ extension InferenceBody {
             guard let headEnd = find(Array("\r\n\r\n".utf8), in: bytes, from: at), headEnd - at <= maxPartHeadBytes,
                 let end = find(delimiter, in: bytes, from: headEnd + 2)
             else { throw JSONSyntaxError(offset: at, reason: "the form ends inside a part") }
-            let name = try fieldName(String(decoding: bytes[head..<headEnd], as: UTF8.self), at: head)
+            let name = try fieldName(FormPartHead(bytes[head..<headEnd]), at: head)
             if name == "model" || name == "stream" {
                 guard !seen.contains(name) else {
                     throw JSONSyntaxError(offset: head, reason: "the field `\(name)` appears twice", field: name)
@@ -91,32 +91,19 @@ extension InferenceBody {
     }
 
     /// `name` of a part's `Content-Disposition` (RFC 7578 §4.2).
-    private static func fieldName(_ head: String, at offset: Int) throws(JSONSyntaxError) -> String {
-        var found: String?
-        var isEncoded = false
-        for line in head.split(whereSeparator: \.isNewline) {
-            let folded = line.lowercased()
-            // Some servers apply this encoding and others ignore it (RFC 7578 §4.7). Java's libraries name one that changes nothing.
-            if folded.hasPrefix("content-transfer-encoding"),
-                !["7bit", "8bit", "binary"].contains(folded.drop { $0 != ":" }.dropFirst().trimmedOfSpace)
-            {
-                isEncoded = true
-            }
-            guard folded.hasPrefix("content-disposition:") else { continue }
-            for part in line.split(separator: ";").dropFirst() {
-                let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-                let key = pair[0].trimmedOfSpace.lowercased()
-                guard key == "name" || key == "name*" else { continue }
-                guard found == nil, key == "name", pair.count == 2, let name = unquoted(pair[1]) else {
-                    throw JSONSyntaxError(offset: offset, reason: "a part of the form has no name, or more than one")
-                }
-                found = name
-            }
+    private static func fieldName(_ head: FormPartHead, at offset: Int) throws(JSONSyntaxError) -> String {
+        let names = head.parameters.filter { $0.name == "name" || $0.name == "name*" }
+        guard let first = names.first else {
+            throw JSONSyntaxError(offset: offset, reason: "a part of the form has no name")
         }
-        guard let found else { throw JSONSyntaxError(offset: offset, reason: "a part of the form has no name") }
+        let hidesName = head.parameters.contains { $0.value.mayHideName }
+        guard names.count == 1, first.name == "name", !hidesName else {
+            throw JSONSyntaxError(offset: offset, reason: "a part of the form has no name, or more than one")
+        }
+        let found = first.value.text
         for name in ["model", "stream"] {
             let isDisguised = found != name && found.filter { $0 != " " }.lowercased() == name
-            guard !isDisguised, !found.contains("\\"), !found.contains("%"), found != name || !isEncoded else {
+            guard !isDisguised, first.value.isPlain, found != name || !head.isEncoded else {
                 throw JSONSyntaxError(
                     offset: offset, reason: "a part that could be read as the field `\(name)` but is spelled differently",
                     field: name)

@@ -50,6 +50,8 @@ public struct InferenceBody: Sendable {
 
     /// The size at which an embedded file counts in the estimate.
     static let embeddedFileBytes = 4_096
+    /// The longest name of a scanned field has 22 letters, each at most six bytes as an escape.
+    fileprivate static var maxKeyBytes: Int { 22 * 6 }
     /// Upper bounds for `max_tokens` and for `n`, for which servers allocate memory up front.
     public static let maxTokenCount = 1_000_000_000
     public static let maxChoices = 1024
@@ -216,19 +218,8 @@ extension InferenceBody {
     }
 
     private static func rejectObfuscatedKeySlowPath(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
-        // The longest name has 22 letters, each at most six bytes as an escape.
-        guard key.count <= 22 * 6 else { return }
-        let raw = UnsafeRawBufferPointer(start: walker.pointer, count: walker.end)
-        let text = JSONScanner.text(raw, in: key)
-        let folded = String(
-            text.unicodeScalars.map { scalar -> Character in
-                switch scalar.value {
-                case 65...90: Character(Unicode.Scalar(UInt8(scalar.value | 0x20)))
-                case 0x17F: "s"  // the long s and the Kelvin sign, which Go's encoding/json folds into these letters
-                case 0x212A: "k"
-                default: Character(scalar)
-                }
-            })
+        guard key.count <= maxKeyBytes else { return }
+        let folded = walker.foldedText(of: key)
         for field in Field.allCases where folded == "\(field.name)" {
             throw JSONSyntaxError(
                 offset: key.lowerBound,
@@ -325,7 +316,7 @@ private struct StreamOptions: JSONFieldVisitor {
     var includeUsageValue: Range<Int>?
 
     mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) throws(JSONSyntaxError) {
-        guard walker.isWord(key, "include_usage") else { return }
+        guard walker.isWord(key, "include_usage") else { return try rejectObfuscated(key) }
         guard includeUsageValue == nil else {
             throw JSONSyntaxError(
                 offset: key.lowerBound, reason: "the field `stream_options.include_usage` appears twice",
@@ -338,6 +329,16 @@ private struct StreamOptions: JSONFieldVisitor {
                 field: "stream_options")
         }
         includeUsage = walker.pointer[value.lowerBound] == 0x74
+    }
+
+    /// At the server, such a key would override the `include_usage` that the node adds, and the stream would not report its tokens.
+    @inline(never)
+    private func rejectObfuscated(_ key: Range<Int>) throws(JSONSyntaxError) {
+        guard key.count <= InferenceBody.maxKeyBytes, walker.foldedText(of: key) == "include_usage" else { return }
+        throw JSONSyntaxError(
+            offset: key.lowerBound,
+            reason: "a key that could be read as the field `stream_options.include_usage` but is spelled differently",
+            field: "stream_options")
     }
 }
 
@@ -362,6 +363,20 @@ private struct Format: JSONFieldVisitor {
 }
 
 extension JSONWalker {
+    /// A key as the most lenient server reads it: unescaped, and in lower case.
+    fileprivate func foldedText(of key: Range<Int>) -> String {
+        let text = JSONScanner.text(UnsafeRawBufferPointer(start: pointer, count: end), in: key)
+        return String(
+            text.unicodeScalars.map { scalar -> Character in
+                switch scalar.value {
+                case 65...90: Character(Unicode.Scalar(UInt8(scalar.value | 0x20)))
+                case 0x17F: "s"  // the long s and the Kelvin sign, which Go's encoding/json folds into these letters
+                case 0x212A: "k"
+                default: Character(scalar)
+                }
+            })
+    }
+
     /// Inspects a string inside `messages` or `input` for images and embedded files.
     ///
     /// - Parameter escapeBytes: how many bytes longer the string's escapes are than their decoded form.

@@ -28,6 +28,9 @@ public struct JSONMembers {
         self = finder.members
     }
 
+    /// Whether the object has no members at all.
+    public var isEmpty: Bool { count == 0 }
+
     /// The member of this name, even if it is null.
     public func member(_ name: StaticString) -> Member? { found.first { $0.name.isSame(as: name) }?.member }
 
@@ -69,7 +72,7 @@ public struct JSONMembers {
 
     // MARK: Editing
 
-    /// The edit that gives a member a value. The object must keep another member.
+    /// The edit that gives a member a value. The object must keep another member, and an empty one takes only one edit.
     public func setting(_ name: StaticString, to json: some Sequence<UInt8>) -> BodySplice {
         if let member = member(name) { return BodySplice(member.value, Array(json)) }
         let end = bytes[range].lastIndex(of: UInt8(ascii: "}")) ?? range.upperBound

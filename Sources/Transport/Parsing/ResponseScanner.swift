@@ -276,7 +276,11 @@ public struct ResponseScanner: Sendable {
             (isInModelName, member) = (false, .other)
             return at
         }
-        guard bytes[at] == 0x22 else { return readLineEnd(bytes, at: at) }
+        guard bytes[at] == 0x22 else {
+            // Nor has any a control character.
+            wordCount = word.count &+ 1
+            return readLineEnd(bytes, at: at)
+        }
         mode = .structure
         if skippedDepth == 0 { takeRemembered(endingIn: text) }
         return at &+ 1

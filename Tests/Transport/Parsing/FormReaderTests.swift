@@ -44,6 +44,17 @@ private func events(_ text: String, chunkBytes: Int) throws -> [FormReader.Event
         #expect(throws: HTTPSyntaxError.self) { try events(text, chunkBytes: 4096) }
     }
 
+    @Test(arguments: [1, 100_000])
+    func theLimitOfAHeadDoesNotDependOnChunks(_ chunkBytes: Int) throws {
+        func form(headBytes: Int) -> String {
+            let start = "\r\nContent-Disposition: form-data; name=a\r\nX: "
+            return "--b" + start + String(repeating: "x", count: headBytes - start.utf8.count) + "\r\n\r\n\r\n--b--"
+        }
+        let limit = InferenceBody.maxPartHeadBytes
+        #expect(try events(form(headBytes: limit), chunkBytes: chunkBytes).last == .end)
+        #expect(throws: HTTPSyntaxError.self) { try events(form(headBytes: limit + 1), chunkBytes: chunkBytes) }
+    }
+
     @Test func aTruncatedFormHasNoEnd() throws {
         #expect(try events(String(Self.form.dropLast(10)), chunkBytes: 50).last != .end)
     }

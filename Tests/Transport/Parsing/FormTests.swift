@@ -57,6 +57,8 @@ private func part(_ name: String, _ value: String, _ more: String = "") -> Strin
         (part("Model", "a") + "--b--", "`model`"), (part("mo\\del", "a") + "--b--", "`model`"),
         (part("m%6Fdel", "a") + "--b--", "`model`"), (part("model ", "a") + "--b--", "`model`"),
         (part("STREAM", "true") + "--b--", "`stream`"), (part("x", "a", "; name=model") + "--b--", "more than one"),
+        (part("x", "a", "; y=\u{2028}; name=model") + "--b--", "more than one"),
+        (part("x", "a", "; filename=\"y; name=model\"") + "--b--", "more than one"),
         (part("x", "a", "; name*=utf-8''model") + "--b--", "more than one"),
         (part("x", "a", "\r\nContent-Disposition: form-data; name=model") + "--b--", "more than one"),
         (part("model", "bQ==", "\r\nContent-Transfer-Encoding: base64") + "--b--", "`model`"),

@@ -84,6 +84,8 @@ private func scan(_ text: String) throws(JSONSyntaxError) -> InferenceBody {
         (#"{"n":1,"n":1}"#, "`n`"), (#"{"max_tokens":1,"max_tokens":1}"#, "`max_tokens`"),
         (#"{"stream_options":{},"stream_options":{}}"#, "`stream_options`"),
         (#"{"stream_options":{"include_usage":true,"include_usage":false}}"#, "`stream_options.include_usage`"),
+        (#"{"stream_options":{"include\u005fusage":false}}"#, "`stream_options.include_usage`"),
+        (#"{"stream_options":{"Include_Usage":false}}"#, "`stream_options.include_usage`"),
         (#"{"stream_options":{"include_usage":1}}"#, "true or false"), (#"{"stream_options":true}"#, "an object"),
         (#"{"messages":[],"messages":[]}"#, "`messages`"), (#"{"model":1}"#, "`model` must be a string"),
         (#"{"stream":"true"}"#, "`stream` must be"), (#"{"stream":1}"#, "`stream`"), (#"{"n":0}"#, "`n` must be"),
