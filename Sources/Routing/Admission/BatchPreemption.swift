@@ -26,7 +26,7 @@ final class BatchPreemption {
 
     private func checkGate() -> Bool {
         guard !request.sink.isHeadCommitted else { return false }
-        guard gate.claimYield(now: request.loop.now) else { return true }
+        guard gate.claimYield(isGuest: request.isGuest, now: request.loop.now) else { return true }
         hasYielded = true
         request.cancellation.interrupt(TransportError(.cancelled, "preempted by an interactive request"))
         return false

@@ -35,6 +35,8 @@ public final class Gate: Sendable {
         /// Number of queued interactive requests, and since when there has been at least one, in monotonic nanoseconds.
         var interactiveQueued = 0
         var interactiveQueuedSince: UInt64 = 0
+        /// Those of them that are guests'.
+        var interactiveGuestsQueued = 0
         /// Running batch requests that can be preempted, and those that are about to yield their slots.
         var preemptible = 0
         var yielding = 0
@@ -71,7 +73,19 @@ public final class Gate: Sendable {
         /// Whether a new request would pass nobody that it should wait for.
         func isNext(isGuest: Bool, _ priority: Priority, now: UInt64) -> Bool {
             guard queue.isEmpty else { return false }
-            return isGuest ? guestQueue.isEmpty && hasRoomForGuest(now: now) : priority == .interactive || guestQueue.isEmpty
+            if isGuest { return guestQueue.isEmpty && hasRoomForGuest(now: now) }
+            return priority == .interactive || guestQueue.isEmpty || !hasRoomForGuest(now: now)
+        }
+
+        /// The queued interactive requests that could take the slot of a running one.
+        ///
+        /// - Parameter isGuest: whether that one is a guest's.
+        func contenders(forSlotOfGuest isGuest: Bool, now: UInt64) -> Int {
+            // Each slot that is being yielded may go to a guest too.
+            let guests = isGuest ? runningGuests - 1 : runningGuests + yielding
+            let admitsGuest = reserve?.admitsGuest(
+                slots: slots, running: running - 1, guests: guests, now: Double(now) * 1e-9)
+            return admitsGuest ?? true ? interactiveQueued : interactiveQueued - interactiveGuestsQueued
         }
 
         /// Gives the free slots to queued requests.
@@ -220,7 +234,7 @@ public final class Gate: Sendable {
         case .entered: return
         case .refused(let refusal): throw refusal
         case .wait(let waiter, let ticket):
-            defer { if request.priority == .interactive { interactiveLeftQueue() } }
+            defer { if request.priority == .interactive { interactiveLeftQueue(isGuest: request.isGuest) } }
             switch await waiter.wait(for: client, deadline: limit) {
             case .granted: entered(after: client.loop.now &- startedAt)
             case .timedOut: throw abandon(ticket, isGuest: request.isGuest, .timedOut)
@@ -260,6 +274,7 @@ public final class Gate: Sendable {
             if request.priority == .interactive {
                 if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
                 state.interactiveQueued += 1
+                if request.isGuest { state.interactiveGuestsQueued += 1 }
             }
             report(state)
             return .wait(waiter, ticket)
@@ -319,7 +334,12 @@ public final class Gate: Sendable {
     /// How long an interactive request waits before batch requests are preempted.
     static let preemptionDelayNanoseconds: UInt64 = 250_000_000
 
-    private func interactiveLeftQueue() { state.withLock { $0.interactiveQueued -= 1 } }
+    private func interactiveLeftQueue(isGuest: Bool) {
+        state.withLock { state in
+            state.interactiveQueued -= 1
+            if isGuest { state.interactiveGuestsQueued -= 1 }
+        }
+    }
 
     /// Registers a running request that can be preempted. Must be balanced by one `endPreemptible`.
     func beginPreemptible() { state.withLock { $0.preemptible += 1 } }
@@ -333,9 +353,9 @@ public final class Gate: Sendable {
     }
 
     /// Whether an interactive request has waited long enough and no other request is yielding to it. If so, the caller must release its slot.
-    func claimYield(now: UInt64) -> Bool {
+    func claimYield(isGuest: Bool = false, now: UInt64) -> Bool {
         state.withLock { state in
-            guard state.interactiveQueued > state.yielding,
+            guard state.contenders(forSlotOfGuest: isGuest, now: now) > state.yielding,
                 now >= state.interactiveQueuedSince &+ Self.preemptionDelayNanoseconds
             else { return false }
             state.yielding += 1

@@ -68,6 +68,20 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         #expect((0..<8).count { _ in gate.tryEnter() } == 2)
     }
 
+    @Test func aQueuedGuestClaimsOnlyASlotThatGuestsMayHave() {
+        var settings = Gate.Settings()
+        settings.reserve = 0.5
+        let gate = Gate(slots: 8, settings: settings)
+        #expect((0..<8).count { _ in gate.tryEnter(isGuest: true) } == 4)
+        #expect(gate.tryEnter())
+        gate.state.withLock { state in
+            state.interactiveQueued = 1
+            state.interactiveGuestsQueued = 1
+        }
+        #expect(!gate.claimYield(isGuest: false, now: Gate.preemptionDelayNanoseconds))
+        #expect(gate.claimYield(isGuest: true, now: Gate.preemptionDelayNanoseconds))
+    }
+
     @Test func theSlotsKeptAfterABurstAreLentAgainWhenTheOwnersPause() {
         var reserve = OwnerReserve(share: 0)
         for position in 1...8 {
