@@ -62,13 +62,14 @@ package struct APIError: Error, Sendable {
     package init(_ failure: RoutingFailure) {
         let type: String
         switch failure.status {
-        case 400, 404: type = "invalid_request_error"
+        case 400, 404, 422: type = "invalid_request_error"
         case 403: type = "permission_error"
         case 429: type = "rate_limit_error"
         default: type = "server_error"
         }
+        let isAboutModel = failure.status < 500 && failure.kind != .crashedServers
         self.init(
-            failure.status, type: type, code: failure.kind.rawValue, parameter: failure.status < 500 ? "model" : nil,
+            failure.status, type: type, code: failure.kind.rawValue, parameter: isAboutModel ? "model" : nil,
             failure.message,
             retryAfterSeconds: failure.retryAfterSeconds)
         self.etaSeconds = failure.etaSeconds

@@ -29,8 +29,7 @@ package class Call {
     package var batch: BatchAdmission?
     /// What is left of that batch.
     package var backlog: Backlog?
-    /// Whether this is a batch line's last attempt.
-    package var isLastTry = false
+    package var lineAttempt: BatchLineAttempt?
     /// The quotas that the request has been checked against so far.
     package var quotas: AppliedQuotas?
     /// The retirement of the requested model, if scheduled.

@@ -280,6 +280,7 @@ extension Schema {
             "tokens": ["input": .integer, "output": .integer],
             "linesPerSecond": .number, "etaSeconds": .maybe(.number),
             "sites": [["site": .text, "lines": .integer, "tokensPerSecond": .number]],
+            "waiting": .maybe(["code": .text, "message": .text]),
         ],
     ]
 }

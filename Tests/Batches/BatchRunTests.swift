@@ -10,7 +10,7 @@ private let second: UInt64 = 1_000_000_000
     /// The number of lanes soon matches the sites' capacity, with few rejections.
     @Test(arguments: [1, 10, 300])
     func convergesOnTheSitesCapacity(_ capacity: Int) {
-        var limiter = LaneLimiter(now: 0)
+        var limiter = LaneLimiter(slots: 1000, now: 0)
         var (now, refused, answered, busy) = (UInt64(0), 0, 0, 0)
         // Each response takes a tenth of a second.
         for round in 0..<200 {
@@ -41,8 +41,23 @@ private let second: UInt64 = 1_000_000_000
             return limiter.limit
         }
         #expect(LaneLimiter(slots: 4, now: 0).limit == 8)
-        #expect(limit(slots: 0) > 400)
+        #expect(limit(slots: 0) == LaneLimiter.initial)
         #expect((192..<260).contains(limit(slots: 192)))
+    }
+
+    @Test func aSiteThatSaysNothingGetsTwoLinesForEachSlot() {
+        var limiter = LaneLimiter(slots: 32, now: 0)
+        for seconds in 0..<UInt64(60) { while limiter.begin(now: seconds * second) {} }
+        #expect(limiter.running == 64)
+    }
+
+    @Test func failuresWithOneCauseHalveTheLimitOnce() {
+        var limiter = LaneLimiter(slots: 32, now: 0)
+        while limiter.begin(now: 0) {}
+        for _ in 0..<10 { limiter.recordFailure(sentAt: 0, now: second) }
+        #expect(limiter.limit == 32)
+        limiter.recordFailure(sentAt: 2 * second, now: 3 * second)
+        #expect(limiter.limit == 16)
     }
 
     @Test func oneLineQueuesAfterRepeatedRejections() {
@@ -67,15 +82,32 @@ private let second: UInt64 = 1_000_000_000
     }
 }
 
+@Suite struct LineFailuresTests {
+    @Test func aLineIsBlamedDuringAnOutageOnlyIfALaterOneWasAnswered() {
+        var failures = LineFailures()
+        failures.recordFailures(1, of: 0, sentAt: 1)
+        failures.recordAnswer(sentAt: 2)
+        for line in 1...LineFailures.outageLines {
+            #expect(failures.blames(line))
+            failures.recordFailures(2, of: line, sentAt: 3)
+        }
+        #expect(failures.blames(0) && failures.count(of: 0) == 1)
+        #expect(!failures.blames(1) && failures.count(of: 1) == 0)
+        failures.recordAnswer(sentAt: 4)
+        #expect(failures.blames(1))
+    }
+}
+
 @Suite struct LineVerdictTests {
     @Test(
         arguments: [
             (200, nil, nil, false, .answered), (400, "invalid_value", nil, false, .failed),
             (503, "mesh_overloaded", 5, false, .noCapacity),
-            (404, "model_not_found", nil, false, .noCapacity), (404, "site_not_allowed", nil, false, .failed),
+            (404, "model_not_found", nil, false, .outage), (404, "site_not_allowed", nil, false, .failed),
             (429, "rate_limit_exceeded", 7, false, .pause(7)), (429, "insufficient_quota", nil, true, .failed),
             (502, "mesh_upstream_failed", nil, false, .broken), (500, nil, nil, false, .broken),
-            (403, "user_blocked", nil, false, .failed),
+            (403, "user_blocked", nil, false, .failed), (422, "request_crashed_servers", nil, false, .failed),
+            (503, "model_not_running", 5, false, .outage),
         ] as [(Int, String?, Int?, Bool, BatchLineOutcome)])
     func classifiesResponses(_ status: Int, _ code: String?, _ seconds: Int?, _ isFinal: Bool, _ verdict: BatchLineOutcome) {
         #expect(BatchLineOutcome(status: status, code: code, retryAfterSeconds: seconds, isFinal: isFinal) == verdict)
@@ -85,6 +117,59 @@ private let second: UInt64 = 1_000_000_000
 @Suite struct BatchRunTests {
     private func position(_ line: Int) -> BatchInput.Position {
         BatchInput.Position(line: line, bytes: line * 10..<line * 10 + 5)
+    }
+
+    private func answer(to work: BatchRun.Work) -> BatchRun.Ending {
+        let line = work.position.line
+        return BatchRun.Ending(outcome: .answered, result: (BatchRecord(line: line), [UInt8(truncatingIfNeeded: line)]))
+    }
+
+    /// Starts a lane, and returns the line that it sends.
+    private func nextLine(of run: BatchRun, now: UInt64) -> BatchRun.Work? {
+        guard run.begin(now: now) else { return nil }
+        while true {
+            switch run.next(now: now) {
+            case .end:
+                run.end()
+                return nil
+            case .read(let positions): run.didRead(positions, positions.map { _ in [] }, now: now)
+            case .send(let work, _): return work
+            }
+        }
+    }
+
+    /// Ends every attempt in the same way, a second apart, until the line has none left.
+    private func attemptsUntilExhausted(lines: Int, _ outcome: BatchLineOutcome) -> Int? {
+        let run = BatchRun((1...lines).map(position), BatchTally(), now: 0)
+        var attempts = 0
+        for now in stride(from: second, to: 1000 * second, by: Int(second / 10)) {
+            guard let work = nextLine(of: run, now: now) else { continue }
+            attempts += 1
+            if run.attempt(of: work).isExhausted { return attempts }
+            _ = run.finishAttempt(work, .init(outcome: outcome), wasQueued: false, now: now)
+            run.end()
+        }
+        return nil
+    }
+
+    @Test func onlyALinesOwnFailuresUseUpItsAttempts() {
+        #expect(attemptsUntilExhausted(lines: 1, .broken) == LineFailures.maxAttempts)
+        #expect(attemptsUntilExhausted(lines: 1, .outage) == nil)
+        #expect(attemptsUntilExhausted(lines: 1, .noCapacity) == nil)
+        #expect(attemptsUntilExhausted(lines: 50, .broken) == nil)
+    }
+
+    @Test func aWaitIsReportedUntilALineIsAnswered() throws {
+        let run = BatchRun((1...2).map(position), BatchTally(), now: 0)
+        let full = BatchWait(.noFreeSlot, "full")
+        let rejected = try #require(nextLine(of: run, now: 0))
+        _ = run.finishAttempt(rejected, .init(outcome: .noCapacity, wait: full), wasQueued: false, now: 0)
+        run.end()
+        #expect(run.wait(outage: nil, now: second) == nil)
+        #expect(run.wait(outage: nil, now: 3 * second) == full)
+        let admitted = try #require(nextLine(of: run, now: 3 * second))
+        _ = run.finishAttempt(admitted, answer(to: admitted), wasQueued: false, now: 4 * second)
+        #expect(run.wait(outage: nil, now: 10 * second) == nil)
     }
 
     /// Despite rejections and failures, each line ends with exactly one result.
@@ -109,7 +194,7 @@ private let second: UInt64 = 1_000_000_000
                             ? .noCapacity : number % 5 == attempts[number] ? .broken : .answered
                         let result =
                             verdict == .answered ? (BatchRecord(line: number), [UInt8(truncatingIfNeeded: number)]) : nil
-                        if run.finishAttempt(work, verdict, wasQueued: isQueued, result, now: now) {
+                        if run.finishAttempt(work, .init(outcome: verdict, result: result), wasQueued: isQueued, now: now) {
                             while let results = run.takeResults() {
                                 lines += results.output.map { Int($0) }
                                 run.didWrite(results)
@@ -147,7 +232,7 @@ private let second: UInt64 = 1_000_000_000
         #expect((BatchRun.maxBufferedBytes / bytes - 8...BatchRun.maxBufferedBytes / bytes).contains(sent.count))
         // Each response frees buffer space.
         for work in sent {
-            _ = run.finishAttempt(work, .answered, wasQueued: false, (BatchRecord(line: work.position.line), []), now: 0)
+            _ = run.finishAttempt(work, answer(to: work), wasQueued: false, now: 0)
         }
         for _ in sent { run.end() }
         while run.begin(now: 0), case .send = run.next(now: 0) { sentLater += 1 }
@@ -157,23 +242,9 @@ private let second: UInt64 = 1_000_000_000
     /// A line that hangs does not block the batch: another lane sends it, and only one result counts.
     @Test func aStragglerIsSentAgain() throws {
         let run = BatchRun((1...2).map(position), BatchTally(), now: 0)
-        func next(_ now: UInt64) -> BatchRun.Work? {
-            guard run.begin(now: now) else { return nil }
-            while true {
-                switch run.next(now: now) {
-                case .end:
-                    run.end()
-                    return nil
-                case .read(let positions): run.didRead(positions, positions.map { _ in [] }, now: now)
-                case .send(let work, _): return work
-                }
-            }
-        }
+        func next(_ now: UInt64) -> BatchRun.Work? { nextLine(of: run, now: now) }
         func finish(_ work: BatchRun.Work, _ now: UInt64) -> Bool {
-            run.finishAttempt(
-                work, .answered, wasQueued: false, (BatchRecord(line: work.position.line), [UInt8(work.position.line)]),
-                now: now
-            )
+            run.finishAttempt(work, answer(to: work), wasQueued: false, now: now)
         }
         let straggler = try #require(next(second))
         #expect(finish(try #require(next(second)), 2 * second))
@@ -181,7 +252,7 @@ private let second: UInt64 = 1_000_000_000
         let again = try #require(next(second + BatchRun.minStragglerNanoseconds + second))
         #expect(again.position == straggler.position && next(8 * second) == nil)
         // After a rejection it is not resent immediately.
-        #expect(!run.finishAttempt(again, .noCapacity, wasQueued: false, nil, now: 8 * second))
+        #expect(!run.finishAttempt(again, .init(outcome: .noCapacity), wasQueued: false, now: 8 * second))
         #expect(next(9 * second) == nil)
         #expect(try #require(next(19 * second)).position == straggler.position)
         #expect(!finish(again, 20 * second) && run.isComplete && run.isStopped)

@@ -6,12 +6,17 @@ package enum BatchLineOutcome: Equatable, Sendable {
     case answered
     /// The line failed permanently.
     case failed
-    /// The line failed transiently and can be retried.
+    /// A server that is alive failed the line, which may or may not be the line's fault.
     case broken
-    /// No site had capacity, or none is available yet. This never counts as a failed attempt.
+    /// No site had a free slot.
     case noCapacity
+    /// No site runs the model, or a server, a node or a link was out.
+    case outage
     /// None of this user's requests will be accepted for this many seconds.
     case pause(Int)
+
+    /// The code of an error that clears once the batch's creator is seen again or their token is configured.
+    package static let waitingForCreatorCode = "batch_waits_for_maker"
 
     /// - Parameters:
     ///   - isFinal: whether the response says not to retry.
@@ -19,33 +24,62 @@ package enum BatchLineOutcome: Equatable, Sendable {
     package init(status: Int, code: String?, retryAfterSeconds: Int?, isFinal: Bool) {
         switch (status, code) {
         case (200..<300, _): self = .answered
-        // After a restart, nodes discover each other within seconds, and the model was already checked to exist.
-        case (503, "mesh_overloaded"), (503, "model_not_running"), (404, "model_not_found"): self = .noCapacity
+        case (503, "mesh_overloaded"): self = .noCapacity
         case (503, BatchLineOutcome.waitingForCreatorCode): self = .pause(60)
+        // After a restart, nodes discover each other within seconds, and the model was already checked to exist.
+        case (503, _), (404, "model_not_found"): self = .outage
         case (429, _): self = retryAfterSeconds.map { .pause(max($0, 1)) } ?? (isFinal ? .failed : .broken)
         case (408, _), (500..., _): self = .broken
         default: self = .failed
         }
     }
 
-    package init(_ failure: RoutingFailure) {
+    init(_ failure: RoutingFailure) {
+        if failure.isOutage {
+            self = .outage
+            return
+        }
         self.init(
             status: failure.upstreamResponse?.status ?? failure.status, code: failure.kind.rawValue,
             retryAfterSeconds: failure.retryAfterSeconds, isFinal: failure.kind == .quotaSpent)
     }
-
-    /// Whether the line is sent again.
-    func retries(isLastTry: Bool) -> Bool {
-        switch self {
-        case .answered, .failed: false
-        case .broken: !isLastTry
-        case .noCapacity, .pause: true
-        }
-    }
 }
 
-extension BatchLineOutcome {
-    /// The code of an error that clears once the batch's creator is seen again or their token is configured.
-    package static let waitingForCreatorCode = "batch_waits_for_maker"
+/// One attempt of a batch's line: what its batch allows it, and how the router has ended it. Confined to its worker.
+package final class BatchLineAttempt {
+    /// How often servers may fail the line in this attempt.
+    let budget: Int
+    private let attemptsLeft: Int
+    private let mayFail: Bool
+    private let hasAnswers: Bool
+    /// Nil unless the router has failed the line.
+    package private(set) var outcome: BatchLineOutcome?
+    /// The router's reason. It never quotes the line.
+    package private(set) var reason: String?
+    /// How often servers have failed the line in this attempt, if it is `broken`.
+    package private(set) var failures = 1
 
+    /// - Parameters:
+    ///   - attemptsLeft: how often servers may still fail the line.
+    ///   - mayFail: false while so many lines fail that it is hardly their fault.
+    ///   - hasAnswers: whether any line of the batch has been answered.
+    package init(attemptsLeft: Int, mayFail: Bool, hasAnswers: Bool) {
+        budget = min(max(attemptsLeft, 1), AttemptHistory.maxAttempts)
+        self.attemptsLeft = attemptsLeft
+        self.mayFail = mayFail
+        self.hasAnswers = hasAnswers
+    }
+
+    /// Whether the line's last attempt has failed, if it is `broken`.
+    package var isExhausted: Bool { mayFail && failures >= attemptsLeft }
+
+    /// Returns whether the line is sent again.
+    func record(_ failure: RoutingFailure, _ history: AttemptHistory) -> Bool {
+        failures = max(budget - history.attemptsLeft, 1)
+        reason = failure.message
+        // The sites that the batch allows did have the model.
+        let found = failure.kind == .notAllowed && hasAnswers ? .outage : BatchLineOutcome(failure)
+        outcome = found
+        return found != .failed && !(found == .broken && isExhausted)
+    }
 }

@@ -237,9 +237,10 @@ extension NodeAPI {
         request.project = draft.project
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .rejectWhenFull
-        if call.batch != nil {
+        if let attempt = call.lineAttempt {
             request.backlog = call.backlog
-            request.isRetried = { [isLast = call.isLastTry] in BatchLineOutcome($0).retries(isLastTry: isLast) }
+            request.history.attemptsLeft = attempt.budget
+            request.isRetried = attempt.record
         }
         request.resumes = draft.resumes
         request.isShared = call.isShared

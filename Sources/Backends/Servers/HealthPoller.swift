@@ -4,13 +4,15 @@ import Routing
 import Synchronization
 import Transport
 
-/// Polls one inference server at an interval, and immediately when its idle connection closes, which is the first sign that a local server has
-/// died.
+/// Polls one inference server at an interval, and immediately when its idle connection closes or a request has failed, which are the first signs
+/// that a local server has died.
 final class HealthPoller: Sendable {
     /// A server is offline after this many polls in a row have timed out, with no response to any request meanwhile. A busy one can be late.
     static let maxLatePolls = 3
     /// Maximum interval between polls while requests wait for a server that no longer listens, in nanoseconds.
     private static let stoppedInterval: UInt64 = 1_000_000_000
+    /// The delay of a poll that a request has asked for, in nanoseconds. A dying server may send its error before it stops listening.
+    private static let settlingTime: UInt64 = 100_000_000
 
     private let server: InferenceServer
     private let models: [LocalModel]
@@ -19,6 +21,7 @@ final class HealthPoller: Sendable {
     private let workers: [Worker]
     private let changed: @Sendable () -> Void
     private let isStopped = Atomic<Bool>(false)
+    private let isRetired = Atomic<Bool>(false)
 
     /// - Parameters:
     ///   - interval: Nanoseconds between polls.
@@ -50,6 +53,15 @@ final class HealthPoller: Sendable {
     /// Stops before the next poll; returns immediately.
     func stop() { isStopped.store(true, ordering: .relaxed) }
 
+    /// Stops once the models have no request left, and starts or stops none of them meanwhile.
+    func retire() { isRetired.store(true, ordering: .relaxed) }
+
+    func watches(_ server: InferenceServer) -> Bool { server === self.server }
+
+    private var hasRequests: Bool { models.contains { $0.gate.counts.running > 0 } }
+
+    private var isFinished: Bool { isStopped.load(ordering: .relaxed) || isRetired.load(ordering: .relaxed) && !hasRequests }
+
     private func pollServer(_ context: WorkerContext, _ profile: ServerProfile) async -> ServerPoll.Report {
         if let credential = server.credential, credential.authorization == nil {
             await credential.prepare()
@@ -75,7 +87,9 @@ final class HealthPoller: Sendable {
         var isFirst = true
         var latePolls = 0
         var stoppedAt: UInt64?
-        while !isStopped.load(ordering: .relaxed) {
+        while !isFinished {
+            let waiters = server.checks.takeRequests()
+            if !waiters.isEmpty { await alarm.sleep(nanoseconds: Self.settlingTime) }
             let report = await pollServer(context, profile)
             let isLate = report.error?.code == .timedOut
             let isAnswering = server.takeSignOfLife()
@@ -89,13 +103,17 @@ final class HealthPoller: Sendable {
                 if apply(report, now: context.loop.now) || isFirst { changed() }
                 isFirst = false
             }
-            let hasRequests = models.contains { $0.gate.counts.running > 0 }
-            stoppedAt = report.hasStoppedListening && hasRequests ? stoppedAt ?? context.loop.now : nil
+            for waiter in waiters { waiter.grant() }
+            // A silent server may only be paused, so requests leave it only for another.
+            let isReplaced = latePolls >= Self.maxLatePolls && models.allSatisfy { $0.pool?.hasUsableServer == true }
+            stoppedAt = (report.hasStoppedListening || isReplaced) && hasRequests ? stoppedAt ?? context.loop.now : nil
             if let stoppedAt {
                 for worker in workers { worker.spawn { self.server.endSilentRequests(on: $0, stoppedAt: stoppedAt) } }
             }
-            context.pool.onceIdleCloses(server.upstream) { alarm.ring() }
-            await alarm.sleep(nanoseconds: stoppedAt == nil ? interval : min(interval, Self.stoppedInterval))
+            let wakeUp = server.checks.nextRequest()
+            context.pool.onceIdleCloses(server.upstream) { wakeUp.grant() }
+            let pause = stoppedAt == nil ? interval : min(interval, Self.stoppedInterval)
+            _ = await wakeUp.wait(for: RequestCancellation(loop: context.loop), deadline: context.loop.now &+ pause)
         }
     }
 
@@ -105,8 +123,9 @@ final class HealthPoller: Sendable {
         for model in models {
             let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
             if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
-            model.runMaintenance()
+            if !isRetired.load(ordering: .relaxed) { model.runMaintenance() }
         }
+        server.observe(tokenCount: report.load.tokenCount, now: now)
         let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
         server.measureLimit(counts, of: models, interval: interval, now: now)
         return hasChanged

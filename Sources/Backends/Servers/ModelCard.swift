@@ -196,6 +196,8 @@ struct PrometheusGauges {
         }
     }
 
+    func counter(_ name: String) -> Double? { sums[name] }
+
     subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
 }
 
@@ -207,12 +209,16 @@ struct ServerLoad: Equatable {
     var isAsleep = false
     /// Whether vLLM counts the calls of a tool parser, as it does only if it has one.
     var hasToolParser = false
+    /// Grows with each token that the server generates.
+    var tokenCount: Double?
 
     init() {}
 
     /// - Parameter metrics: The body of the server's `/metrics`.
     init(_ metrics: [UInt8]) {
-        let gauges = PrometheusGauges(metrics, names: Set(Self.running + Self.waiting + [Self.awake, Self.toolCalls]))
+        let names = Self.running + Self.waiting + Self.tokens + [Self.awake, Self.toolCalls]
+        let gauges = PrometheusGauges(metrics, names: Set(names))
+        tokenCount = Self.tokens.lazy.compactMap(gauges.counter).first
         isAsleep = gauges[Self.awake] == 0
         hasToolParser = gauges[Self.toolCalls] != nil
         running = Self.running.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
@@ -221,6 +227,9 @@ struct ServerLoad: Equatable {
 
     private static let awake = "vllm:engine_sleep_state"
     private static let toolCalls = "vllm:tool_call_parser_invocations_total"
+
+    /// SGLang counts a request's tokens only at its end.
+    private static let tokens = ["vllm:generation_tokens_total", "llamacpp:n_decode_total"]
 
     /// Names of the gauges in vLLM, SGLang, llama.cpp and TGI.
     private static let running = [

@@ -1,4 +1,5 @@
 import API
+import Gossip
 import Host
 import Routing
 import Storage
@@ -12,8 +13,10 @@ struct BatchDriver: Sendable {
 
     /// Interval between progress checks, in nanoseconds.
     private static let tickNanoseconds: UInt64 = 20_000_000
-    /// Interval between progress events of a running batch.
+    /// Minimum interval between two events of a batch whose lines get results.
     private static let eventIntervalNanoseconds: UInt64 = 5_000_000_000
+    /// Interval between looks at the sites' slots, and at why the batch waits.
+    private static let reviewIntervalNanoseconds: UInt64 = 250_000_000
     /// Bytes of input per read.
     private static let chunkBytes = 1 << 18
 
@@ -43,8 +46,6 @@ struct BatchDriver: Sendable {
     private func process(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
         var positions = try await read(context).filter { !done.contains($0.line) }
         if job.state.status == .inProgress {
-            let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
-            let slots = routes?.candidates.reduce(0) { $0 + $1.load.sample().slots } ?? 0
             let run = BatchRun(positions, job.tally, slots: slots, now: context.loop.now)
             job.set(run)
             await send(run, context)
@@ -80,6 +81,20 @@ struct BatchDriver: Sendable {
         await manager.publish(job.manifest, state)
         job.change { $0 = state }
         publishProgress()
+    }
+
+    /// The nodes that run the batch's model now.
+    private var runningCandidates: [Candidate] {
+        let routes = job.state.model.flatMap { api.currentRoutes(of: $0) }
+        return routes?.candidates.filter { $0.state == .running } ?? []
+    }
+
+    private var slots: Int { runningCandidates.reduce(0) { $0 + $1.load.sample().slots } }
+
+    /// Lines that wait for a model to start report nothing meanwhile.
+    private var outage: BatchWait? {
+        guard runningCandidates.isEmpty else { return nil }
+        return BatchWait(.outage, "no site is currently running \(job.state.model ?? "the model")")
     }
 
     /// Publishes the batch's progress to the node's event stream.
@@ -138,11 +153,18 @@ struct BatchDriver: Sendable {
         // Use a monotonic deadline, so that a clock jump cannot end the batch.
         let (now, end) = (wallSeconds(), job.manifest.expiresAt)
         let deadline = context.loop.now &+ (end > now ? end - now : 0) * 1_000_000_000
-        var reportedAt = context.loop.now
+        var reported = (at: context.loop.now, done: run.tally.done)
+        var reviewedAt = context.loop.now
         while !(run.isComplete && run.isIdle) {
-            if context.loop.now > reportedAt &+ Self.eventIntervalNanoseconds {
-                reportedAt = context.loop.now
-                publishProgress()
+            if context.loop.now > reviewedAt &+ Self.reviewIntervalNanoseconds {
+                reviewedAt = context.loop.now
+                run.setSlots(slots)
+                let hasNewCause = job.setWait(run.wait(outage: outage, now: reviewedAt))
+                let done = run.tally.done
+                if hasNewCause || done != reported.done && reviewedAt > reported.at &+ Self.eventIntervalNanoseconds {
+                    reported = (reviewedAt, done)
+                    publishProgress()
+                }
             }
             if context.loop.now >= deadline { run.stop() }
             if job.refreshCreator() { try? await write(context) }

@@ -20,6 +20,7 @@ final class BatchJob: Sendable {
         /// The tally as loaded, or as of the end of the last run.
         var tally = BatchTally()
         var speed = BatchSpeed()
+        var wait: BatchWait?
         var writtenStatus: BatchStatus
         var isDetached = false
     }
@@ -47,6 +48,17 @@ final class BatchJob: Sendable {
     var state: BatchState { content.withLock { $0.state } }
     var tally: BatchTally { content.withLock { $0.run?.tally ?? $0.tally } }
     var speed: BatchSpeed { content.withLock { $0.speed } }
+
+    /// Why the batch makes no progress; nil if it does.
+    var wait: BatchWait? { content.withLock { $0.wait } }
+
+    /// Returns whether the cause has changed.
+    func setWait(_ wait: BatchWait?) -> Bool {
+        content.withLock { content in
+            defer { content.wait = wait }
+            return content.wait?.cause != wait?.cause
+        }
+    }
 
     /// Mutates the state under the lock.
     func change(_ body: (inout BatchState) -> Void) { content.withLock { body(&$0.state) } }
@@ -80,6 +92,7 @@ final class BatchJob: Sendable {
             if run == nil, let ended = $0.run { $0.tally = ended.tally }
             $0.run = run
             $0.speed = BatchSpeed()
+            $0.wait = nil
             if $0.isDetached || $0.state.status == .cancelling { run?.stop() }
         }
     }
@@ -190,7 +203,19 @@ extension BatchJob {
             } else {
                 root.value(json: "null")
             }
-            root.object("mesh") { Self.write(progress: state, tally, speed, to: &$0) }
+            root.object("mesh") {
+                Self.write(progress: state, tally, speed, to: &$0)
+                writeWait(to: &$0)
+            }
+        }
+    }
+
+    private func writeWait(to writer: inout JSONWriter) {
+        writer.key("waiting")
+        guard let wait else { return writer.value(json: "null") }
+        writer.object {
+            $0.field("code", wait.cause.rawValue)
+            $0.field("message", wait.message)
         }
     }
 
@@ -246,6 +271,7 @@ extension BatchJob {
             $0.field("state", state.status.rawValue)
             $0.field("lines", state.lines)
             $0.field("done", tally.done)
+            $0.field("waiting", wait?.cause.rawValue)
         }
     }
 }

@@ -52,40 +52,49 @@ struct BatchLane: Sendable {
     private var neededSlots: Double { run.slots(toFinishIn: Double(job.manifest.expiresAt) - Double(wallSeconds())) }
 
     private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async {
-        var verdict = BatchLineOutcome.broken
-        var result: (BatchRecord, [UInt8])?
+        let ending: BatchRun.Ending
         do throws(BatchFault) {
             let line = try await offLoop(.parsing(work.text.count)) { () throws(BatchFault) in try BatchLine(work.text) }
-            let customID = work.text[line.customID]
-            do throws(TransportError) {
-                let response = try await caller.send(
-                    line, work.text, queuesWhenFull: queuesWhenFull, isLastTry: !run.canRetry(work),
-                    neededSlots: neededSlots, on: context
-                ) {
-                    [run] in run.isWanted(work)
-                }
-                verdict = response.verdict
-                if verdict == .broken, !run.canRetry(work) { verdict = .failed }
-                if verdict == .answered || verdict == .failed {
-                    result = response.result(line: work.position.line, customID: customID, tag: job.tag)
-                }
-            } catch {
-                if error.code == .memoryShortage, 2 * work.text.count <= api.memory.limit.value {
-                    verdict = .noCapacity
-                } else if !run.isStopped, !run.canRetry(work) {
-                    verdict = .failed
-                    result = LineResponse.result(
-                        line: work.position.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
-                }
-            }
+            ending = await send(line, of: work, queuesWhenFull: queuesWhenFull, context)
         } catch {
             // The line was valid earlier, so the file has been modified since.
-            verdict = .failed
-            result = LineResponse.result(
+            let result = LineResponse.result(
                 line: work.position.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
+            ending = BatchRun.Ending(outcome: .failed, result: result)
         }
-        if run.finishAttempt(work, verdict, wasQueued: queuesWhenFull, result, now: context.loop.now) {
+        if run.finishAttempt(work, ending, wasQueued: queuesWhenFull, now: context.loop.now) {
             manager.nextWorker().spawn { await write($0) }
+        }
+    }
+
+    private func send(_ line: BatchLine, of work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async
+        -> BatchRun.Ending
+    {
+        let customID = work.text[line.customID]
+        let attempt = run.attempt(of: work)
+        do throws(TransportError) {
+            let response = try await caller.send(
+                line, work.text, as: attempt, queuesWhenFull: queuesWhenFull, neededSlots: neededSlots, on: context
+            ) { [run] in run.isWanted(work) }
+            var outcome = attempt.outcome ?? response.verdict
+            if outcome == .broken, attempt.isExhausted { outcome = .failed }
+            let error = response.error
+            let reason = attempt.reason ?? error.message ?? "the response has the status \(response.status)"
+            guard let wait = BatchWait(after: outcome, code: error.code, message: reason) else {
+                let result = response.result(line: work.position.line, customID: customID, tag: job.tag)
+                return BatchRun.Ending(outcome: outcome, result: result)
+            }
+            return BatchRun.Ending(outcome: outcome, failures: attempt.failures, wait: wait)
+        } catch {
+            if error.code == .memoryShortage, 2 * work.text.count <= api.memory.limit.value {
+                return BatchRun.Ending(outcome: .noCapacity, wait: BatchWait(.noFreeSlot, error.message))
+            }
+            guard !run.isStopped, attempt.isExhausted else {
+                return BatchRun.Ending(outcome: .broken, wait: BatchWait(.serverErrors, error.message))
+            }
+            let result = LineResponse.result(
+                line: work.position.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
+            return BatchRun.Ending(outcome: .failed, result: result)
         }
     }
 
@@ -99,6 +108,7 @@ struct BatchLane: Sendable {
                 do throws(StorageError) {
                     try await manager.store.commit(job.id, output: results.output, errors: results.errors)
                     run.didWrite(results)
+                    if hasLogged { run.setDiskObstacle(nil) }
                     break
                 } catch {
                     // The batch is no longer ours, or the lines will run again after the next start.
@@ -108,6 +118,7 @@ struct BatchLane: Sendable {
                     }
                     if !hasLogged { api.log.warning("cannot write the results of \(job.id), retrying: \(error.message)") }
                     hasLogged = true
+                    run.setDiskObstacle("node \(api.router.me) cannot write the results to its disk")
                     await alarm.sleep(nanoseconds: 1_000_000_000)
                 }
             }
@@ -136,7 +147,7 @@ final class BatchCaller: Sendable {
     ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
     /// - Throws: the error that kept the request from a complete response.
     func send(
-        _ line: BatchLine, _ text: [UInt8], queuesWhenFull: Bool, isLastTry: Bool, neededSlots: Double = 0,
+        _ line: BatchLine, _ text: [UInt8], as attempt: BatchLineAttempt, queuesWhenFull: Bool, neededSlots: Double = 0,
         on worker: WorkerContext,
         isWanted: @escaping () -> Bool
     ) async throws(TransportError) -> LineResponse {
@@ -150,7 +161,7 @@ final class BatchCaller: Sendable {
             startedAt: worker.loop.now)
         call.kind = RouteKind(line.route)
         call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
-        call.isLastTry = isLastTry
+        call.lineAttempt = attempt
         call.backlog = Backlog(batch: job.id, slots: neededSlots)
         let ticker = Ticker(loop: worker.loop, every: Self.pollIntervalNanoseconds) {
             if isWanted() { return true }

@@ -20,6 +20,16 @@ final class BatchRun: Sendable {
         case end
     }
 
+    /// How one attempt of a line has ended.
+    struct Ending {
+        var outcome: BatchLineOutcome
+        /// The result as it will be written; nil if there is none yet.
+        var result: (BatchRecord, [UInt8])?
+        /// How often servers have failed the line, if it is `broken`.
+        var failures = 1
+        var wait: BatchWait?
+    }
+
     /// Results waiting to be written to disk.
     struct Results: Sendable {
         var output: [UInt8] = []
@@ -40,6 +50,8 @@ final class BatchRun: Sendable {
         var sentAt: UInt64
         /// The number of lanes sending this line: two if the first was too slow.
         var lanes = 1
+        /// Whether it may be waiting for a slot.
+        var isQueued = false
     }
 
     private struct State {
@@ -56,8 +68,13 @@ final class BatchRun: Sendable {
         var inFlight: [Int: InFlight] = [:]
         /// Moving average of the response time, in nanoseconds; 0 if unknown.
         var averageNanoseconds: UInt64 = 0
-        /// The number of failed attempts, by line.
-        var failures: [Int: Int] = [:]
+        var failures = LineFailures()
+        /// When a line last got its result, and what has kept lines from theirs since.
+        var progressAt: UInt64
+        var obstacle: BatchWait?
+        var diskObstacle: BatchWait?
+        /// Whether the batch is reported as waiting.
+        var isWaiting = false
         /// The number of lines without a result. `done` holds the others.
         var remaining: Int
         var done = LineSet()
@@ -78,8 +95,11 @@ final class BatchRun: Sendable {
     private static let maxReaders = 4
     /// Maximum bytes of buffered lines and unwritten results. Above it, no new line is sent.
     static let maxBufferedBytes = 32 << 20
-    /// Maximum attempts per line. The last attempt's response is final.
-    static let maxAttempts = 6
+    /// A batch is reported as waiting after this long without a result, unless a line is running.
+    static let waitingAfterNanoseconds: UInt64 = 2_000_000_000
+    /// A line counts as running after this long in flight. Ending a wait takes more, since an attempt at a silent site lasts a few seconds.
+    private static let runningAfterNanoseconds: UInt64 = 1_000_000_000
+    private static let resumedAfterNanoseconds: UInt64 = 10_000_000_000
     private static let initialRetryDelayNanoseconds: UInt64 = 250_000_000
     /// At the end of a batch, a line is sent a second time once it has taken this multiple of the average response time, and at least
     /// `minStragglerNanoseconds`.
@@ -96,8 +116,8 @@ final class BatchRun: Sendable {
     init(_ positions: [BatchInput.Position], _ tally: BatchTally, slots: Int = 0, now: UInt64) {
         state = Locked(
             State(
-                limiter: LaneLimiter(slots: slots, now: now), positions: positions, remaining: positions.count, tally: tally)
-        )
+                limiter: LaneLimiter(slots: slots, now: now), positions: positions, progressAt: now,
+                remaining: positions.count, tally: tally))
     }
 
     // MARK: Lanes
@@ -128,6 +148,9 @@ final class BatchRun: Sendable {
             .key
     }
 
+    /// - Parameter slots: the total slots that sites advertise now.
+    func setSlots(_ slots: Int) { state.withLock { $0.limiter.setSlots(slots) } }
+
     func end() { state.withLock { $0.limiter.end() } }
 
     /// What a lane does next.
@@ -140,8 +163,9 @@ final class BatchRun: Sendable {
                 return .send(slow.work, queuesWhenFull: false)
             }
             if !Self.shouldRead(state, now: now), let work = state.ready.popLast() {
-                state.inFlight[work.position.line] = InFlight(work: work, since: now, sentAt: now)
-                return .send(work, queuesWhenFull: state.limiter.enterQueue(now: now))
+                let isQueued = state.limiter.enterQueue(now: now)
+                state.inFlight[work.position.line] = InFlight(work: work, since: now, sentAt: now, isQueued: isQueued)
+                return .send(work, queuesWhenFull: isQueued)
             }
             state.readers += 1
             var chosen: [BatchInput.Position] = []
@@ -185,12 +209,10 @@ final class BatchRun: Sendable {
 
     /// Records the outcome of a line.
     ///
-    /// - Parameter result: the result as it will be written; nil if there is none yet.
     /// - Returns: whether the caller must write results until none are pending.
-    func finishAttempt(
-        _ work: Work, _ verdict: BatchLineOutcome, wasQueued: Bool, _ result: (BatchRecord, [UInt8])?, now: UInt64
-    ) -> Bool {
-        state.withLock { state in
+    func finishAttempt(_ work: Work, _ ending: Ending, wasQueued: Bool, now: UInt64) -> Bool {
+        let result = ending.result
+        return state.withLock { state in
             if wasQueued { state.limiter.leaveQueue() }
             let line = work.position.line
             if state.done.contains(line) {
@@ -198,6 +220,7 @@ final class BatchRun: Sendable {
                 state.limiter.recordResponse(now: now)
                 return false
             }
+            let sentAt = state.inFlight[line]?.sentAt ?? now
             if let slow = state.inFlight[line] {
                 state.inFlight[line]?.lanes -= 1
                 if result == nil, slow.lanes > 1 { return false }
@@ -211,10 +234,14 @@ final class BatchRun: Sendable {
             if let (record, text) = result {
                 state.textBytes -= work.text.count
                 state.limiter.recordResponse(now: now)
-                let isError = verdict != .answered
+                let isError = ending.outcome != .answered
+                if !isError { state.failures.recordAnswer(sentAt: sentAt) }
+                state.progressAt = now
+                state.obstacle = nil
+                state.isWaiting = false
                 if isError { state.results.errors += text } else { state.results.output += text }
                 state.results.records.append((record, isError))
-                state.failures[line] = nil
+                state.failures.remove(line)
                 state.remaining -= 1
                 state.done.insert(line)
                 // This cancels lanes still sending a line that another lane has completed.
@@ -222,32 +249,63 @@ final class BatchRun: Sendable {
                 defer { state.isWriting = true }
                 return !state.isWriting
             }
-            switch verdict {
-            case .noCapacity:
-                state.limiter.recordRejection(now: now)
-                state.ready.append(work)
-            case .pause(let seconds):
-                state.limiter.pause(until: now &+ UInt64(min(seconds, 60)) * 1_000_000_000)
-                state.ready.append(work)
-            case .answered, .failed, .broken:
-                state.textBytes -= work.text.count
-                state.limiter.recordResponse(now: now)
-                let count = state.failures[line, default: 0] + 1
-                state.failures[line] = count
-                state.retries.append(
-                    Retry(position: work.position, at: now &+ Self.initialRetryDelayNanoseconds << UInt64(min(count, 8))))
-            }
+            Self.retry(work, after: ending, sentAt: sentAt, &state, now: now)
             return false
+        }
+    }
+
+    private static func retry(_ work: Work, after ending: Ending, sentAt: UInt64, _ state: inout State, now: UInt64) {
+        state.obstacle = ending.wait ?? state.obstacle
+        switch ending.outcome {
+        case .noCapacity:
+            state.limiter.recordRejection(now: now)
+            state.ready.append(work)
+        case .outage:
+            state.limiter.recordFailure(sentAt: sentAt, now: now)
+            state.ready.append(work)
+        case .pause(let seconds):
+            state.limiter.pause(until: now &+ UInt64(min(seconds, 60)) * 1_000_000_000)
+            state.ready.append(work)
+        case .answered, .failed, .broken:
+            let line = work.position.line
+            state.textBytes -= work.text.count
+            state.failures.recordFailures(ending.failures, of: line, sentAt: sentAt)
+            // A line that is known to fail says nothing about the sites.
+            if !state.failures.isAtFault(line) { state.limiter.recordFailure(sentAt: sentAt, now: now) }
+            let doublings = min(state.failures.count(of: line), LineFailures.maxAttempts)
+            state.retries.append(Retry(position: work.position, at: now &+ initialRetryDelayNanoseconds << doublings))
         }
     }
 
     /// False once the line has its result: a slow line that was sent twice then stops at the slower site, and counts as answered once.
     func isWanted(_ work: Work) -> Bool { state.withLock { !$0.isStopped && !$0.done.contains(work.position.line) } }
 
-    /// Whether a line has attempts left after a transient failure.
-    func canRetry(_ work: Work) -> Bool {
-        state.withLock { $0.failures[work.position.line, default: 0] + 1 < Self.maxAttempts }
+    /// What the next attempt of a line may cost.
+    func attempt(of work: Work) -> BatchLineAttempt {
+        let line = work.position.line
+        let (count, mayFail, hasAnswers) = state.withLock {
+            ($0.failures.count(of: line), $0.failures.blames(line), $0.tally.completed > 0)
+        }
+        return BatchLineAttempt(attemptsLeft: LineFailures.maxAttempts - count, mayFail: mayFail, hasAnswers: hasAnswers)
     }
+
+    /// Why the batch makes no progress; nil if it does, or its lines are merely slow.
+    ///
+    /// - Parameter outage: why no site can run its model now, if so.
+    func wait(outage: BatchWait?, now: UInt64) -> BatchWait? {
+        state.withLock { state in
+            if let disk = state.diskObstacle { return disk }
+            guard now > state.progressAt &+ Self.waitingAfterNanoseconds else { return nil }
+            let patience = state.isWaiting ? Self.resumedAfterNanoseconds : Self.runningAfterNanoseconds
+            let isRunning = state.inFlight.values.contains { !$0.isQueued && now > $0.sentAt &+ patience }
+            let wait = outage ?? (isRunning ? nil : state.obstacle)
+            state.isWaiting = wait != nil
+            return wait
+        }
+    }
+
+    /// - Parameter reason: why results cannot be written; nil once they can.
+    func setDiskObstacle(_ reason: String?) { state.withLock { $0.diskObstacle = reason.map { BatchWait(.disk, $0) } } }
 
     /// The lines that must run at once for the rest to finish with a quarter of the time to spare; 0 until a line's duration is known.
     func slots(toFinishIn seconds: Double) -> Double {
@@ -294,115 +352,6 @@ final class BatchRun: Sendable {
     var isComplete: Bool { state.withLock { $0.remaining == 0 } }
 
     func isDone(_ position: BatchInput.Position) -> Bool { state.withLock { $0.done.contains(position.line) } }
-}
-
-/// Adapts the number of a batch's in-flight lines to what the sites' gates admit.
-///
-/// The limit starts high and grows by one per response, up to the slots that sites advertise. Each rejection lowers it by one and each response
-/// raises it slightly, so that in steady state one line in ten is rejected: the cost of staying at the limit. Without rejections, growth
-/// accelerates. If every line is rejected, one retries with a backoff of at most a second. After five seconds without success it joins the queue,
-/// which gives it the share that gates reserve for batches.
-struct LaneLimiter {
-    /// Hard limit on concurrent lines.
-    static let maximum = 2048.0
-    static let initial = 64.0
-    /// The increase per response in steady state.
-    static let minGain = 0.1
-    static let initialBackoff: UInt64 = 20_000_000
-    static let maxBackoff: UInt64 = 1_000_000_000
-    /// Nanoseconds without a response before a line may queue for a slot.
-    static let queueAfterNanoseconds: UInt64 = 5_000_000_000
-
-    private(set) var limit = initial
-    private(set) var running = 0
-    private var gain = 1.0
-    /// Responses since the last rejection or gain increase, which happened at `changedAt`.
-    private var responses = 0
-    private var changedAt: UInt64
-    private var respondedAt: UInt64
-    private var backoff = initialBackoff
-    private var pausedUntil: UInt64 = 0
-    private(set) var hasQueuedLine = false
-    /// A concurrency known to be safe until the first rejection.
-    private var expected: Double
-
-    /// - Parameters:
-    ///   - slots: the total slots that sites advertise; 0 if none does.
-    ///   - now: monotonic nanoseconds.
-    init(slots: Int = 0, now: UInt64) {
-        expected = Double(slots)
-        // Each rejected line costs a TLS handshake, which delays other requests to that site.
-        if slots > 0 { limit = min(Self.initial, 2 * expected) }
-        changedAt = now
-        respondedAt = now
-    }
-
-    /// Admits one more lane if the limit and the backoff allow it.
-    mutating func begin(now: UInt64) -> Bool {
-        // Responses may take minutes, so a second without a rejection counts as a full round of them.
-        if Double(running + 1) > limit, now &- changedAt >= Self.maxBackoff {
-            limit = min(limit + max(limit * gain, 1), Self.maximum)
-            grow(now: now)
-        }
-        guard Double(running + 1) <= limit, now >= pausedUntil else { return false }
-        running += 1
-        return true
-    }
-
-    mutating func end() {
-        precondition(running > 0, "end() without a matching begin()")
-        running -= 1
-    }
-
-    /// Whether the limit is exceeded or a backoff is active.
-    func mustYield(now: UInt64) -> Bool { Double(running) > limit || now < pausedUntil }
-
-    /// Whether the next line may queue for a slot. At most one line is queued at a time.
-    mutating func enterQueue(now: UInt64) -> Bool {
-        guard !hasQueuedLine, now &- respondedAt >= Self.queueAfterNanoseconds else { return false }
-        hasQueuedLine = true
-        return true
-    }
-
-    mutating func leaveQueue() { hasQueuedLine = false }
-
-    /// Records that a site accepted a line, whatever the outcome.
-    mutating func recordResponse(now: UInt64) {
-        respondedAt = now
-        backoff = Self.initialBackoff
-        let before = limit
-        limit = min(limit + gain, Self.maximum)
-        responses += 1
-        if before < expected, limit >= expected {
-            // Connections and rejections take time, so growing at this rate would overshoot.
-            expected = 0
-            gain = Self.minGain
-            responses = 0
-            changedAt = now
-        }
-        if Double(responses) >= limit { grow(now: now) }
-    }
-
-    private mutating func grow(now: UInt64) {
-        gain = min(gain * 2, 1)
-        responses = 0
-        changedAt = now
-    }
-
-    /// Records that no site had capacity for a line.
-    mutating func recordRejection(now: UInt64) {
-        expected = 0
-        limit = max(1, min(limit, Double(running)) - 1)
-        gain = Self.minGain
-        responses = 0
-        changedAt = now
-        guard running <= 1 else { return }
-        pausedUntil = now &+ backoff
-        backoff = min(backoff * 2, Self.maxBackoff)
-    }
-
-    /// Pauses sending because a quota is exhausted.
-    mutating func pause(until: UInt64) { pausedUntil = max(pausedUntil, until) }
 }
 
 /// The order in which a batch's requests run. Requests with a common prompt prefix are adjacent, so that servers process the prefix once;

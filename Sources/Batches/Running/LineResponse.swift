@@ -17,12 +17,14 @@ struct LineResponse: Sendable {
     static let maxBytes = 64 << 20
 
     var verdict: BatchLineOutcome {
-        BatchLineOutcome(status: status, code: errorCode, retryAfterSeconds: retryAfterSeconds, isFinal: isFinal)
+        BatchLineOutcome(status: status, code: error.code, retryAfterSeconds: retryAfterSeconds, isFinal: isFinal)
     }
 
-    private var errorCode: String? {
-        guard status >= 400, body.count < 65_536 else { return nil }
-        return (try? WireJSON.parse(body))?["error"]?["code"]?.text
+    var error: (code: String?, message: String?) {
+        guard status >= 400, body.count < 65_536, let error = (try? WireJSON.parse(body))?["error"] else {
+            return (nil, nil)
+        }
+        return (error["code"]?.text, error["message"]?.text)
     }
 
     /// Formats the response as a line of the result file.

@@ -32,7 +32,7 @@ function describe(event) {
     case "model": return [link(modelLink(event.model), event.model), " at ", node, " ", change(event)];
     case "certificate": return [node, ` has a new certificate, valid until ${utc(event.expires)}`];
     case "batch": return `${event.batch} at ${event.site}/${event.node} is ${event.state}`
-        + (event.lines ? `, ${event.done} of ${event.lines} lines` : "");
+        + (event.lines ? `, ${event.done} of ${event.lines} lines` : "") + (event.waiting ? `, waiting: ${event.waiting}` : "");
     case "operator": return event.detail ? `This node: ${event.detail}` : OPERATOR_ACTIONS[event.kind] ?? event.kind;
     default: return event.event;
     }

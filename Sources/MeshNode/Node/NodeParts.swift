@@ -92,7 +92,8 @@ struct NodeParts {
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
             blocks: access.blocks.blocks, policies: configuration.routing,
             quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
-            log: { log.info($0) }, signsRecords: recorder.requests != nil, journal: recorder.journal,
+            log: { log.info($0) }, warn: { log.warning($0) }, signsRecords: recorder.requests != nil,
+            journal: recorder.journal,
             tracer: recorder.tracer(configuration.tracing), bodies: BodyCache(within: memory),
             cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), seed: UInt64.random(in: 0 ... .max))
     }

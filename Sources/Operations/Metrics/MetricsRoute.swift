@@ -48,6 +48,9 @@ extension OperationsCapability {
         count(
             "meshnode_first_bytes_late_total", "Attempts abandoned because their first byte was late.",
             counters.firstBytesLate)
+        count(
+            "meshnode_crashing_requests_total", "Requests that were found to crash servers, and are refused.",
+            counters.crashingRequests)
         count("meshnode_retries_total", "Attempts made because another one had failed.", router.retries.taken)
         count(
             "meshnode_retries_denied_total", "Attempts not made because the retry budget was exhausted.",

@@ -254,7 +254,7 @@ extension Router {
     /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
     @inline(never)
     func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
-        let isRetried = failure.map { request.isRetried?($0) == true } ?? false
+        let isRetried = failure.map { request.isRetried?($0, request.history) == true } ?? false
         if let failure {
             if failure.kind == .clientGone {
                 progress.receipt.outcome =

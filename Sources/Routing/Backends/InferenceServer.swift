@@ -14,6 +14,12 @@ public final class InferenceServer: Sendable {
     var isGateway: Bool { if case .some = gateway { true } else { false } }
     package let nativeRoutes = NativeRoutes()
     package let limit = ServerLimit()
+    package let checks = HealthChecks()
+    let suspects = Locked(SuspectRuns())
+    private let lastProgress = Atomic<UInt64>(0)
+    private let tokenCount = Locked<Double?>(nil)
+    private let isEndExpected = Atomic<Bool>(false)
+    private let isGone = Atomic<Bool>(false)
     private let isCutting = Atomic<Bool>(false)
     private let hasResponded = Atomic<Bool>(false)
     private let learned = Locked<[String: Abilities]>([:])
@@ -56,10 +62,41 @@ public final class InferenceServer: Sendable {
     /// Whether it has done so since the last call.
     package func takeSignOfLife() -> Bool { hasResponded.exchange(false, ordering: .relaxed) }
 
-    /// How long a request may be silent at a server that no longer listens, in nanoseconds.
+    /// When the server last produced text for any request, as far as this node knows, in monotonic nanoseconds. A head does not count: vLLM sends
+    /// that while its engine hangs.
+    var progressAt: UInt64 { lastProgress.load(ordering: .relaxed) }
+
+    func didProgress(now: UInt64) { lastProgress.store(now, ordering: .relaxed) }
+
+    /// Whether its metrics show progress, also that of responses that are not streamed.
+    var countsTokens: Bool { tokenCount.withLock { $0 != nil } }
+
+    /// - Parameter count: a counter from its metrics that grows with each token; nil if it has none.
+    package func observe(tokenCount count: Double?, now: UInt64) {
+        tokenCount.withLock { known in
+            if count != nil, count != known { didProgress(now: now) }
+            known = count
+        }
+    }
+
+    /// Whether its job is ending, so that no request is to blame for its death.
+    package var expectsEnd: Bool {
+        get { isEndExpected.load(ordering: .relaxed) }
+        set { isEndExpected.store(newValue, ordering: .relaxed) }
+    }
+
+    var hasExited: Bool { isGone.load(ordering: .relaxed) }
+
+    /// Records that its job has reported the end of its process.
+    package func didExit() {
+        isGone.store(true, ordering: .relaxed)
+        for waiter in checks.takeRequests() { waiter.grant() }
+    }
+
+    /// How long a request may be silent at a server that has stopped answering, in nanoseconds.
     private static let silencePatience: UInt64 = 2_500_000_000
 
-    /// Ends a worker's requests that have been silent since the server stopped listening, so that they go on elsewhere. A server that is
+    /// Ends a worker's requests that have been silent since the server stopped answering, so that they go on elsewhere. A server that is
     /// shutting down may leave them open for good. Call this repeatedly.
     ///
     /// - Parameter stoppedAt: monotonic nanoseconds.

@@ -33,10 +33,14 @@ package final class ServerPool: Sendable {
         fileprivate var end: End?
         /// Others are preferred until this time, in monotonic nanoseconds.
         fileprivate var avoidedUntil: UInt64 = 0
+        fileprivate var ejection = Ejection()
         fileprivate let tag: UInt32
 
         package var state: ModelState { observation.state }
+        /// Whether it is left out because it hangs or keeps failing.
+        package var isEjected: Bool { ejection.isEjected }
         fileprivate var isUsable: Bool { isOpen && state == .running }
+        fileprivate var isTrusted: Bool { isUsable && !isEjected }
     }
 
     /// When a server's job ends.
@@ -61,6 +65,8 @@ package final class ServerPool: Sendable {
         var arrivals = Arrivals()
         /// The gate's count of requests that it could not even queue, at the last `takeLoad`.
         var turnedAway = 0
+        /// When a server last answered, and how long that took, in monotonic nanoseconds.
+        var lastAnswer: (at: UInt64, nanoseconds: UInt64) = (0, 0)
     }
 
     package let gate: Gate
@@ -75,6 +81,8 @@ package final class ServerPool: Sendable {
 
     /// How long a server is avoided after it has failed a request, in nanoseconds.
     private static let avoidance: UInt64 = 2_000_000_000
+    /// A request that has waited this many times as long as another server took is overdue.
+    private static let overdueFactor: UInt64 = 4
 
     /// - Parameter slots: those of each server, if they are declared.
     package init(slots: Int?, settings: Gate.Settings) {
@@ -111,7 +119,17 @@ package final class ServerPool: Sendable {
     }
 
     func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) {
-        change(server) { ($0.observation, $0.reported) = (observation.bounded, load) }
+        change(server) { member in
+            // It has been restarted.
+            if member.state != .running, observation.state == .running { member.ejection = Ejection() }
+            member.observation = observation.bounded
+            member.reported = load
+        }
+    }
+
+    /// Nil if the server has left the pool.
+    func state(of server: InferenceServer) -> ModelState? {
+        state.withLock { $0.members.first { $0.server === server }?.state }
     }
 
     /// Changes what the last poll of a server showed.
@@ -138,7 +156,12 @@ package final class ServerPool: Sendable {
     /// A server that takes no more requests counts with those that it still runs, which hold slots of the gate.
     private func resize(_ members: [Member]) {
         guard members.contains(where: \.isUsable) else { return }
-        gate.resize(slots: members.reduce(0) { $0 + ($1.isUsable ? slots(of: $1) : $1.running) })
+        let ignoresEjections = !members.contains(where: \.isTrusted)
+        let total = members.reduce(0) { total, member in
+            let takesRequests = ignoresEjections ? member.isUsable : member.isTrusted
+            return total + (takesRequests ? slots(of: member) : member.running)
+        }
+        gate.resize(slots: total)
     }
 
     /// One server's part of the demand.
@@ -156,21 +179,27 @@ package final class ServerPool: Sendable {
     // MARK: Choosing a server
 
     enum Pick {
-        case server(InferenceServer)
+        /// `hasOther`: the request could move on to another server.
+        case server(InferenceServer, hasOther: Bool)
         /// Every server would end before the request.
         case endsTooSoon
         case none
     }
 
-    /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`.
+    /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`. If all servers are ejected, none is.
     ///
     /// - Parameters:
     ///   - key: the request's affinity key, or 0.
     ///   - seconds: how long the request may take.
-    func take(for key: UInt64, seconds: Double, excluding tried: [ObjectIdentifier], now: UInt64) -> Pick {
+    func take(for key: UInt64, seconds: Double, excluding tried: [InferenceServer], now: UInt64) -> Pick {
         let remembered = affinities.place(of: key)
         return state.withLock { state in
-            var (best, familiar, hasUsable): (Int?, Int?, Bool) = (nil, nil, false)
+            var best: Int?
+            var familiar: Int?
+            var tested: Int?
+            var hasUsable = false
+            var eligible = 0
+            let ignoresEjections = !state.members.contains(where: \.isTrusted)
             // A server whose limit was not measured yet is presumably like the others.
             let typical = state.members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
             func rank(_ index: Int) -> (Int, Double) {
@@ -181,18 +210,27 @@ package final class ServerPool: Sendable {
                 return (penalty, Double(member.running) / Double(size))
             }
             for (index, member) in state.members.enumerated()
-            where member.isUsable && !tried.contains(ObjectIdentifier(member.server)) {
+            where member.isUsable && !tried.contains(where: { $0 === member.server }) {
+                let outlasts = member.end?.outlasts(seconds, now: now) ?? true
+                // A request that has failed already has no time for experiments.
+                if outlasts, tried.isEmpty, member.ejection.isTestDue(now: now) { tested = index }
+                guard ignoresEjections || !member.isEjected else { continue }
                 hasUsable = true
-                guard member.end?.outlasts(seconds, now: now) ?? true else { continue }
+                guard outlasts else { continue }
+                eligible += 1
                 if member.tag == remembered, rank(index).0 == 0 { familiar = index }
                 if best.map({ rank(index) < rank($0) }) ?? true { best = index }
             }
             guard var chosen = best else { return hasUsable ? .endsTooSoon : .none }
             // One key may stand for many requests, which must not pile up at one server.
             if let familiar, state.members[familiar].running <= 2 * state.members[chosen].running + 8 { chosen = familiar }
+            if let tested {
+                chosen = tested
+                state.members[tested].ejection.onTest(now: now)
+            }
             state.members[chosen].running += 1
             affinities.served(key, by: state.members[chosen].tag)
-            return .server(state.members[chosen].server)
+            return .server(state.members[chosen].server, hasOther: eligible > 1 || chosen != best)
         }
     }
 
@@ -201,13 +239,57 @@ package final class ServerPool: Sendable {
         state.withLock { state in
             guard let index = state.members.firstIndex(where: { $0.server === server }) else { return }
             state.members[index].running -= 1
-            if !state.members[index].isUsable { resize(state.members) }
+            if !state.members[index].isTrusted { resize(state.members) }
         }
     }
 
     func avoid(_ server: InferenceServer, now: UInt64) { change(server) { $0.avoidedUntil = now &+ Self.avoidance } }
 
+    // MARK: Judging servers
+
+    /// - Parameter nanoseconds: how long the answer took.
+    func recordAnswer(by server: InferenceServer, nanoseconds: UInt64, now: UInt64) {
+        server.didProgress(now: now)
+        judge(server) { $0.onAnswer() }
+        state.withLock { $0.lastAnswer = (now, nanoseconds) }
+    }
+
+    func recordFailure(of server: InferenceServer, now: UInt64) { judge(server) { $0.onFailure(now: now) } }
+
+    /// Whether a request should leave a server that has sent it nothing. A server that is found to hang is ejected.
+    func hangs(_ server: InferenceServer, during wait: FirstByteWait, now: UInt64) -> Bool {
+        let silence = now - min(max(server.progressAt, wait.startedAt), now)
+        guard silence >= wait.deadline - min(wait.startedAt, wait.deadline) else { return false }
+        let (member, lastAnswer) = state.withLock { ($0.members.first { $0.server === server }, $0.lastAnswer) }
+        guard let member, member.state == .running else { return true }
+        var hangs = member.ejection.hungAt.map { $0 > server.progressAt } ?? false
+        // Without a count of its tokens, a server is given the time that the whole response could take.
+        let allowance = server.countsTokens ? wait.readingDeadline : wait.patientDeadline
+        if silence >= allowance - min(wait.startedAt, allowance) { hangs = true }
+        let isOverdue = lastAnswer.at > wait.startedAt && lastAnswer.nanoseconds * Self.overdueFactor < silence
+        judge(server) { ejection in
+            if isOverdue, ejection.onOverdue(sentAt: wait.startedAt, isAlone: member.running == 1) { hangs = true }
+            if hangs { ejection.onHang(now: now) }
+        }
+        return hangs
+    }
+
+    private func judge(_ server: InferenceServer, _ event: (inout Ejection) -> Void) {
+        let isEjected: Bool? = state.withLock { state in
+            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return nil }
+            let wasEjected = state.members[index].isEjected
+            event(&state.members[index].ejection)
+            guard state.members[index].isEjected != wasEjected else { return nil }
+            resize(state.members)
+            return !wasEjected
+        }
+        guard let isEjected else { return }
+        server.report(isEjected ? "the server hangs or keeps failing, and is ejected" : "the ejected server answers again")
+    }
+
     // MARK: The pool as a whole
+
+    package var hasUsableServer: Bool { state.withLock { $0.members.contains(where: \.isUsable) } }
 
     /// The servers that take requests now.
     var usableServers: [InferenceServer] { state.withLock { $0.members.filter(\.isUsable).map(\.server) } }

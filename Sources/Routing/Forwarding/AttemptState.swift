@@ -36,6 +36,8 @@ struct AttemptState {
     var form: UpstreamForm
     /// Whether another candidate is available if this one is slow.
     var hasAlternative = false
+    /// The request's budget when the attempt began.
+    var attemptsLeftBefore = AttemptHistory.maxAttempts
     /// Whether another candidate has a longer context, in case the prompt is too long for this one.
     var canRetryWithLongerContext = false
     /// Whether the attempt continues text that another site generated.
@@ -54,10 +56,18 @@ struct AttemptState {
     /// Whether a large body is sent without asking first, because the node is believed to have room.
     var sendsAtOnce = false
     var transfer: CachedTransfer?
+    /// Whether the node has answered that its server is down.
+    var isServerDown = false
 
     // MARK: At a model of this node
 
     var model: LocalModel?
+    /// Whether another server of its pool is available if this one hangs.
+    var hasOtherServer = false
+    /// When the request was sent to the current server, in monotonic nanoseconds. Nil once a failure there has been reviewed.
+    var sentAt: UInt64?
+    /// Whether this node has stopped waiting for that server.
+    var hasTimedOut = false
     /// Nil if the server gets the request as the client wrote it.
     var adaptation: Adaptation?
     /// Whether the request found a free slot and can be preempted by interactive requests. A request that queued for its slot keeps it, as its
@@ -76,7 +86,7 @@ extension InferenceRequest {
 
     /// Begins an attempt at a candidate.
     func beginAttempt(at candidate: Candidate) {
-        attempt = AttemptState(form: form)
+        attempt = AttemptState(form: form, attemptsLeftBefore: history.attemptsLeft)
         guard isStream else { return }
         attempt.movesFingerprint = candidate.engineFamily == .vLLM
         if let partialResponse, candidate.engineFamily != .other {

@@ -58,10 +58,12 @@ public final class InFlightRequest {
     /// The slot of the local model that runs the request.
     private var slot: Slot?
     /// The server that runs the request, and the pool that it was taken from, if any.
-    private var server: InferenceServer?
+    private(set) var server: InferenceServer?
     private var pool: ServerPool?
-    /// While that server does not listen: how much of the response had arrived, and since when, in monotonic nanoseconds.
+    /// While that server does not answer: how much of the response had arrived, and since when, in monotonic nanoseconds.
     private var silence = (bytes: 0, since: UInt64(0))
+    /// Whether this node has broken the connection to that server.
+    private(set) var wasEvicted = false
 
     public init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext
@@ -131,6 +133,7 @@ public final class InFlightRequest {
     func setServer(_ server: InferenceServer, of pool: ServerPool? = nil) {
         (self.server, self.pool) = (server, pool)
         silence.since = 0
+        wasEvicted = false
     }
 
     func leaveServer() {
@@ -144,17 +147,24 @@ public final class InFlightRequest {
         slot = nil
     }
 
-    /// Breaks the connection to a server that no longer listens, if it has sent nothing for `patience` nanoseconds.
+    /// Whether the server of a pool that has the request hangs.
+    func waitsAtHungServer(_ wait: FirstByteWait, now: UInt64) -> Bool {
+        guard let pool, let server else { return false }
+        return pool.hangs(server, during: wait, now: now)
+    }
+
+    /// Breaks the connection to a server that no longer answers, if it has sent nothing for `patience` nanoseconds.
     ///
-    /// - Parameter stoppedAt: when it stopped listening, in monotonic nanoseconds.
+    /// - Parameter stoppedAt: when it stopped answering, in monotonic nanoseconds.
     func endIfSilent(at stopped: InferenceServer, stoppedAt: UInt64, patience: UInt64) {
         guard server === stopped, target == nil else { return }
         let now = worker.loop.now
         if silence.since < stoppedAt || silence.bytes != tap.bytes { silence = (tap.bytes, now) }
         guard now - silence.since >= patience else { return }
         // Beside a hedge, the first attempt's connection is the second of the pair.
-        (cancellation.attempts.1 ?? cancellation.attempts.0)?
-            .fail(TransportError(.connectionLost, "the server has stopped listening and sends nothing"))
+        guard let connection = cancellation.attempts.1 ?? cancellation.attempts.0 else { return }
+        wasEvicted = true
+        connection.fail(TransportError(.connectionLost, "the server has stopped answering and sends nothing"))
     }
 
     /// Records that a node produced all or part of the response.

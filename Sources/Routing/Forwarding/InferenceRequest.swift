@@ -34,7 +34,10 @@ public final class InferenceRequest {
     /// all free slots, local or not.
     public var mayWait = true
     /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
-    public var isRetried: ((RoutingFailure) -> Bool)?
+    package var isRetried: ((RoutingFailure, AttemptHistory) -> Bool)?
+    package var history = AttemptHistory()
+    /// Nil until it is needed, which is only after a server has died.
+    var fingerprint: RequestFingerprint?
     /// Whether it gives way to this site's own users.
     var isGuest = false
     /// Set for a line of a batch.
@@ -86,6 +89,8 @@ public final class InferenceRequest {
     var sink: any ResponseSink { inFlight.sink }
     var cancellation: RequestCancellation { inFlight.cancellation }
     var isAbandoned: Bool { inFlight.isAbandoned }
+    /// After an attempt that was `answered`: whether the answer is no error.
+    var isAnsweredWithSuccess: Bool { lateStatus ?? sink.status < 300 }
 
     /// The body that the current attempt forwards, before any splice.
     var bodyBytes: UnsafeRawBufferPointer { bytes(of: attempt.form.generatedBody) }
@@ -222,6 +227,8 @@ struct UpstreamCall: ~Copyable {
     /// A relay node may fail while the site behind it is up, so a request without a response is retried over other relays.
     var relaysLeft: Int8
     var needsFreshConnection = false
+    /// Whether a server may have received the request.
+    var wasSentToServer = false
     /// Whether the request was already sent again after a server's error.
     var isRetry = false
     /// Whether the peer's response reported a load that includes this request.

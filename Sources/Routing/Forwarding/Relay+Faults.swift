@@ -70,6 +70,7 @@ extension Relay {
             if observer.tokens > 0 || observer.finished { break }
         }
         wait?.ended(now: loop.now)
+        server?.didProgress(now: loop.now)
         return nil
     }
 
@@ -102,6 +103,7 @@ extension Relay {
     private func reject(_ fault: StreamFault, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
         request.inFlight.scratch.removeAll()
         retract()
+        await adoptHistory(of: fault)
         guard let status = fault.status else { return failed(TransportError(.endOfStream, fault.message)) }
         if let server, server.isGateway, let error = (try? WireJSON.parse(fault.body)).flatMap({ FirstError(event: $0) }) {
             return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
@@ -123,6 +125,7 @@ extension Relay {
         retract()
         if request.isAbandoned { return .clientGone }
         if error.code == .timedOut, let wait, loop.now < deadline {
+            request.attempt.hasTimedOut = true
             return .failed(router.firstByteTimeoutFailure(wait, site: site, now: loop.now))
         }
         // A server that has crashed refuses the next connection. One that has not says why it rejects the translated request.
@@ -147,9 +150,15 @@ extension Relay {
         request.isAbandoned ? .clientGone : await interrupt(stream, streamBreak(after: error))
     }
 
+    /// Takes over what another node reports with a break.
+    func adoptHistory(of fault: StreamFault) async {
+        if request.attempt.model == nil, let history = fault.history { await router.adopt(history, for: request) }
+    }
+
     /// Ends a stream at a fault that it has reported itself.
     @inline(never)
     func interrupt(_ stream: EventCutter, at fault: StreamFault) async -> Attempt {
+        await adoptHistory(of: fault)
         let broken = StreamBreak(fault, site: site)
         guard fault.endsStreamIn.contains(dialect) else { return await interrupt(stream, broken) }
         let attempt = await finish(after: stream.faultEvent)
@@ -162,6 +171,10 @@ extension Relay {
     @inline(never)
     func interrupt(_ stream: EventCutter, _ broken: StreamBreak) async -> Attempt {
         request.inFlight.scratch.removeAll()
+        var broken = broken
+        // This comes first, because the client may send the request again as soon as it has the event.
+        if let server { broken = await router.review(broken, at: server, request) }
+        if request.inFlight.peer != nil, request.history.crashes.isSuspect { broken.history = request.history }
         do throws(TransportError) {
             if let held = stream.usageFilter?.takeHeldEvent() { try await request.sink.write(array: held) }
             let sent = BrokenStream(
@@ -172,9 +185,8 @@ extension Relay {
     }
 
     func streamBreak(after error: TransportError) -> StreamBreak {
-        if let failure = interruptionFailure(error) {
-            return StreamBreak(code: failure.kind.rawValue, message: failure.message, site: site)
-        }
+        if let failure = interruptionFailure(error) { return StreamBreak(failure, site: site) }
+        request.attempt.hasTimedOut = error.code == .timedOut
         let code =
             switch error.code {
             case .timedOut: loop.now >= deadline ? "deadline_exceeded" : "upstream_stalled"
@@ -232,6 +244,7 @@ extension ResponseSink {
         let error =
             #""message":"\#(jsonEscaped(broken.sentence(in: dialect)))","type":"mesh_stream_interrupted","param":null,"#
             + #""code":"\#(jsonEscaped(broken.code))","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
+            + (broken.history.map { #","history":"\#($0.text)""# } ?? "")
         try await write(dialect.lastEvent(error, of: stream))
         try await finishResponse()
     }

@@ -113,7 +113,8 @@ extension Router {
             request.inFlight.holdSlot(slot)
             request.inFlight.setServer(server)
             let preemption = BatchPreemption.of(request, at: model.gate)
-            let attempt = await call(server, of: model, request, fields: fields)
+            var attempt = await call(server, of: model, request, fields: fields)
+            if case .refused = attempt, queues { attempt = await callInTurn(server, of: model, request, fields: fields) }
             request.inFlight.releaseSlot()
             return preemption?.end(attempt) ?? attempt
         case .pool(let pool): return await call(pool, of: model, slot, request, queues: queues, fields: fields)
@@ -121,13 +122,27 @@ extension Router {
         }
     }
 
+    /// Returns `refused` if it is a suspect's turn at the server.
     @inline(__always)
     func call(
         _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
+        if request.history.crashes.isSuspect { return await callApart(server, of: model, request, fields: fields) }
+        if request.priority == .batch, server.delaysBatches(now: request.loop.now) { return .refused(retryAfterSeconds: 1) }
+        return await callAndReview(server, of: model, request, fields: fields)
+    }
+
+    @inline(__always)
+    func callAndReview(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        request.attempt.sentAt = request.loop.now
+        request.attempt.hasTimedOut = false
         var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
         if server.cutsPrompts, let refusal = await refuseIfCut(request, model, at: server, fields: fields) { return refusal }
-        return await attempt(request, &call, fields: fields)
+        let attempt = await attempt(request, &call, fields: fields)
+        if case .answered = attempt { return attempt }
+        return await review(attempt, at: server, of: model, request)
     }
 
     /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
@@ -235,8 +250,9 @@ extension Router {
                 }
                 // The handshake was cut off or showed the wrong peer, which may be the relay node's fault.
                 guard call.relaysLeft > 0, error.code == .handshakeCut || error.code == .tls, !request.isAbandoned else {
-                    return .ended(
-                        failed(error, call, request, isUnreached: error.code != .tls && error.code != .cancelled))
+                    // A server that refuses the connection for a second try may have died of the first.
+                    let isUnreached = error.code != .tls && error.code != .cancelled && !call.wasSentToServer
+                    return .ended(failed(error, call, request, isUnreached: isUnreached))
                 }
                 call.relaysLeft -= 1
                 counters.staleRetries.increment()
@@ -255,6 +271,7 @@ extension Router {
         switch call.destination {
         case .server(let server, _):
             call.authorization = server.authorization
+            call.wasSentToServer = true
             RequestWriter.start(request, to: server, authorization: call.authorization, connection)
             return RequestWriter.finish(request, to: connection, call.destination, server.party, policies.headers)
         case .peer(let peer, let queues):
@@ -300,7 +317,7 @@ extension Router {
     ) async -> Attempt {
         recordHead(status, connection, &call, wait)
         let site = site(of: call)
-        if status >= 400, let refusal = await refusalByPeer(status, connection, site: site) {
+        if status >= 400, let refusal = await refusalByPeer(status, connection, request, call, site: site) {
             request.worker.pool.release(connection, for: request.cancellation)
             return refusal
         }

@@ -14,9 +14,10 @@ extension Router {
         request.cancellation.attempts.0 = nil
         connection.stream.close()
         let isStale = connection.isReused && !call.needsFreshConnection
+        let isEvicted = call.wasSentToServer && request.inFlight.wasEvicted
         let isUnresponsive = error.code == .unresponsive
         let mayBeForgotten = isUnresponsive && !request.attempt.hasAlternative && !call.upstream.link.isGone
-        if isStale || call.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned,
+        if isStale || call.relaysLeft > 0, !connection.sawFirstByte, !request.isAbandoned, !isEvicted,
             error.code == .endOfStream || error.code == .connectionLost || mayBeForgotten
         {
             if !isStale { call.relaysLeft -= 1 }
@@ -25,6 +26,7 @@ extension Router {
             return nil
         }
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
+            request.attempt.hasTimedOut = true
             return .failed(firstByteTimeoutFailure(wait, site: site(of: call), now: request.loop.now))
         }
         return failed(error, call, request, isUnreached: isUnresponsive)
@@ -40,7 +42,7 @@ extension Router {
             return attempt
         }
         if error.code != .cancelled { server.report("a request got no response: \(error.message)") }
-        failure.message = "the server of site \(me.site) does not answer"
+        failure.message = RoutingFailure.serverDoesNotAnswer(at: me.site).message
         return .failed(failure)
     }
 
@@ -57,7 +59,18 @@ extension Router {
 
     /// Reads a node's own refusal of a request. Returns nil for an error that comes from its server.
     @inline(never)
-    func refusalByPeer(_ status: Int, _ connection: HTTPClientConnection, site: String) async -> Attempt? {
+    func refusalByPeer(
+        _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, _ call: borrowing UpstreamCall,
+        site: String
+    ) async -> Attempt? {
+        if call.destination.server == nil {
+            request.attempt.isServerDown = connection.head.first(named: "meshnode-outage", in: connection.headBytes) != nil
+            if let history = connection.attemptHistory { await adopt(history, for: request) }
+            if request.history.crashes.isProven {
+                await drain(connection)
+                return .failed(.crashedServers(request.history.crashes))
+            }
+        }
         if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
@@ -183,6 +196,13 @@ extension GatewayErrorAction {
 }
 
 extension HTTPClientConnection {
+    /// What a node reports with a failure; nil from releases up to 0.2.0.
+    var attemptHistory: AttemptHistory? {
+        head.first(named: "meshnode-history", in: headBytes).flatMap {
+            AttemptHistory(UnsafeRawBufferPointer(rebasing: headBytes[$0]))
+        }
+    }
+
     /// The `Retry-After` of a full upstream, clamped to 1...`maximum` seconds. Defaults to 5.
     func retryAfterSeconds(maximum: Int = 3600) -> Int {
         guard let range = head.first(.retryAfter),

@@ -3,6 +3,24 @@ import Transport
 
 /// Runs requests at the servers of a pool. One that fails before its response has begun costs a retry inside the site.
 extension Router {
+    /// Servers of one pool that may receive a request. That leaves an attempt for another site.
+    private static let maxServersOfPool = AttemptHistory.maxAttempts - 1
+    /// How often a request that waits for a server looks again, in nanoseconds.
+    static let retryInterval: UInt64 = 200_000_000
+    /// A client that leaves after this long without a sign from the server counts as a failure of it, in nanoseconds. Entry nodes leave after 2 s.
+    private static let noticeableSilence: UInt64 = 1_500_000_000
+
+    /// One request's way through a pool.
+    private struct Visit {
+        /// The servers that have failed the request, and how many of them had received it.
+        var failed: [InferenceServer] = []
+        var receivedBy = 0
+        var lastFailure: RoutingFailure?
+        /// The servers at which it is a suspect's turn, and since when the request has waited for such.
+        var occupied: [InferenceServer] = []
+        var waitingSince: UInt64?
+    }
+
     /// - Parameter queues: whether the request may wait for a server.
     @inline(never)
     func call(
@@ -10,6 +28,7 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.holdSlot(slot)
+        if request.inFlight.peer != nil { retries.recordStart() }
         let preemption = BatchPreemption.of(request, at: model.gate)
         let attempt = await tryServers(of: pool, model, request, queues: queues, fields: fields)
         request.inFlight.releaseSlot()
@@ -25,28 +44,79 @@ extension Router {
         let affinity = request.needs.affinity
         let key = affinity == 0 ? 0 : request.attempt.form.salt.map { AffinityKey.hash($0, affinity) | 1 << 63 } ?? affinity
         let patience = min(request.deadline, request.loop.now &+ timeouts.start)
-        var tried: [ObjectIdentifier] = []
-        var lastFailure: RoutingFailure?
+        var visit = Visit()
         while true {
-            switch pool.take(for: key, seconds: seconds, excluding: tried, now: request.loop.now) {
-            case .server(let server):
+            switch pool.take(for: key, seconds: seconds, excluding: visit.failed + visit.occupied, now: request.loop.now) {
+            case .server(let server, let hasOther):
                 request.inFlight.setServer(server, of: pool)
+                request.attempt.hasOtherServer =
+                    hasOther && request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
+                let startedAt = request.loop.now
                 let attempt = await call(server, of: model, request, fields: fields)
-                guard case .failed(let failure) = attempt, failure.isFaultOfServer, !request.inFlight.isBlocked,
-                    request.loop.now < request.deadline
-                else { return attempt }
                 request.inFlight.leaveServer()
-                if failure.isUnreached { model.didLose(server) } else { pool.avoid(server, now: request.loop.now) }
-                tried.append(ObjectIdentifier(server))
-                lastFailure = failure
+                judge(server, of: pool, by: attempt, startedAt: startedAt, request, visit)
+                guard triesAnother(after: attempt, at: server, of: model, request, &visit) else { return attempt }
             case .endsTooSoon:
                 if let end = await awaitYoungerServer(of: model, request, until: queues ? patience : 0) { return end }
+            case .none where !visit.occupied.isEmpty:
+                let since = visit.waitingSince ?? request.loop.now
+                visit.waitingSince = since
+                visit.occupied = []
+                if let end = await awaitTurn(of: request, queues: queues, since: since) { return end }
             case .none:
                 // Without a server the model is not running, and the request may wait for the next.
-                if let lastFailure, pool.supplier == nil || !pool.usableServers.isEmpty { return .failed(lastFailure) }
+                if let failure = visit.lastFailure, pool.supplier == nil || pool.hasUsableServer { return .failed(failure) }
                 return .failed(.stale("site \(me.site) has no server for \(model.id) now"))
             }
         }
+    }
+
+    /// Counts the end of an attempt for or against the servers that had the request.
+    private func judge(
+        _ server: InferenceServer, of pool: ServerPool, by attempt: Attempt, startedAt: UInt64, _ request: InferenceRequest,
+        _ visit: borrowing Visit
+    ) {
+        let now = request.loop.now
+        switch attempt {
+        case .answered where request.isAnsweredWithSuccess:
+            pool.recordAnswer(by: server, nanoseconds: now - startedAt, now: now)
+            // Only this shows that the request was not at fault. One that fails everywhere must not eject servers.
+            for failed in visit.failed { pool.recordFailure(of: failed, now: now) }
+        case .interrupted(let broken), .broken(let broken):
+            if broken.isFaultOfSite, !request.inFlight.isBlocked { pool.recordFailure(of: server, now: now) }
+        case .clientGone where server.progressAt < startedAt && now - startedAt >= Self.noticeableSilence:
+            pool.recordFailure(of: server, now: now)
+        default: break
+        }
+    }
+
+    private func triesAnother(
+        after attempt: Attempt, at server: InferenceServer, of model: LocalModel, _ request: InferenceRequest,
+        _ visit: inout Visit
+    ) -> Bool {
+        if case .refused = attempt {
+            visit.occupied.append(server)
+            return true
+        }
+        guard case .failed(let failure) = attempt, failure.isFaultOfServer, request.cancellation.reason == nil else {
+            return false
+        }
+        let now = request.loop.now
+        let verdict = Verdict.of(
+            attempt,
+            Verdict.Circumstances(isPastDeadline: now >= request.deadline, isLastAttempt: request.history.attemptsLeft == 0))
+        guard verdict.reply != .deadline else { return false }
+        if failure.isUnreached {
+            model.didLose(server)
+        } else {
+            model.pool?.avoid(server, now: now)
+            visit.receivedBy += 1
+        }
+        visit.failed.append(server)
+        visit.lastFailure = failure
+        guard verdict.next != .end, visit.receivedBy < Self.maxServersOfPool else { return false }
+        // Without another server there is no retry to pay for.
+        return verdict.next == .tryAnother || !request.attempt.hasOtherServer || retries.take(now: now)
     }
 
     /// Waits briefly. Returns the end of the attempt if it is to wait no longer.
@@ -57,7 +127,12 @@ extension Router {
             let message = "the job of \(model.id) at site \(me.site) ends before this request would, and the next is late"
             return .failed(RoutingFailure(.overloaded, status: 503, message, retryAfterSeconds: 30))
         }
-        let outcome = await OneShotWaiter().wait(for: request.cancellation, deadline: request.loop.now &+ 200_000_000)
+        return await pause(request, nanoseconds: Self.retryInterval)
+    }
+
+    /// Returns the end of the attempt if it is cancelled meanwhile.
+    func pause(_ request: InferenceRequest, nanoseconds: UInt64) async -> Attempt? {
+        let outcome = await OneShotWaiter().wait(for: request.cancellation, deadline: request.loop.now &+ nanoseconds)
         return outcome == .clientGone ? cancelledAttempt(request.inFlight) : nil
     }
 }

@@ -16,6 +16,7 @@ extension Router {
                     .unsupported, status: 400,
                     "site \(me.site) runs \(model.id) behind Globus Compute, which accepts only JSON"))
         }
+        if request.history.crashes.isProven { return .failed(.crashedServers(request.history.crashes)) }
         let loop = request.loop
         // It may have been queued for its slot since before the backend failed.
         if let reason = backend.unavailableReason(of: model.id, at: me.site, requestID: request.requestID, now: loop.now) {

@@ -29,8 +29,9 @@ extension Router {
         let now = request.loop.now
         var circumstances = Verdict.Circumstances(
             wasLastChoice: placement.wasLastChoice, mayWait: request.mayWait,
-            isInteractive: request.priority == .interactive,
-            isBlocked: request.inFlight.isBlocked, isPastDeadline: now >= request.deadline)
+            takesAnySlot: request.priority == .interactive && !request.history.crashes.isSuspect,
+            isBlocked: request.inFlight.isBlocked, isPastDeadline: now >= request.deadline,
+            isLastAttempt: request.attemptsLeftAfterFailure == 0)
         if circumstances.isPastDeadline {
             circumstances.wasSilent = wasSilent(
                 placement.candidate, request, startedAt: placement.startedAt,
@@ -67,6 +68,7 @@ extension Router {
         progress.receipt.ended(attempt, now: request.loop.now)
         let verdict = judge(attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
+        if request.history.crashes.isSuspect { clearSuspicion(of: request) }
         progress.receipt.outcome = "answered"
         counters.answered.increment()
         guard placement.index != nil else {
@@ -85,6 +87,9 @@ extension Router {
     ) -> Next {
         if let exclusion = verdict.exclusion, let index = placement.index {
             exclude(placement.candidate, at: index, exclusion, request, &progress)
+        }
+        if verdict.repeatsWork || verdict.exclusion == .failed {
+            request.history.attemptsLeft = request.attemptsLeftAfterFailure
         }
         var reply: RoutingFailure?
         switch attempt {
@@ -140,4 +145,9 @@ extension Router {
         progress.isInterruptedByRequest = broken.isRefusal
         counters.interrupted.increment()
     }
+}
+
+extension InferenceRequest {
+    /// An attempt that fails costs one, or as many as the servers that it has tried.
+    fileprivate var attemptsLeftAfterFailure: Int { max(min(history.attemptsLeft, attempt.attemptsLeftBefore - 1), 0) }
 }

@@ -24,6 +24,8 @@ public final class Router: Sendable {
     let startRequestThrottle = StartRequestThrottle()
     /// Logs request events that operators should know about.
     let log: @Sendable (String) -> Void
+    /// Logs those that they may have to act on.
+    let warn: @Sendable (String) -> Void
     /// Whether records of local runs are signed on request.
     let signsRecords: Bool
     /// The key of cache salts.
@@ -36,6 +38,7 @@ public final class Router: Sendable {
     /// Receives the record of each finished request. Nil if nothing consumes them.
     public let journal: RequestJournal?
     public let retries = SharedRetryBudget()
+    let crashLog = CrashLog()
     /// Hedged attempts, which run alongside the first.
     public let hedges = HedgeBudget()
     /// What this node's operator has blocked.
@@ -51,7 +54,7 @@ public final class Router: Sendable {
         me: NodeID, choice: Choice = Choice(), timeouts: ForwardTimeouts = ForwardTimeouts(),
         receipts: ReceiptRing = ReceiptRing(), directUses: DirectUses = DirectUses(), asserter: IdentityAsserter? = nil,
         blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(), quotas: QuotaRules? = nil,
-        log: @escaping @Sendable (String) -> Void = { _ in },
+        log: @escaping @Sendable (String) -> Void = { _ in }, warn: @escaping @Sendable (String) -> Void = { _ in },
         signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
         bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)),
         cacheSecret: [UInt8] = Random.bytes(32), seed: UInt64
@@ -66,6 +69,7 @@ public final class Router: Sendable {
         self.quotas = quotas
         self.policies = policies
         self.log = log
+        self.warn = warn
         self.me = me
         self.choice = choice
         self.timeouts = timeouts
@@ -107,6 +111,7 @@ extension Router {
         fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         if request.resumes, request.isStream { request.partialResponse = await partialResponse(of: request) }
+        if !crashLog.isEmpty(now: request.loop.now) { await recallCrashes(of: request) }
         var progress = begin(request, at: routes)
         defer {
             request.earlyHead = nil
@@ -235,6 +240,7 @@ extension Router {
     private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
         if request.isAbandoned { return .clientGone }
         if let failure = checkBlocks(request) { return failure }
+        if request.history.crashes.isProven { return .crashedServers(request.history.crashes) }
         return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
     }
 

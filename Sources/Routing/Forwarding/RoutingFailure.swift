@@ -22,6 +22,8 @@ public struct RoutingFailure: Error, Sendable {
         case overQuota = "rate_limit_exceeded"
         case quotaSpent = "insufficient_quota"
         case unreachable = "mesh_upstream_failed"
+        /// Servers have died under the request.
+        case crashedServers = "request_crashed_servers"
         case deadline = "deadline_exceeded"
         case clientGone = "client_gone"
         /// The federation revoked the node that had the request.
@@ -49,6 +51,8 @@ public struct RoutingFailure: Error, Sendable {
         public var kind: Kind
         /// Whether the candidate was unreachable, so that it never saw the request.
         var isUnreached = false
+        /// Whether the server that failed the request was down afterwards; nil if nobody has checked.
+        var isServerDown: Bool?
         /// Whether the candidate reported that the model is not running, so that our view of it is stale.
         var isStale = false
         /// Whether a server rejected the request for a reason that another site's server may not have.
@@ -88,6 +92,14 @@ public struct RoutingFailure: Error, Sendable {
 }
 
 extension RoutingFailure {
+    /// Whether a server, a node or a link was out, so that any other request would have failed too.
+    package var isOutage: Bool {
+        if let isServerDown = self.isServerDown { return isServerDown }
+        if self.kind == .peerBlocked || self.kind == .peerRevoked { return true }
+        // A late first byte may be that of a slow request.
+        return self.kind == .unreachable && self.upstreamResponse == nil && self.status != 504
+    }
+
     /// Never reaches a client: the caller of the server sends the request again.
     static let adapted: RoutingFailure = {
         var failure = RoutingFailure(.unsupported, status: 400, "the request was adapted to its server")

@@ -148,6 +148,7 @@ extension Router {
             }
         }
         var failure = RoutingFailure(error, cause, site: site)
+        if request.attempt.isServerDown { failure.isServerDown = true }
         // The first site has accepted this request, so one that rejects its continuation speaks only for itself.
         let continues = request.partialResponse?.isHeadSent == true
         if continues { failure.isSpecificToSite = true }

@@ -9,12 +9,16 @@ struct StreamBreak: Sendable, Equatable {
     var code: String
     var message: String
     var site: String
+    /// Set for the entry node, if servers have died under the request.
+    var history: AttemptHistory?
 
     /// Whether the server rejected the request.
     var isRefusal: Bool { code == StreamErrorCode.refused || code == ContextOverflow.code }
 
     /// Whether the request itself has caused the break, so that it would break at any site.
-    var isCausedByRequest: Bool { isRefusal || code == RoutingFailure.Kind.deadline.rawValue }
+    var isCausedByRequest: Bool {
+        isRefusal || code == RoutingFailure.Kind.deadline.rawValue || code == RoutingFailure.Kind.crashedServers.rawValue
+    }
 
     /// A node that has no memory for one user's response still serves others.
     var isFaultOfSite: Bool { !isCausedByRequest && code != RoutingFailure.Kind.overloaded.rawValue }
@@ -27,6 +31,10 @@ struct StreamBreak: Sendable, Equatable {
 }
 
 extension StreamBreak {
+    init(_ failure: RoutingFailure, site: String) {
+        self.init(code: failure.kind.rawValue, message: failure.message, site: site)
+    }
+
     /// The break that a stream reported. A node's report is a whole `sentence` already.
     init(_ fault: StreamFault, site: String) {
         self.init(code: fault.code, message: fault.message, site: site)
@@ -47,6 +55,8 @@ struct StreamFault: Equatable {
     var body: [UInt8] = []
     /// The dialect whose clients take the event as it is for the end of a broken stream.
     var endsStreamIn: [Dialect] = []
+    /// What a node reports if its server has died.
+    var history: AttemptHistory?
 
     static let aborted = StreamFault(code: "upstream_error", message: "the server aborted its response")
 }
@@ -66,6 +76,9 @@ extension StreamFault {
             code: ContextOverflow.isReported(status: status, body) ? ContextOverflow.code : code,
             message: String((error.text ?? error["message"]?.scalarText ?? "the server reported an error").prefix(2000)),
             status: status, body: body)
+        if isFromNode { history = error["history"]?.text.flatMap { AttemptHistory($0) } }
+        // Clients do not get that member, so the event is written anew.
+        guard history == nil else { return }
         if type == "response.failed" {
             endsStreamIn = [.responses]
         } else if isFromNode {

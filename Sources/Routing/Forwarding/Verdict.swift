@@ -53,18 +53,24 @@ struct Verdict: Equatable {
         var wasLastChoice = false
         /// Whether the request may queue. Batch lines may not.
         var mayWait = true
-        var isInteractive = true
+        /// Whether any free slot would do. Batch requests leave some free, and suspects take turns.
+        var takesAnySlot = true
         /// Whether a block by this node's own operator has ended the attempt.
         var isBlocked = false
         var isPastDeadline = false
         /// Past the deadline: whether the candidate was silent for longer than its own timeout.
         var wasSilent = false
+        /// Whether a failure of this attempt uses up the request's budget.
+        var isLastAttempt = false
     }
 
     var next: Next
     var blame = Blame.nobody
     var exclusion: Exclusion?
     var reply: Reply
+
+    /// Whether the next attempt does again what this one has done.
+    var repeatsWork: Bool { next == .retry || next == .resume }
 
     static func of(_ attempt: Attempt, _ circumstances: Circumstances) -> Verdict {
         var verdict =
@@ -79,14 +85,15 @@ struct Verdict: Equatable {
             case .refused: ofRefusal(circumstances)
             case .failed(let failure): of(failure: failure, circumstances)
             }
+        if circumstances.isLastAttempt, verdict.repeatsWork { verdict.next = .end }
         if circumstances.isBlocked, verdict.blame == .candidate { verdict.blame = .nobody }
         return verdict
     }
 
     private static func ofRefusal(_ circumstances: Circumstances) -> Verdict {
         guard circumstances.wasLastChoice else {
-            // Batch requests are rejected while slots are reserved for others, so that does not contradict the load report.
-            let blame: Blame = circumstances.isInteractive ? .loadReport : .nobody
+            // Only the rejection of such a request contradicts the load report.
+            let blame: Blame = circumstances.takesAnySlot ? .loadReport : .nobody
             return Verdict(next: .tryAnother, blame: blame, exclusion: .busy, reply: .earlierFailure)
         }
         // Its queue is full too, or the request may not queue.
@@ -94,6 +101,7 @@ struct Verdict: Equatable {
     }
 
     private static func of(failure: RoutingFailure, _ circumstances: Circumstances) -> Verdict {
+        if failure.kind == .crashedServers { return Verdict(next: .end, reply: .failure) }
         // A short deadline says nothing about the candidate.
         if circumstances.isPastDeadline {
             return Verdict(next: .end, blame: circumstances.wasSilent ? .candidate : .nobody, reply: .deadline)

@@ -10,7 +10,7 @@ extension Router {
     func hedge(
         _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ attemptPlan: AttemptPlan
     ) -> Hedge? {
-        guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1,
+        guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1, !request.history.crashes.isSuspect,
             (1...rule.promptTokens).contains(request.needs.promptTokens), request.form.generatedBody == nil,
             request.body.count < RequestWriter.expectAbove / 2,
             routes.candidates[step.index].variant.state == .running
@@ -52,6 +52,7 @@ extension Router {
             do throws(TransportError) {
                 if let status = try connection.firstByteNow() {
                     if let second {
+                        if let history = connection.attemptHistory { await adopt(history, for: request) }
                         if let end = failure(status, connection, hedge.routes.candidates[hedge.step.index]) {
                             abandonFirstAttempt(connection, wait, end, to: second, request, hedge)
                             return .second(second)
@@ -76,6 +77,7 @@ extension Router {
             if let flight = second {
                 do throws(TransportError) {
                     if let status = try flight.connection.firstByteNow() {
+                        if let history = flight.connection.attemptHistory { await adopt(history, for: request) }
                         guard let end = failure(status, flight.connection, flight.candidate) else {
                             abandonFirstAttempt(connection, wait, nil, to: flight, request, hedge)
                             return .second(flight)

@@ -120,6 +120,7 @@ extension MeshPort {
         }
         let slot = Slot(of: request.needsSlot ? model.gate : nil, isGuest: request.isGuest)
         guard await read(exchange, model, into: request, queues: queues) else { return false }
+        if !router.crashLog.isEmpty(now: request.loop.now) { await router.recallCrashes(of: request) }
         let attempt = await router.run(request, model, slot, queues: queues) {
             $0.field("Meshnode-Load", Self.loadReport(model).text)
             if request.received?.isKept == true { $0.field("Meshnode-Kept", "1") }
@@ -127,10 +128,10 @@ extension MeshPort {
         switch attempt {
         case .failed(let failure) where !failure.isStale:
             account(for: request, by: model, attempt)
-            await report(failure, exchange, model)
+            await report(failure, of: request, exchange, model)
         case .refused, .failed:
             // The request was preempted or found the model stopped. It will be retried.
-            await refuse(exchange, model, toRetry: attempt)
+            await refuse(exchange, model, toRetry: attempt, history: request.history)
             return false
         default: account(for: request, by: model, attempt)
         }
@@ -246,24 +247,29 @@ extension MeshPort {
 
     /// Refuses a request that the entry node should send elsewhere or later.
     @inline(never)
-    private func refuse(_ exchange: HTTPExchange, _ model: LocalModel, toRetry attempt: Attempt) async {
+    private func refuse(
+        _ exchange: HTTPExchange, _ model: LocalModel, toRetry attempt: Attempt, history: AttemptHistory? = nil
+    ) async {
         switch attempt {
-        case .refused(let seconds): await refuse(exchange, model, "full", retryAfterSeconds: seconds)
-        case .failed: await refuse(exchange, model, "not_running")
+        case .refused(let seconds): await refuse(exchange, model, "full", retryAfterSeconds: seconds, history: history)
+        case .failed: await refuse(exchange, model, "not_running", history: history)
         default: await refuse(exchange, model, "full")
         }
     }
 
     /// Passes on the failure of a request that ran.
     @inline(never)
-    private func report(_ failure: RoutingFailure, _ exchange: HTTPExchange, _ model: LocalModel) async {
+    private func report(
+        _ failure: RoutingFailure, of request: InferenceRequest, _ exchange: HTTPExchange, _ model: LocalModel
+    ) async {
         if exchange.inFlight.isEndedByBlock { return await refuseBlocked(exchange, model) }
-        guard let upstream = failure.upstreamResponse else {
-            return await sendError(
-                exchange, failure.status, failure.kind.rawValue, failure.message, model,
-                retryAfterSeconds: failure.retryAfterSeconds)
-        }
-        await exchange.respond(status: upstream.status, contentType: "application/json", body: upstream.body) {
+        let status = failure.upstreamResponse?.status ?? failure.status
+        let body =
+            failure.upstreamResponse?.body
+            ?? Array(errorBody(failure.message, type: Self.errorType(of: status), code: failure.kind.rawValue).utf8)
+        await exchange.respond(status: status, contentType: "application/json", body: body) {
+            $0.field("Meshnode-History", request.history.text)
+            if failure.isOutage { $0.field("Meshnode-Outage", "1") }
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
             $0.field("Meshnode-Load", Self.loadReport(model).text)
         }

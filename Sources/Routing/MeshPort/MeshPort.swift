@@ -208,11 +208,15 @@ public final class MeshPort: HTTPHandler {
     }
 
     @inline(never)
-    func refuse(_ exchange: HTTPExchange, _ model: LocalModel?, _ code: String, retryAfterSeconds: Int? = nil) async {
+    func refuse(
+        _ exchange: HTTPExchange, _ model: LocalModel?, _ code: String, retryAfterSeconds: Int? = nil,
+        history: AttemptHistory? = nil
+    ) async {
         router.counters.refusals.increment()
         let body = #"{"error":{"message":"refused before queueing","type":"server_error","param":null,"code":"\#(code)"}}"#
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)
+            if let history { $0.field("Meshnode-History", history.text) }
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
             if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
         }
@@ -223,13 +227,14 @@ public final class MeshPort: HTTPHandler {
         _ exchange: HTTPExchange, _ status: Int, _ code: String, _ message: String, _ model: LocalModel? = nil,
         retryAfterSeconds: Int? = nil
     ) async {
-        let type = status < 500 ? "invalid_request_error" : "server_error"
-        let body = errorBody(message, type: type, code: code)
+        let body = errorBody(message, type: Self.errorType(of: status), code: code)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
             if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
         }
     }
+
+    static func errorType(of status: Int) -> String { status < 500 ? "invalid_request_error" : "server_error" }
 
     static func loadReport(_ model: LocalModel) -> LoadReport {
         let counts = model.gate.counts

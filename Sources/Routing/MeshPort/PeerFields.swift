@@ -31,11 +31,12 @@ struct PeerFields: Equatable {
     var continues = false
     /// Whether the entry node wants the body kept.
     var asksToKeep = false
+    var history = AttemptHistory()
 
     init() {}
 
     private enum Name: UInt8 {
-        case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base
+        case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -52,6 +53,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "c"): self = .continues
             case UInt8(ascii: "k"): self = .keep
             case UInt8(ascii: "b"): self = .base
+            case UInt8(ascii: "h"): self = .history
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -70,6 +72,7 @@ struct PeerFields: Equatable {
             case .continues: "meshnode-continues"
             case .keep: "meshnode-keep"
             case .base: "meshnode-base"
+            case .history: "meshnode-history"
             }
         }
     }
@@ -129,6 +132,9 @@ struct PeerFields: Equatable {
         case .keep, .base:
             guard (1...64).contains(value.count) else { throw invalid(name, "1 to 64 bytes") }
             asksToKeep = true
+        case .history:
+            guard let parsed = AttemptHistory(value) else { throw invalid(name, "left=N; crashes=N; ran=N; proven=0 or 1") }
+            history = parsed
         }
     }
 
@@ -165,6 +171,7 @@ struct PeerFields: Equatable {
         request.priority = priority
         request.project = user?.project
         request.attempt.isContinuation = continues
+        request.history = history
         return request
     }
 
@@ -177,6 +184,7 @@ struct PeerFields: Equatable {
             connection.field("Meshnode-Deadline", left)
         }
         if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
+        if request.history != AttemptHistory() { connection.field("Meshnode-History", request.history.text) }
         guard let transfer = request.attempt.transfer else { return }
         connection.field("Meshnode-Keep", transfer.owner.label)
         if let base = transfer.difference?.base { connection.field("Meshnode-Base", base.hex) }
@@ -209,7 +217,7 @@ struct PeerFields: Equatable {
 }
 
 /// A reader for literal words and unsigned decimal integers.
-private struct Digits {
+struct Digits {
     let bytes: UnsafeRawBufferPointer
     private(set) var position = 0
 

@@ -19,6 +19,8 @@ public final class RoutingCounters: Sendable {
     public let batchRetries = Atomic<Int>(0)
     public let ranDirectly = Atomic<Int>(0)
     public let staleRetries = Atomic<Int>(0)
+    /// Requests that were found to crash servers.
+    public let crashingRequests = Atomic<Int>(0)
     /// First-byte timeouts.
     public let firstBytesLate = Atomic<Int>(0)
     /// Broken streams that another site continued.

@@ -32,6 +32,9 @@ extension Router {
             case .broken(let nextBreak, let mayGoOn): (broken, continues) = (nextBreak, mayGoOn)
             case .end(nil): return nil
             case .end(let failure?) where failure.kind == .clientGone: return failure
+            case .end(let failure?) where failure.kind == .crashedServers:
+                broken = StreamBreak(failure, site: broken.site)
+                continues = false
             case .end, .tryAnother: continues = false
             }
         }
@@ -158,7 +161,10 @@ extension Relay {
                 if partial.hasText { source.didReceiveText() }
                 if partial.isFinished { source.didReceiveLastChunk() }
                 do throws(TransportError) { try await send(partial) } catch { return .clientGone }
-                if let fault { return streamBroke(partial, StreamBreak(fault, site: site)) }
+                if let fault {
+                    await adoptHistory(of: fault)
+                    return streamBroke(partial, StreamBreak(fault, site: site))
+                }
             }
             if let broken = breakAtHeldEvent() { return streamBroke(partial, broken) }
             do throws(TransportError) {

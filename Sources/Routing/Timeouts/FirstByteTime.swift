@@ -78,6 +78,9 @@ struct FirstByteWait {
     /// How long to wait for a server that is not known to be alive.
     let finalDeadline: UInt64
 
+    /// When even a slow server has read the prompt.
+    var readingDeadline: UInt64 { deadline &+ min(FirstByteRule.readingTime(of: promptTokens), .max - deadline) }
+
     /// Interval between two looks at whether a slow server is still alive, in nanoseconds.
     static let checkInterval: UInt64 = 5_000_000_000
 
@@ -142,6 +145,10 @@ struct FirstByteRule: Sendable, Equatable {
     /// The same for reading the prompt. Measurements say little about that, since most prompts are largely cached.
     static let slowestPromptToken: UInt64 = 2_000_000
 
+    static func readingTime(of promptTokens: Int) -> UInt64 {
+        UInt64(clamping: min(promptTokens, 1 << 30)) * slowestPromptToken
+    }
+
     /// - Parameters:
     ///   - promptTokens: The prompt length; for a non-streamed response, the response length.
     ///   - queueTime: How long the request may be queued, in nanoseconds.
@@ -204,7 +211,7 @@ extension Router {
         let tokens = request.needs.promptTokens
         var deadline = finalDeadline
         var patientDeadline = request.deadline
-        if request.attempt.hasAlternative {
+        if request.attempt.hasAlternative || request.attempt.hasOtherServer {
             deadline = min(
                 now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
             patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
@@ -220,7 +227,7 @@ extension Router {
 
     /// How long a live server may work before its first byte, beyond the usual timeout, in nanoseconds.
     private func generationTime(of request: InferenceRequest) -> UInt64 {
-        let reading = UInt64(clamping: min(request.needs.promptTokens, 1 << 30)) * FirstByteRule.slowestPromptToken
+        let reading = FirstByteRule.readingTime(of: request.needs.promptTokens)
         guard !request.isStream else { return reading }
         guard request.route.generatesText, let tokens = request.outputLimit else { return .max }
         return reading + UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken
@@ -257,7 +264,7 @@ extension Router {
             // A peer's first task may have to wait for a cluster node.
             variant.backend != "globusCompute" || candidates[index].isLocal
                 || candidates[index].load.firstByte.measured.count > 0,
-            attempts.failures < attempts.limits.failovers
+            attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
         else { return false }
         return candidates.indices.contains { other in
             other != index && attempts.failed & (1 << UInt64(other)) == 0
@@ -273,16 +280,21 @@ extension Router {
         -> UInt64
     {
         let now = request.loop.now
-        guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true,
+        guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true else { throw error }
+        let mayRetry = retries.hasRetry(now: now)
+        if request.attempt.hasOtherServer, request.inFlight.waitsAtHungServer(wait, now: now), mayRetry { throw error }
+        guard
             let deadline = wait.extended(
-                isAlive: isAlive(request), mayRetry: retries.hasRetry(now: now), clientDeadline: request.deadline, now: now)
+                isAlive: isAlive(request), mayRetry: mayRetry, clientDeadline: request.deadline, now: now)
         else { throw error }
         return deadline
     }
 
     /// Whether the server of the current attempt answers its health checks, as far as this node knows.
     private func isAlive(_ request: InferenceRequest) -> Bool {
-        if let model = request.attempt.model { return model.lastState == .running }
+        if let model = request.attempt.model {
+            return model.lastState == .running && request.inFlight.server?.isDown(for: model) != true
+        }
         let target = request.inFlight.target
         return view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
     }

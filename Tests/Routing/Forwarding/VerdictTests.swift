@@ -33,6 +33,7 @@ struct VerdictCase: Sendable, CustomTestStringConvertible {
 private let usual = Verdict.Circumstances()
 private let lastChoice = Verdict.Circumstances(wasLastChoice: true)
 private let blocked = Verdict.Circumstances(isBlocked: true)
+private let lastAttempt = Verdict.Circumstances(isLastAttempt: true)
 private let refusal = Attempt.refused(retryAfterSeconds: 1)
 
 private let cases: [VerdictCase] = [
@@ -40,7 +41,7 @@ private let cases: [VerdictCase] = [
     .init("client gone", .clientGone, usual, .end, .nobody, nil, .nothing),
 
     .init("no free slot", refusal, usual, .tryAnother, .loadReport, .busy, .earlierFailure),
-    .init("no slot for batch", refusal, .init(isInteractive: false), .tryAnother, .nobody, .busy, .earlierFailure),
+    .init("no slot for batch", refusal, .init(takesAnySlot: false), .tryAnother, .nobody, .busy, .earlierFailure),
     .init("full queue", refusal, lastChoice, .tryAnother, .nobody, .rejected, .atCapacity),
     .init("may not queue", refusal, .init(wasLastChoice: true, mayWait: false), .end, .nobody, .rejected, .atCapacity),
     .init("queue timeout", node(.overloaded), lastChoice, .end, .nobody, nil, .failure),
@@ -75,6 +76,12 @@ private let cases: [VerdictCase] = [
     .init("resumable crash", .broken(streamBreak("upstream_lost")), usual, .resume, .candidate, nil, .interruption),
     .init("resumable mistake", .broken(streamBreak("upstream_refused")), usual, .end, .nobody, nil, .interruption),
     .init("resumable block", .broken(streamBreak("peer_blocked")), blocked, .resume, .nobody, nil, .interruption),
+
+    .init("last crash", server(500, "EngineDeadError"), lastAttempt, .end, .candidate, .failed, .failure),
+    .init("last break", .broken(streamBreak("upstream_lost")), lastAttempt, .end, .candidate, nil, .interruption),
+    .init("refusal costs nothing", refusal, lastAttempt, .tryAnother, .loadReport, .busy, .earlierFailure),
+    .init("fatal request", node(.crashedServers), usual, .end, .nobody, nil, .failure),
+    .init("fatal stream", .broken(streamBreak("request_crashed_servers")), usual, .end, .nobody, nil, .interruption),
 ]
 
 @Test(arguments: cases)

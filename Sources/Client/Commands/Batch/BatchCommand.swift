@@ -112,7 +112,7 @@ struct BatchWatch {
     /// - Throws: a failure with exit code 1 if not every line succeeded, or if the node does not come back.
     func run() throws(CommandFailure) {
         var lastPrinted = ""
-        var status = ""
+        var lastPhase = ""
         var lastPrintedAt: UInt64 = 0
         while true {
             let body = try pollBatch()
@@ -122,10 +122,10 @@ struct BatchWatch {
             if progress.isVisible, !asJSON {
                 progress.show(batch.bar)
             } else if text != lastPrinted,
-                batch.status != status || batch.isFinished || now >= lastPrintedAt + Self.printIntervalSeconds
+                batch.phase != lastPhase || batch.isFinished || now >= lastPrintedAt + Self.printIntervalSeconds
             {
                 Output.write(text + "\n")
-                (lastPrinted, status, lastPrintedAt) = (text, batch.status, now)
+                (lastPrinted, lastPhase, lastPrintedAt) = (text, batch.phase, now)
             }
             guard batch.isFinished else {
                 sleep(Self.pollIntervalSeconds)

@@ -27,6 +27,11 @@ struct BatchResponse: Decodable {
             var lines: Int?
             var tokensPerSecond: Double?
         }
+        struct Wait: Decodable {
+            var code: String
+            var message: String
+        }
+        var waiting: Wait?
         var tokens: Tokens?
         var linesPerSecond: Double?
         var etaSeconds: Double?
@@ -53,6 +58,8 @@ struct BatchResponse: Decodable {
 
     /// Whether the batch has reached a final state.
     var isFinished: Bool { ["completed", "failed", "expired", "cancelled"].contains(status) }
+    /// The status, and why the batch waits.
+    var phase: String { "\(status) \(mesh?.waiting?.code ?? "")" }
     var done: Int { (counts?.completed ?? 0) + (counts?.failed ?? 0) }
     var total: Int { counts?.total ?? 0 }
 
@@ -75,6 +82,10 @@ extension BatchResponse {
         var parts = ["\(done) of \(total) lines"]
         if let failed = counts?.failed, failed > 0 { parts.append("\(failed) failed") }
         if let tokens = mesh?.tokens, let sum = tokens.total { parts.append("\(sum) tokens") }
+        if let wait = mesh?.waiting {
+            return
+                "\(Quoting.cut(status)): \(parts.joined(separator: ", ")); waiting: \(Quoting.cut(wait.message, scalars: 300))"
+        }
         if !isFinished, let speed = mesh?.speed { parts.append(speed) }
         if !isFinished, let seconds = mesh?.etaSeconds, (0..<1e9).contains(seconds) {
             parts.append("\(Lifetime.text(seconds: Int64(seconds.rounded(.up)))) left")

@@ -89,6 +89,7 @@ struct EventData: Decodable {
     var batch: String?
     var lines: Int?
     var done: Int?
+    var waiting: String?
     var requestId: String?
     var reason: String?
     var tries: Int?
@@ -146,7 +147,8 @@ extension NodeEvent {
             )
         case "batch":
             let lines = fields.lines.map { ", \(fields.done ?? 0) of \($0) lines" } ?? ""
-            return ("\(clean(fields.batch)) is \(clean(fields.state))\(lines)", TextStyle(state: fields.state ?? ""))
+            let wait = fields.waiting.map { ", waiting: \(clean($0))" } ?? ""
+            return ("\(clean(fields.batch)) is \(clean(fields.state))\(lines)\(wait)", TextStyle(state: fields.state ?? ""))
         case "certificate": return ("\(node) has a new certificate, valid until \(clean(fields.expires))", nil)
         case "operator":
             let detail = fields.detail.map { ": \(clean($0))" } ?? ""

@@ -127,6 +127,8 @@ function actions(batch) {
         }));
 }
 
+const waitReason = batch => batch.mesh?.waiting && h("span", { class: "detail" }, `Waiting: ${batch.mesh.waiting.message}`);
+
 const errors = batch => (batch.errors?.data ?? []).map(({ line, message }) =>
     h("span", { class: "detail" }, line ? `line ${line}: ${message}` : message));
 
@@ -144,7 +146,7 @@ export const batches = {
             section("Your batches", table("Your batches, the latest first", [
                 { title: "Batch", cell: batch =>
                     [batch.metadata?.file ?? h("code", {}, batch.id), h("span", { class: "detail" }, batch.model)] },
-                { title: "State", cell: batch => [batchState(batch), errors(batch)] },
+                { title: "State", cell: batch => [batchState(batch), waitReason(batch), errors(batch)] },
                 { title: "Progress", cell: batchProgress },
                 { title: "Time left", cell: batch => batch.mesh?.etaSeconds ? duration(batch.mesh.etaSeconds) : DASH },
                 { title: "Created", cell: batch => relativeTime(new Date(batch.created_at * 1000).toISOString()) },

@@ -1,0 +1,191 @@
+import Base
+import Gossip
+import Transport
+
+/// Keeps a request that crashes servers from reaching more than two. The node that runs the server finds out whether it has died, and the entry node
+/// learns that with the failure. Both remember it.
+extension Router {
+    /// How long the suspects at a server take turns, in nanoseconds.
+    private static let interactivePatience: UInt64 = 20_000_000_000
+    private static let batchPatience: UInt64 = 120_000_000_000
+    /// The longest delay of a suspect's retry, in nanoseconds.
+    private static let maxRetryDelay: UInt64 = 500_000_000
+    /// How long a job has to explain the death of its server, in nanoseconds.
+    private static let jobReportTimeout: UInt64 = 2_000_000_000
+
+    // MARK: Remembering
+
+    /// Finds out whether servers have died under an earlier copy of the request. Call it unless `crashLog` is empty.
+    @inline(never)
+    func recallCrashes(of request: InferenceRequest) async {
+        let outline = RequestFingerprint.outline(user: request.user, bodyBytes: request.receivedBytes.count)
+        guard crashLog.mayContain(outline: outline) else { return }
+        let fingerprint = await fingerprint(of: request)
+        request.history.crashes.merge(crashLog.record(of: fingerprint, now: request.loop.now))
+    }
+
+    private func fingerprint(of request: InferenceRequest) async -> RequestFingerprint {
+        if let known = request.fingerprint { return known }
+        let (user, body, isForm) = (request.user, request.receivedBytes, request.route.isForm)
+        let fingerprint = await offLoop(.scanning(body.count)) { RequestFingerprint(user: user, body: body, isForm: isForm) }
+        request.fingerprint = fingerprint
+        return fingerprint
+    }
+
+    /// Takes over what another node reports with a failure.
+    @inline(never)
+    func adopt(_ history: AttemptHistory, for request: InferenceRequest) async {
+        request.history.merge(history)
+        if history.crashes.isSuspect { await rememberCrashes(of: request) }
+    }
+
+    private func rememberCrashes(of request: InferenceRequest) async {
+        let fingerprint = await fingerprint(of: request)
+        let record = request.history.crashes
+        guard crashLog.add(record, of: fingerprint, now: request.loop.now), record.isProven else { return }
+        counters.crashingRequests.increment()
+        warn(
+            "a request is refused because it crashes servers; request=\(request.requestID) user=\(jsonQuoted(request.user)) "
+                + "model=\(request.needs.model) crashes=\(record.count)")
+    }
+
+    /// Clears a suspect that a server has answered.
+    @inline(never)
+    func clearSuspicion(of request: InferenceRequest) {
+        if let fingerprint = request.fingerprint, request.isAnsweredWithSuccess { crashLog.remove(fingerprint) }
+    }
+
+    // MARK: Running suspects
+
+    /// Runs a suspect at a server. Returns `refused` if it is another suspect's turn.
+    @inline(never)
+    func callApart(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let fingerprint = await fingerprint(of: request)
+        // A copy of the request may have been running meanwhile.
+        request.history.crashes.merge(crashLog.record(of: fingerprint, now: request.loop.now))
+        let record = request.history.crashes
+        if record.isProven { return .failed(.crashedServers(record)) }
+        let patience = request.priority == .batch ? Self.batchPatience : Self.interactivePatience
+        let now = request.loop.now
+        guard server.suspects.withLock({ $0.admit(fingerprint, record, patience: patience, now: now) }) else {
+            return .refused(retryAfterSeconds: 1)
+        }
+        defer { server.suspects.withLock { $0.remove(fingerprint) } }
+        // A server that is dead already must not count against the request.
+        guard await server.isUp(for: model, asking: request.cancellation) else {
+            if request.cancellation.reason != nil { return cancelledAttempt(request.inFlight) }
+            var failure = RoutingFailure.serverDoesNotAnswer(at: me.site)
+            failure.isUnreached = true
+            return .failed(failure)
+        }
+        let attempt = await callAndReview(server, of: model, request, fields: fields)
+        if case .answered = attempt { clearSuspicion(of: request) }
+        return attempt
+    }
+
+    /// Runs a request at a model's only server, once that is no longer occupied by a suspect.
+    @inline(never)
+    func callInTurn(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let since = request.loop.now
+        while true {
+            if let end = await awaitTurn(of: request, queues: true, since: since) { return end }
+            let attempt = await call(server, of: model, request, fields: fields)
+            guard case .refused = attempt else { return attempt }
+        }
+    }
+
+    /// Waits briefly for a suspect's turn to end. Returns the end of the attempt if the request is to wait no longer.
+    ///
+    /// - Parameter since: when the request first found a server occupied, in monotonic nanoseconds.
+    func awaitTurn(of request: InferenceRequest, queues: Bool, since: UInt64) async -> Attempt? {
+        guard queues, request.loop.now < min(since &+ timeouts.queue, request.deadline) else {
+            return .refused(retryAfterSeconds: 1)
+        }
+        return await pause(request, nanoseconds: Self.retryInterval)
+    }
+
+    // MARK: Reviewing failures
+
+    /// Charges a failure at a local server to the request's budget, and finds out whether the server has died of it.
+    @inline(never)
+    func review(_ attempt: Attempt, at server: InferenceServer, of model: LocalModel, _ request: InferenceRequest) async
+        -> Attempt
+    {
+        switch attempt {
+        case .failed(var failure) where failure.kind == .unreachable && !failure.isUnreached:
+            guard let isDown = await reviewRun(of: request, at: server, of: model) else { return attempt }
+            if request.history.crashes.isProven { return .failed(.crashedServers(request.history.crashes)) }
+            failure.isServerDown = isDown
+            return .failed(failure)
+        case .broken(let broken): return .broken(await review(broken, at: server, request))
+        case .interrupted(let broken): return .interrupted(await review(broken, at: server, request))
+        default: return attempt
+        }
+    }
+
+    /// The same for a stream that has begun.
+    @inline(never)
+    func review(_ broken: StreamBreak, at server: InferenceServer, _ request: InferenceRequest) async -> StreamBreak {
+        guard broken.isFaultOfSite, let model = request.attempt.model,
+            await reviewRun(of: request, at: server, of: model) == true, request.history.crashes.isProven
+        else { return broken }
+        return StreamBreak(.crashedServers(request.history.crashes), site: broken.site)
+    }
+
+    /// - Returns: whether the server is down. Nil if the run was reviewed before, or it was not the server that ended it.
+    private func reviewRun(of request: InferenceRequest, at server: InferenceServer, of model: LocalModel) async -> Bool? {
+        guard let sentAt = request.attempt.sentAt.take(), request.cancellation.reason == nil,
+            request.loop.now < request.deadline
+        else { return nil }
+        request.history.attemptsLeft = max(request.history.attemptsLeft - 1, 0)
+        if request.inFlight.wasEvicted { return true }
+        let runNanoseconds = request.loop.now - sentAt
+        _ = await server.isUp(for: model, asking: request.cancellation)
+        guard server.isDown(for: model) else { return false }
+        if request.attempt.hasTimedOut { return true }
+        if model.pool?.supplier != nil { await awaitReportOfJob(of: server, request) }
+        if server.expectsEnd { return true }
+        let now = request.loop.now
+        let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }
+        let fingerprint = await fingerprint(of: request)
+        let isAccused = accused.contains(fingerprint)
+        // Another request has explained this crash.
+        if accused.count == 1, !isAccused { return true }
+        request.history.crashes.add(afterRunning: runNanoseconds, isOnlySuspect: isAccused && accused.count == 1)
+        await rememberCrashes(of: request)
+        // The request that came last is the likeliest cause, so it gets the first turn at the next server.
+        _ = await pause(request, nanoseconds: min(runNanoseconds / 4, Self.maxRetryDelay))
+        return true
+    }
+
+    /// A scheduler signals a job and its server together, so the server may die before the job has said why.
+    private func awaitReportOfJob(of server: InferenceServer, _ request: InferenceRequest) async {
+        let limit = request.loop.now + Self.jobReportTimeout
+        while !server.expectsEnd, !server.hasExited, request.loop.now < limit {
+            guard case nil = await pause(request, nanoseconds: Self.retryInterval) else { return }
+        }
+    }
+}
+
+extension InferenceServer {
+    @inline(never)
+    func delaysBatches(now: UInt64) -> Bool { suspects.withLock { $0.delaysBatchesUntil > now } }
+}
+
+extension RoutingFailure {
+    static func crashedServers(_ record: CrashRecord) -> RoutingFailure {
+        RoutingFailure(
+            .crashedServers, status: 422,
+            "\(record.count) servers have died while they ran this request, so no other gets it for "
+                + "\(CrashLog.refusalNanoseconds / 60_000_000_000) minutes; change the request, or tell the operator its ID")
+    }
+
+    /// A server's address is for its site's operators alone.
+    static func serverDoesNotAnswer(at site: String) -> RoutingFailure {
+        RoutingFailure(.unreachable, status: 502, "the server of site \(site) does not answer")
+    }
+}
