@@ -95,7 +95,7 @@ package final class BackendsCapability: Capability {
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
     package var isIdle: Bool {
         !served.current.values.contains { model in
-            if case .tasks = model.backend { false } else { model.gate.counts.running > 0 }
+            if case .tasks = model.backend { false } else { model.gate.isBusy }
         }
     }
 
@@ -121,6 +121,8 @@ package final class BackendsCapability: Capability {
     private func serve(_ backends: ModelBackends, _ next: NodeConfiguration, after old: ActiveConfiguration) {
         let added = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
         installHooks(in: added)
+        let replaced = old.backends.byID
+        for model in added { if let before = replaced[model.id] { model.gate.succeed(before.gate) } }
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
         let byID = backends.byID
@@ -143,7 +145,9 @@ package final class BackendsCapability: Capability {
         offered.withLock { $0.configured = backends.models }
         _ = refreshServedModels()
         Task { await publishModels() }
-        for poller in old.pollers where !pollers.contains(where: { $0 === poller }) { poller.stop() }
+        for poller in old.pollers where !pollers.contains(where: { $0 === poller }) {
+            if backends.servers.contains(where: poller.watches) { poller.stop() } else { poller.retire() }
+        }
         activeConfiguration.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
     }
 
@@ -328,6 +332,11 @@ extension BackendsCapability {
             }
         }
         perServer("meshnode_pool_server_up", "Whether a server of a model's pool answers.") { $1.state == .running ? 1 : 0 }
+        perServer(
+            "meshnode_pool_server_ejected", "Whether a server of a pool is left out because it hangs or keeps failing."
+        ) {
+            $1.isEjected ? 1 : 0
+        }
         perServer("meshnode_pool_server_running", "Requests that a server of a pool runs for this node.") { $1.running }
         perServer("meshnode_pool_server_slots", "Requests that a server of a pool may run at once.") {
             $0.pool?.slots(of: $1) ?? 0

@@ -35,6 +35,8 @@ final class JobModel: Sendable {
         /// Whether this is the node of its site that submits the model's jobs.
         var isOwner = false
         var servers: [String: AttachedServer] = [:]
+        /// The same servers as members of pools that a reload has replaced, while those have requests.
+        var superseded: [String: [AttachedServer]] = [:]
         /// Servers that are no longer attached, and still have requests.
         var leaving: [AttachedServer] = []
         /// The end of each job's log, as the job has reported it.
@@ -45,6 +47,17 @@ final class JobModel: Sendable {
         var events: [Planner.Event: Int] = [:]
 
         func job(_ name: String) -> Job? { planner.memory.jobs.first { $0.name == name } }
+
+        /// A job's server in the current pool, and in earlier ones.
+        func members(_ name: String) -> [AttachedServer] { [servers[name]].compactMap(\.self) + (superseded[name] ?? []) }
+
+        /// Whether a job's server has requests, or may still be given one.
+        func isBusy(_ name: String) -> Bool { members(name).contains(where: \.isBusy) }
+
+        /// Whether a job still reports, and runs requests. It keeps those whatever is on record.
+        func isFinishingRequests(_ name: String) -> Bool {
+            members(name).contains { $0.hasRequests && !$0.connections.isSilent }
+        }
     }
 
     let id: String
@@ -58,6 +71,8 @@ final class JobModel: Sendable {
     static let maxManualServers = 256
     /// A new server may answer for this long without having the model.
     private static let wrongModelSeconds = 20.0
+    /// A server that dies this close to its job's walltime has died of that.
+    private static let endingSeconds = 10.0
 
     /// - Parameter wake: makes the driver look at the model now.
     init(id: String, _ record: JobRecord, host: any ServerHost, log: Logger, wake: @escaping @Sendable () -> Void) {
@@ -81,11 +96,13 @@ final class JobModel: Sendable {
     func configure(_ entry: JobModelEntry?) {
         state.withLock { state in
             state.entry = entry
-            // Their jobs report them again, and they then join the new pool.
-            for (name, server) in state.servers where entry != nil && server.pool !== entry?.pool {
-                Self.detach(name, &state)
-            }
             guard let entry else { return }
+            for (name, old) in state.servers where old.pool !== entry.pool {
+                state.superseded[name, default: []].append(old)
+                state.servers[name] = AttachedServer(
+                    name: name, key: old.key, connections: old.connections, of: entry, host: host, log: log)
+            }
+            Self.applyToPool(&state)
             if case let access = SchedulerAccess(entry.backend, entry.start), access != state.access {
                 (state.access, state.launcher) = (access, access.launcher(client: host.endpointClient))
             }
@@ -110,6 +127,13 @@ final class JobModel: Sendable {
         wake()
     }
 
+    /// Ends the health checks. Jobs cannot reach a node that is stopping, so their servers would look dead, and lose their requests.
+    func stopWatchingServers() {
+        state.withLock { state in
+            for server in state.servers.keys.flatMap(state.members) + state.leaving { server.stopWatching() }
+        }
+    }
+
     // MARK: Ticks
 
     /// Lets the planner look at the model, and applies its decisions to the pool.
@@ -120,9 +144,9 @@ final class JobModel: Sendable {
             var situation = situation
             state.isOwner = isOwner
             situation.load = state.entry?.pool.takeLoad() ?? RequestLoad()
-            for (name, server) in state.servers {
-                if server.isBusy { situation.busy.insert(name) }
-                guard server.isAnswering else { continue }
+            for name in state.servers.keys {
+                if state.isBusy(name) { situation.busy.insert(name) }
+                guard state.members(name).contains(where: \.isAnswering) else { continue }
                 situation.answering.insert(name)
                 if state.attachments[name]?.manual?.isReleased == false { situation.otherServers += 1 }
             }
@@ -160,6 +184,7 @@ final class JobModel: Sendable {
                 isOver = now - manual.seenAt > limit || manual.isReleased && attachment.keyDigest == nil
             } else {
                 isOver = state.job(name)?.hasEnded ?? true
+                if isOver, state.isFinishingRequests(name) { continue }
                 if attachment.run != state.job(name)?.run?.id { detach(name, &state) }
             }
             guard isOver else { continue }
@@ -167,21 +192,33 @@ final class JobModel: Sendable {
             detach(name, &state)
         }
         state.leaving.removeAll { $0.detach() }
+        for (name, servers) in state.superseded {
+            // Requests that were queued at the old pool are served there, once the new one has taken over.
+            let hasTakenOver = state.servers[name]?.member?.state != .unknown
+            let needed = servers.filter { !hasTakenOver || $0.pool.gate.isBusy || !$0.leavePool() }
+            state.superseded[name] = needed.isEmpty ? nil : needed
+        }
         for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil { state.logs[name] = nil }
     }
 
     private static func detach(_ name: String, _ state: inout State) {
-        if let server = state.servers.removeValue(forKey: name), !server.detach() { state.leaving.append(server) }
+        state.leaving += state.members(name).filter { !$0.detach() }
+        state.servers[name] = nil
+        state.superseded[name] = nil
     }
 
     private static func applyToPool(_ state: inout State) {
-        for (name, server) in state.servers {
+        for name in state.servers.keys {
             let job = state.job(name)
             let isWanted = job?.acceptsRequests ?? (state.attachments[name]?.manual?.isReleased == false)
             let end = job?.run.flatMap { run in
                 run.endsAt.map { ServerPool.End(at: JobClock.monotonic($0), walltimeSeconds: $0 - run.startedAt) }
             }
-            server.pool.set(server.server, isOpen: isWanted && !server.connections.isSilent, end: end)
+            let isEnding = job?.run.map { $0.isEnding || $0.endsAt ?? .infinity < JobClock.now + endingSeconds } ?? false
+            for server in state.members(name) {
+                server.pool.set(server.server, isOpen: isWanted && !server.connections.isSilent, end: end)
+                if isEnding { server.server.expectsEnd = true }
+            }
         }
     }
 
@@ -215,7 +252,7 @@ final class JobModel: Sendable {
             guard var attachment = state.attachments[name] else { return (.unknown, false) }
             let run = state.job(name)?.run
             let isCurrent = attachment.manual != nil || run != nil && attachment.run == run?.id
-            if isCurrent, attachment.keyDigest == keyDigest { return (nil, false) }
+            if attachment.keyDigest == keyDigest, isCurrent || state.isFinishingRequests(name) { return (nil, false) }
             if attachment.manual == nil {
                 guard state.planner.hasListing(since: now - 3) else {
                     state.planner.requireListing(since: now - 1)
@@ -254,8 +291,11 @@ final class JobModel: Sendable {
             case .listening:
                 guard state.servers[name] == nil, let entry = state.entry else { break }
                 state.servers[name] = AttachedServer(name: name, key: report.serverKey, of: entry, host: host, log: log)
-            case .ending: state.planner.onWarning(name, now: now)
+            case .ending:
+                for server in state.members(name) { server.server.expectsEnd = true }
+                state.planner.onWarning(name, now: now)
             case .exited:
+                for server in state.members(name) { server.server.didExit() }
                 let how = printable((report.exit ?? "").utf8, limit: 200)
                 state.directives += state.planner.onServerFault(name, cause: "ended (\(how))", now: now)
             }
@@ -268,7 +308,7 @@ final class JobModel: Sendable {
     }
 
     private static func reasonToStop(_ name: String, _ state: inout State) -> String? {
-        guard state.servers[name]?.isBusy != true else { return nil }
+        guard !state.isBusy(name) else { return nil }
         if state.attachments[name]?.manual?.isReleased == true {
             (state.attachments[name], state.hasChanged) = (nil, true)
             detach(name, &state)

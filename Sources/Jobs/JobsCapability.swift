@@ -84,6 +84,7 @@ package final class JobsCapability: Capability {
 
     /// Jobs outlive the node, and attach again when it is back.
     package func beginShutdown() {
+        for model in models { model.stopWatchingServers() }
         isStopping.raise()
         doorbell.ring()
     }

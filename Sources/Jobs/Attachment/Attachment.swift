@@ -54,13 +54,20 @@ struct AttachmentReport: Decodable {
 /// A job's server as a member of its model's pool.
 struct AttachedServer {
     let server: InferenceServer
-    let connections = AttachedConnections()
+    let connections: AttachedConnections
     let pool: ServerPool
-    private let stopWatching: @Sendable () -> Void
+    /// The key that its server requires.
+    let key: String?
+    let stopWatching: @Sendable () -> Void
     /// Since when the server has answered without having the model, in seconds since 1970.
     var lacksModelSince: Double?
 
-    init(name: String, key: String?, of entry: JobModelEntry, host: any ServerHost, log: Logger) {
+    init(
+        name: String, key: String?, connections: AttachedConnections = AttachedConnections(), of entry: JobModelEntry,
+        host: any ServerHost, log: Logger
+    ) {
+        self.key = key
+        self.connections = connections
         let upstream = Upstream(target: HostPort(host: "localhost", port: 80), tls: nil, dialPath: .over(connections))
         server = InferenceServer(
             upstream: upstream, basePath: "", credential: key.map { Credential(fixed: $0) }
@@ -77,6 +84,8 @@ struct AttachedServer {
     /// Whether it has requests, or may still be given one.
     var isBusy: Bool { member.map { $0.isOpen || $0.running > 0 } ?? false }
 
+    var hasRequests: Bool { member.map { $0.running > 0 } ?? false }
+
     var isAnswering: Bool { !connections.isSilent && member?.state == .running }
 
     /// Takes it out of use. Polls go on while it has requests, and end those that hang.
@@ -84,6 +93,11 @@ struct AttachedServer {
     /// - Returns: whether it has left the pool.
     func detach() -> Bool {
         connections.close()
+        return leavePool()
+    }
+
+    /// The same, but its connections stay open for another pool.
+    func leavePool() -> Bool {
         pool.set(server, isOpen: false, end: nil)
         guard !isBusy else { return false }
         stopWatching()

@@ -115,6 +115,7 @@ public final class Gate: Sendable {
     /// Whether `State.reserve` is set, without the lock.
     private let hasReserve = Atomic(false)
     let state: Locked<State>
+    private let predecessor = Locked<Gate?>(nil)
     /// The model's measured speed.
     let speed = GenerationSpeed()
     /// The load that route selection reads. Updated with every change of state.
@@ -360,6 +361,21 @@ public final class Gate: Sendable {
             else { return false }
             state.yielding += 1
             return true
+        }
+    }
+
+    // MARK: Closing
+
+    /// Makes the gate count as busy while one that a reload has replaced still has requests.
+    package func succeed(_ old: Gate) { predecessor.withLock { $0 = old } }
+
+    /// Whether a request is running or queued, here or at a replaced gate.
+    package var isBusy: Bool {
+        let counts = counts
+        guard counts.running + counts.waiting == 0 else { return true }
+        return predecessor.withLock { old in
+            if old?.isBusy == false { old = nil }
+            return old != nil
         }
     }
 

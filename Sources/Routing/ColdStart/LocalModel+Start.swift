@@ -187,10 +187,9 @@ extension LocalModel {
         if !isStarting { hooks.others.end(id) }
         guard let starter, let raw = lastState else { return }
         persistStartState()
-        let counts = gate.counts
         let statistics = gate.snapshot.statistics
         let poll = Starter.Poll(
-            raw: raw, state: variant.state, isBusy: counts.running + counts.waiting > 0 || serverIsBusy,
+            raw: raw, state: variant.state, isBusy: gate.isBusy || serverIsBusy,
             entered: statistics.entered, mayStart: hooks.mayStart() && !isRetired)
         let log = hooks.log
         switch starter.maintenanceAction(after: poll, now: mesh_monotonic_ns()) {
