@@ -4,12 +4,20 @@ import argparse
 import hashlib
 import json
 import os
+import pathlib
 import socketserver
 import sys
 import time
 from http.server import BaseHTTPRequestHandler
 
 TOKEN_SECONDS = 0.05
+
+
+def hold(folder):
+    """Makes a file with the server's label, and waits for the file `released`."""
+    (folder / options.label).touch()
+    while not (folder / "released").exists():
+        time.sleep(TOKEN_SECONDS)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -55,6 +63,8 @@ class Handler(BaseHTTPRequestHandler):
         words = str(request["messages"][-1]["content"]).split()
         if words[:1] == ["sleep"]:
             time.sleep(float(words[1]))
+        if words[:1] == ["hold"]:
+            hold(pathlib.Path(request["messages"][-1]["content"].removeprefix("hold ")))
         # The answer says who gave it, and is as long as the question.
         message = {"role": "assistant", "content": f"{options.label} {request['messages'][-1]['content']}"}
         self.answer(200, {"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]})

@@ -27,8 +27,10 @@ from federation import (
 )
 from processes import dialled, wait_for
 from programs import CONTEXT_TOKENS, SECONDS, UPSTREAM_MODEL, Vllm
+from server_stand_in import StandIn
 from stub import CHAT_MODEL, Stub
 from tcp_relay import Relay
+from test_fatal_requests import report_the_crash
 
 RESUME = {"Mesh-Resume": "continue"}
 USAGE = {"include_usage": True}
@@ -209,10 +211,43 @@ def test_after_sigterm_requests_move_to_another_site(start: Callable, vllm: Vllm
     assert events(streamed.text)[-1]["usage"]["completion_tokens"] == 48
 
 
+@pytest.fixture
+def spare() -> Iterator[StandIn]:
+    """A second server for vLLM's pool. It is not ready yet."""
+    with contextlib.closing(StandIn()) as server:
+        server.cards[0]["id"] = UPSTREAM_MODEL
+        server.is_ready = False
+        yield server
+
+
+def pool_of(vllm: Vllm, spare: StandIn) -> dict:
+    backend = {"kind": "openai", "urls": [f"{vllm.url}/v1", spare.url], "upstreamModel": UPSTREAM_MODEL, "slots": 4}
+    return {"id": MODEL, "backend": backend}
+
+
+def test_requests_leave_an_engine_that_hangs_behind_a_passing_health_check(start: Callable, vllm: Vllm, spare: StandIn):
+    mesh, engine = start(b=pool_of(vllm, spare)), vllm.engine_pid
+    # From five measurements on, the node knows when a first token is late.
+    for _ in range(6):
+        assert "[DONE]" in mesh.ask(CHAT, request(CHAT, stream=True), at="b").text
+    spare.is_ready = True
+    wait_for("both servers are up", lambda: mesh.slots("b") == 8, SECONDS)
+    os.kill(engine, signal.SIGSTOP)
+    try:
+        assert httpx.get(f"{vllm.url}/health").is_success
+        with ThreadPoolExecutor(4) as pool:
+            answers = pool.map(lambda text: mesh.ask(CHAT, request(CHAT, text=text, stream=True), at="b"), "abcd")
+            assert [streamed_text(answer.text) for answer in answers] == ["One two"] * 4
+        assert "is ejected" in mesh.node_log(mesh.node("b")) and mesh.slots("b") == 4
+    finally:
+        os.kill(engine, signal.SIGCONT)
+    wait_for("vLLM is back", lambda: mesh.ask(CHAT, request(CHAT), at="b") and mesh.slots("b") == 8, SECONDS)
+
+
 @pytest.mark.destructive
-def test_an_engine_killed_in_mid_stream(start: Callable, vllm: Vllm):
+def test_an_engine_killed_in_mid_stream(start: Callable, vllm: Vllm, spare: StandIn):
     """One kill for all three dialects, since vLLM takes minutes to start again."""
-    mesh, engine = start(b=model(vllm.url)), vllm.engine_pid
+    mesh, engine = start(b=pool_of(vllm, spare)), vllm.engine_pid
     paths = [CHAT, MESSAGES, RESPONSES]
     all_have_text = threading.Barrier(len(paths), lambda: os.kill(engine, signal.SIGKILL), SECONDS)
     with ThreadPoolExecutor(len(paths)) as pool:
@@ -228,3 +263,13 @@ def test_an_engine_killed_in_mid_stream(start: Callable, vllm: Vllm):
              "record": "interrupted"}
     assert found == dict.fromkeys(paths, right), (found, [stream.text[-400:] for stream in streams])
     assert events(streams[0].text)[-1]["error"]["code"] == "upstream_error"
+
+    # The node has noticed that death, so one more is enough to refuse the request.
+    spare.script = lambda handler, _: report_the_crash(handler)
+    spare.is_ready = True
+
+    def send_again() -> httpx.Response | None:
+        answer = mesh.ask(CHAT, {**request(CHAT, 1000), "stream": True})
+        return answer if spare.generated else None
+    again = wait_for("the spare server gets the request", send_again, SECONDS)
+    assert again.status_code == 422 and len(spare.generated) == 1, again.text
