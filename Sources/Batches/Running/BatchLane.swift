@@ -27,7 +27,8 @@ struct BatchLane: Sendable {
                 // Restart the lanes that exited for lack of input.
                 while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await self.run($0) } }
             case .send(let work, let queuesWhenFull):
-                await send(work, queuesWhenFull: queuesWhenFull, context)
+                // A line may fail without a suspension. Sent again at once, it would hold the loop, whose clock would then stand still.
+                guard await send(work, queuesWhenFull: queuesWhenFull, context) else { return run.end() }
                 if run.begin(now: context.loop.now) { manager.nextWorker().spawn { await self.run($0) } }
             }
         }
@@ -51,7 +52,8 @@ struct BatchLane: Sendable {
 
     private var neededSlots: Double { run.slots(toFinishIn: Double(job.manifest.expiresAt) - Double(wallSeconds())) }
 
-    private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async {
+    /// - Returns: whether the line has got its result.
+    private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async -> Bool {
         let ending: BatchRun.Ending
         do throws(BatchFault) {
             let line = try await offLoop(.parsing(work.text.count)) { () throws(BatchFault) in try BatchLine(work.text) }
@@ -65,6 +67,7 @@ struct BatchLane: Sendable {
         if run.finishAttempt(work, ending, wasQueued: queuesWhenFull, now: context.loop.now) {
             manager.nextWorker().spawn { await write($0) }
         }
+        return ending.result != nil
     }
 
     private func send(_ line: BatchLine, of work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async
