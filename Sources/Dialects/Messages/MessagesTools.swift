@@ -33,7 +33,9 @@ struct MessagesTools {
                 if tool["name"]?.text == requiredName, requiredName != nil { throw Self.refusal("tools.\(index)", type) }
                 continue
             }
-            guard let name = tool["name"]?.text else { throw .untranslatable("tools.\(index).name", "expected a name") }
+            guard let name = tool["name"]?.text, !name.isEmpty else {
+                throw .untranslatable("tools.\(index).name", "expected a name")
+            }
             guard tool["allowed_callers"]?.items?.contains(.string("direct")) != false else {
                 throw .untranslatable(
                     "tools.\(index).allowed_callers", "no code runs here that could call the tool; allow the caller `direct`"

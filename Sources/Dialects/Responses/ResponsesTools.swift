@@ -94,7 +94,7 @@ struct ResponsesTools {
             }
             form = .builtIn(builtIn)
         }
-        guard let name = tool["name"]?.text ?? (form == .function || form == .custom ? nil : type) else {
+        guard let name = tool["name"]?.text ?? (form == .function || form == .custom ? nil : type), !name.isEmpty else {
             throw ResponsesTranslation.refusal("\(path).name", "a \(type) tool needs a `name`")
         }
         guard tool["allowed_callers"]?.items?.contains(.string("direct")) != false else {
