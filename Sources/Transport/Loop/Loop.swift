@@ -252,7 +252,11 @@ private actor LoopActor {
 
     init(loop: Loop) { self.loop = loop }
 
-    func run(_ task: LoopTask) async { await task.body() }
+    func run(_ task: LoopTask) async {
+        // Without a use of the executor, the compiler removes the hop to it ("Compiler faults" in CONTRIBUTING.md).
+        preconditionIsolated()
+        await task.body()
+    }
 }
 
 /// The text of the current `errno`.
