@@ -122,7 +122,12 @@ package final class BackendsCapability: Capability {
         let added = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
         installHooks(in: added)
         let replaced = old.backends.byID
-        for model in added { if let before = replaced[model.id] { model.gate.succeed(before.gate) } }
+        let jobIDs = Set(next.models.filter { $0.job != nil }.map(\.id))
+        for model in added {
+            guard let before = replaced[model.id] else { continue }
+            model.gate.succeed(before.gate)
+            if jobIDs.contains(model.id) { model.inheritJobs(from: before) }
+        }
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
         let byID = backends.byID
@@ -272,6 +277,15 @@ package struct ActiveConfiguration: Sendable {
             return nil
         }
         return backends.models.first { $0.id == model.id }
+    }
+}
+
+extension LocalModel {
+    /// Keeps the model available until its jobs have learnt of the reload.
+    fileprivate func inheritJobs(from old: LocalModel) {
+        guard let oldPool = old.pool, oldPool.supplier != nil, old.upstreamModel == upstreamModel else { return }
+        pool?.inheritServers(from: oldPool)
+        poolDidChange()
     }
 }
 

@@ -37,6 +37,7 @@ final class JobModel: Sendable {
         var servers: [String: AttachedServer] = [:]
         /// The same servers as members of pools that a reload has replaced, while those have requests.
         var superseded: [String: [AttachedServer]] = [:]
+        var supersededAt = 0.0
         /// Servers that are no longer attached, and still have requests.
         var leaving: [AttachedServer] = []
         /// The end of each job's log, as the job has reported it.
@@ -73,6 +74,8 @@ final class JobModel: Sendable {
     private static let wrongModelSeconds = 20.0
     /// A server that dies this close to its job's walltime has died of that.
     private static let endingSeconds = 10.0
+    /// A replaced pool keeps its servers at least this long, for requests that have chosen it already.
+    private static let handoverSeconds = 2.0
 
     /// - Parameter wake: makes the driver look at the model now.
     init(id: String, _ record: JobRecord, host: any ServerHost, log: Logger, wake: @escaping @Sendable () -> Void) {
@@ -95,14 +98,9 @@ final class JobModel: Sendable {
     /// - Parameter entry: nil if the configuration no longer has the model.
     func configure(_ entry: JobModelEntry?) {
         state.withLock { state in
+            if let entry, entry.pool !== state.entry?.pool { moveServers(to: entry, &state) }
             state.entry = entry
             guard let entry else { return }
-            for (name, old) in state.servers where old.pool !== entry.pool {
-                state.superseded[name, default: []].append(old)
-                state.servers[name] = AttachedServer(
-                    name: name, key: old.key, connections: old.connections, of: entry, host: host, log: log)
-            }
-            Self.applyToPool(&state)
             if case let access = SchedulerAccess(entry.backend, entry.start), access != state.access {
                 (state.access, state.launcher) = (access, access.launcher(client: host.endpointClient))
             }
@@ -111,6 +109,21 @@ final class JobModel: Sendable {
         entry?.pool.setSupplier(self, consent: entry?.start ?? Starter.Settings())
         entry?.model.poolDidChange()
         wake()
+    }
+
+    /// Makes the attached servers members of a new pool.
+    private func moveServers(to entry: JobModelEntry, _ state: inout State) {
+        // The pool may have inherited a server that has been detached since.
+        for member in entry.pool.members where state.servers[member.name]?.server !== member.server {
+            entry.pool.remove(member.server)
+        }
+        for (name, old) in state.servers {
+            state.superseded[name, default: []].append(old)
+            state.servers[name] = AttachedServer(
+                name: name, server: old.server, connections: old.connections, of: entry, host: host)
+        }
+        state.supersededAt = JobClock.now
+        Self.applyToPool(&state)
     }
 
     /// - Parameter launcher: the one that made the listing. Models at one scheduler share it from then on, and with it what it has learnt.
@@ -192,10 +205,9 @@ final class JobModel: Sendable {
             detach(name, &state)
         }
         state.leaving.removeAll { $0.detach() }
-        for (name, servers) in state.superseded {
-            // Requests that were queued at the old pool are served there, once the new one has taken over.
-            let hasTakenOver = state.servers[name]?.member?.state != .unknown
-            let needed = servers.filter { !hasTakenOver || $0.pool.gate.isBusy || !$0.leavePool() }
+        for (name, servers) in state.superseded where now > state.supersededAt + handoverSeconds {
+            // Requests that were queued at the old pool are served there.
+            let needed = servers.filter { $0.pool.gate.isBusy || !$0.leavePool() }
             state.superseded[name] = needed.isEmpty ? nil : needed
         }
         for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil { state.logs[name] = nil }

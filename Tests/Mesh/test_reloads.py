@@ -9,7 +9,7 @@ import threading
 
 import pytest
 from fixed_sites import FixedSites, fixed_model, metric
-from job_sites import SECONDS, SERVER, Sites, model
+from job_sites import SECONDS, SERVER, Sites, Traffic, model
 from processes import wait_for, wait_until_gone
 from server_stand_in import completion
 from test_attachment import running, write_script
@@ -61,6 +61,16 @@ def test_a_stream_at_a_job_outlasts_a_change(tmp_path, pbs, change):  # noqa: F8
             assert is_whole()
         if change != {"slots": 8}:
             wait_until_gone([json.loads((pbs / "1.json").read_text())["pid"]], SECONDS)
+
+
+def test_no_request_is_refused_while_a_job_moves_to_new_pools(tmp_path):
+    with Sites(tmp_path, [model(scheduler="none")]) as sites, running(write_script(sites)):
+        sites.entry.await_state("running")
+        with Traffic(sites.entry, tokens=1).clients(2) as far, Traffic(sites.gpu, tokens=1).clients(2) as near:
+            for slots in range(5, 25):
+                sites.gpu.reload(models=[model(scheduler="none", slots=slots)])
+                far.await_answer_of("server")
+        assert far.failures + near.failures == []
 
 
 def test_a_node_that_stops_lets_a_job_finish_a_silent_request(tmp_path):

@@ -56,24 +56,28 @@ struct AttachedServer {
     let server: InferenceServer
     let connections: AttachedConnections
     let pool: ServerPool
-    /// The key that its server requires.
-    let key: String?
     let stopWatching: @Sendable () -> Void
     /// Since when the server has answered without having the model, in seconds since 1970.
     var lacksModelSince: Double?
 
-    init(
-        name: String, key: String?, connections: AttachedConnections = AttachedConnections(), of entry: JobModelEntry,
-        host: any ServerHost, log: Logger
-    ) {
-        self.key = key
-        self.connections = connections
+    init(name: String, key: String?, of entry: JobModelEntry, host: any ServerHost, log: Logger) {
+        let connections = AttachedConnections()
         let upstream = Upstream(target: HostPort(host: "localhost", port: 80), tls: nil, dialPath: .over(connections))
-        server = InferenceServer(
+        let server = InferenceServer(
             upstream: upstream, basePath: "", credential: key.map { Credential(fixed: $0) }
-        ) {
-            log.warnThrottled("server \(name) \($0.prefix(80))", "\($0); model=\(entry.model.id) job=\(name)")
+        ) { [id = entry.model.id] in
+            log.warnThrottled("server \(name) \($0.prefix(80))", "\($0); model=\(id) job=\(name)")
         }
+        self.init(name: name, server: server, connections: connections, of: entry, host: host)
+    }
+
+    /// Adds a server to a pool. It may be a member of an earlier one too.
+    init(
+        name: String, server: InferenceServer, connections: AttachedConnections, of entry: JobModelEntry,
+        host: any ServerHost
+    ) {
+        self.server = server
+        self.connections = connections
         pool = entry.pool
         pool.add(server, name: name, isOpen: false)
         stopWatching = host.watch(server, of: entry.model)

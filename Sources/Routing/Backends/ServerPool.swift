@@ -104,7 +104,20 @@ package final class ServerPool: Sendable {
     }
 
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
-        state.withLock { $0.members.append(Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name))) }
+        state.withLock { state in
+            guard !state.members.contains(where: { $0.server === server }) else { return }
+            state.members.append(Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name)))
+        }
+    }
+
+    /// Starts with the open servers of the pool that this one replaces, and with what is known of them. Their requests stay there.
+    package func inheritServers(from old: ServerPool) {
+        var inherited = old.members.filter(\.isOpen)
+        for index in inherited.indices { inherited[index].running = 0 }
+        state.withLock { state in
+            state.members = inherited
+            resize(inherited)
+        }
     }
 
     package func remove(_ server: InferenceServer) {
