@@ -5,11 +5,12 @@ A request's body steers it by fields that no real server has, which the mesh mus
 after that many, `stub_prompt_tokens` is refused where it is over the context, `stub_pause_seconds` waits before each event or the answer, `stub_piece_bytes` writes in small pieces.
 `stub_message` is the message that it answers with, `stub_deltas` are its pieces where it is streamed, `stub_choice` is what stands
 beside them at the end, such as another `finish_reason`; `stub_error_after` ends a stream after that many events as vLLM does when it fails.
-`stub_usage` is what it says that the request took.
+`stub_usage` is what it says that the request took. `stub_await_file` holds an answer back until that file exists.
 """
 
 import base64
 import json
+import os
 import select
 import struct
 import threading
@@ -162,6 +163,8 @@ class Handler(BaseHTTPRequestHandler):
             self.stream(body)
         else:
             self.pause(body.get("stub_pause_seconds", 0))
+            while "stub_await_file" in body and not os.path.exists(body["stub_await_file"]):
+                self.pause(0.05)
             message = body.get("stub_message", {"role": "assistant", "content": "from the stub"})
             choice = {"index": 0, "message": message, "finish_reason": "stop", **body.get("stub_choice", {})}
             self.answer(200, {"id": "chatcmpl-stub", "object": "chat.completion", "created": int(time.time()),

@@ -368,9 +368,13 @@ def test_a_full_disk_holds_it_up_and_no_more(tmp_path: pathlib.Path, stub: Stub)
     with place.running(mounted(place, "mount -t tmpfs -o size=40m tests", place.state)) as process:
         state = pathlib.Path(f"/proc/{process.pid}/root{place.state}")
         client = openai.OpenAI(base_url=f"{place.api}/v1", api_key=place.headers("user")["Authorization"][7:], timeout=60)
-        batch = submit(client, [line(number, "stub-chat", stub_pause_seconds=0.05) for number in range(300)])
+        filled = tmp_path / "filled"
+        held = [line(number, "stub-chat", stub_await_file=str(filled)) for number in range(1, 300)]
+        batch = submit(client, [line(0, "stub-chat"), *held])
         wait_for("some are answered", lambda: client.batches.retrieve(batch.id).request_counts.completed > 0, 20)
         fill(state)
+        filled.touch()
+        wait_for("it says why", lambda: client.batches.retrieve(batch.id).mesh["waiting"]["code"] == "disk", 20)
         wait_for("it waits", lambda: any(f"{word}: cannot write" in place.log() for word in ("retrying", "waits")), 20)
         (state / "filler").unlink()
         batch = ended(client, batch)
