@@ -118,6 +118,7 @@ extension RoutingFailure {
             self.init(
                 cause == .busy ? .overloaded : .unreachable, status: error.status,
                 isFromNode ? String(parsed.message.prefix(300)) : general, retryAfterSeconds: error.retryAfterSeconds)
+            if error.isEndpointFault { self.isServerDown = true }
         }
         self.upstreamResponse = response
     }

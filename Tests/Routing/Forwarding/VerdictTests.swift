@@ -84,6 +84,12 @@ private let cases: [VerdictCase] = [
     .init("fatal stream", .broken(streamBreak("request_crashed_servers")), usual, .end, .nobody, nil, .interruption),
 ]
 
+@Test(arguments: [true, false])
+func onlyATaskThatFoundNoServerIsAnOutage(isEndpointFault: Bool) {
+    let error = ServerError(status: 502, body: [], isEndpointFault: isEndpointFault)
+    #expect(RoutingFailure(error, error.cause, site: "b").isOutage == isEndpointFault)
+}
+
 @Test(arguments: cases)
 func eachEndOfAnAttemptHasOneVerdict(_ example: VerdictCase) {
     #expect(Verdict.of(example.attempt, example.circumstances) == example.verdict)
