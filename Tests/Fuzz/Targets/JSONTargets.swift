@@ -72,8 +72,8 @@ enum JSON5Target {
         try check(PlainJSON(try WireJSON.parseStrictly(written)), equals: plain, "its JSON has the same value")
         try check(PlainJSON(try JSON5Reader.read(written).root), equals: plain, "reading is the reverse of writing")
         try checkRanges(of: document.root, in: try JSON5Source(input))
-        // Foundation keeps the line break of a continued string, which JSON5 §5.1 drops.
-        guard !["\\\n", "\\\r"].contains(where: input.includes), hasOrdinaryNumbers(document.root) else { return }
+        // Foundation keeps the line break of a continued string, which JSON5 §5.1 drops, and does not decode an escape in an unquoted key.
+        guard !["\\\n", "\\\r", "\\u"].contains(where: input.includes), hasOrdinaryNumbers(document.root) else { return }
         let decoder = JSONDecoder()
         decoder.allowsJSON5 = true
         // Foundation refuses some valid JSON5, such as unquoted keys beyond ASCII.
