@@ -1,0 +1,86 @@
+"""One storm, from the founding of its federation to its history."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import pathlib
+
+from . import inspection, plan
+from .batches import Batches
+from .clients import Clients
+from .faults import Faults
+from .federation import Federation
+from .history import NEVER, History, Kind, Recorder
+from .monitor import Monitor
+from .node import SetupError
+from .topology import SITES
+
+#: After the last fault, servers are this fast, so that the batches end soon.
+CALM_TOKEN_SECONDS = 0.05
+#: How long the storm waits for batches that still make progress.
+BATCH_SECONDS = 600
+
+
+async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_program: pathlib.Path | None,
+                    folder: pathlib.Path) -> tuple[History, dict[Kind, str]]:
+    """Returns the history, and the kinds of faults that were left out, each with the reason."""
+    steps = plan.draw(seed, seconds)
+    upgraded = [step.site for step in steps if step.kind == Kind.UPGRADE]
+    programs = {site: old_program if old_program and site in upgraded else program for site in SITES}
+    recorder = Recorder()
+    async with contextlib.AsyncExitStack() as stack:
+        federation = Federation(recorder, folder, programs, stack)
+        left_out = federation.machine.left_out
+        if not old_program:
+            left_out[Kind.UPGRADE] = "the last release's program is not available"
+        await federation.start()
+        await warm_up(federation, seed)
+        await blow(federation, [step for step in steps if step.kind not in left_out], seed, seconds, program)
+        if recorder.history.has_recovered:
+            recorder.history.books = await inspection.read_books(federation)
+        recorder.history.leaks = inspection.find_leaks(federation)
+    return recorder.history, left_out
+
+
+async def warm_up(federation: Federation, seed: int) -> None:
+    """Waits for full service, and begins the history there."""
+    recorder = federation.recorder
+    for recovery in await inspection.await_service(federation, Clients(recorder, federation.nodes, seed)):
+        if recovery.ended == NEVER:
+            raise SetupError(f"even without faults, it is not true that {recovery.what}: {recovery.last_problem}")
+    recorder.history = History()
+    recorder.begin()
+
+
+async def blow(federation: Federation, steps: list[plan.Step], seed: int, seconds: float,
+               program: pathlib.Path) -> None:
+    recorder, nodes = federation.recorder, federation.nodes
+    clients = Clients(recorder, nodes, seed)
+    batches = Batches(recorder, nodes, seed, calm_at=seconds)
+    faults = Faults(federation, clients, batches, program)
+    monitor = Monitor(recorder, nodes)
+    federation.run_in_background(monitor.watch_load())
+    federation.run_in_background(monitor.watch_resources())
+    running_batches = [asyncio.create_task(batches.keep_running("single", lines=500, tokens=4)),
+                       asyncio.create_task(batches.keep_running("shared", lines=150, tokens=10))]
+    await asyncio.gather(clients.keep_sending(until=seconds), faults.run(steps))
+
+    batches.calm_at = recorder.now()
+    for server in federation.all_servers():
+        server.token_seconds = CALM_TOKEN_SECONDS
+    # A fatal prompt is a fault for as long as it may be tried again.
+    await finish(faults.followers, inspection.PATIENCE_SECONDS)
+    recorder.history.recoveries = await inspection.await_service(federation, clients)
+    has_recovered = recorder.history.has_recovered
+    await asyncio.gather(finish(clients.tasks, inspection.PATIENCE_SECONDS if has_recovered else 0),
+                         finish(running_batches, BATCH_SECONDS if has_recovered else 0))
+
+
+async def finish(tasks: list[asyncio.Task[None]], seconds: float) -> None:
+    """Waits for clients. What they have not finished in time is left without an end, which the checker reports."""
+    if tasks:
+        done, pending = await asyncio.wait(tasks, timeout=seconds)
+        for task in pending:
+            task.cancel()
+        await asyncio.gather(*done)

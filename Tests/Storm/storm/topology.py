@@ -1,0 +1,76 @@
+"""The federation of a storm: its sites, their servers, and its users."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+#: The first site founds the federation, and has no models.
+SITES = ("alpha", "beta", "gamma", "delta")
+
+
+@dataclass(frozen=True)
+class Offer:
+    """A model at a site."""
+
+    site: str
+    model: str
+    backend: str
+    servers: int
+    slots_per_server: int
+
+
+OFFERS = (
+    Offer("beta", "shared", "openai", servers=2, slots_per_server=4),
+    Offer("beta", "pooled", "openai", servers=4, slots_per_server=4),
+    Offer("gamma", "shared", "openai", servers=1, slots_per_server=4),
+    Offer("gamma", "single", "openai", servers=1, slots_per_server=16),
+    Offer("delta", "shared", "job", servers=2, slots_per_server=4),
+    Offer("delta", "tasks", "globusCompute", servers=1, slots_per_server=4),
+)
+
+OPERATOR = "operator"
+#: These send interactive requests, without any limit.
+USERS = ("ada", "ben")
+BATCH_USER = "bulk"
+#: Has a quota that all sites share.
+LIMITED_USER = "limited"
+REQUESTS_PER_MINUTE = 8
+#: May send data only to some sites.
+RESIDENT_USER = "resident"
+RESIDENCY = ("alpha", "beta", "gamma")
+ALL_USERS = (OPERATOR, *USERS, BATCH_USER, LIMITED_USER, RESIDENT_USER)
+
+#: A data label, and the only site that accepts it.
+LABEL = "export-controlled"
+LABEL_SITE = "beta"
+
+#: Shorter than the defaults, so that they expire within a fault.
+FIRST_BYTE_SECONDS = 5
+STALL_SECONDS = 10
+
+#: Every prompt, answer and token has one of these. No log may.
+PROMPT_MARK = "storm-prompt"
+ANSWER_MARK = "storm-word"
+TOKEN_MARK = "storm-token"
+
+
+def token_of(user: str) -> str:
+    return f"{TOKEN_MARK}-of-{user}-0123456789"
+
+
+def offer_of(site: str, model: str) -> Offer:
+    return next(offer for offer in OFFERS if (offer.site, offer.model) == (site, model))
+
+
+def sites_of(model: str) -> list[str]:
+    return [offer.site for offer in OFFERS if offer.model == model]
+
+
+def slots_of_models_at(site: str) -> int:
+    """The slots that the models of a site have in the whole federation."""
+    return sum(offer.servers * offer.slots_per_server for offer in OFFERS if site in sites_of(offer.model))
+
+
+def answer_word(prompt: str, index: int) -> str:
+    """Each token of an answer names its prompt and its position, so that one in a wrong place is recognized."""
+    return f"{ANSWER_MARK}:{prompt}:{index}"

@@ -1,0 +1,247 @@
+"""Each rule fails on a history that breaks it, and no rule fails for what the manual allows."""
+
+import pytest
+from storm import checker, report
+from storm.history import (
+    NEVER,
+    Batch,
+    Books,
+    Connections,
+    Execution,
+    Exit,
+    Fault,
+    History,
+    Kind,
+    Leak,
+    LineResult,
+    Nature,
+    Outcome,
+    Recovery,
+    Request,
+    Resources,
+    Stall,
+)
+from storm.rules.resources import GROWTH_MARGINS
+from storm.topology import LIMITED_USER, REQUESTS_PER_MINUTE, answer_word
+
+
+def words(prompt, *positions):
+    return [answer_word(prompt, position) for position in positions]
+
+
+def answered(prompt, user="ada", began=100):
+    return Request(prompt, user, "alpha", "shared", 3, ["beta", "gamma"], began, began + 1, deadline_seconds=60,
+                   status=200, words=words(prompt, 0, 1, 2), end_marks=1)
+
+
+def good_history():
+    return History(
+        requests=[answered("r1")],
+        executions=[Execution("r1", "beta", "shared", "shared-1", 100, 101, 100.2, Outcome.ANSWERED)],
+        batches=[Batch("b1", "alpha", "single", 2, {"b1-1": Nature.PLAIN, "b1-2": Nature.INVALID}, 90, 110,
+                       "completed")],
+        results=[LineResult("b1", "b1-1", words("b1-1", 0, 1)), LineResult("b1", "b1-2", error="400")],
+        connections=[Connections(100, "alpha", "gamma", 25)],
+        resources=[Resources(at, "alpha", 7, dict.fromkeys(GROWTH_MARGINS, 10)) for at in range(0, 600, 10)],
+        recoveries=[Recovery("alpha gets an answer", 600, 605)],
+        books=[Books("alpha", entered={"beta": [1, 0, 10, 3]}, requests_by_user={"ada": 1}),
+               Books("beta", served={"alpha": [1, 0, 10, 3]})])
+
+
+# Changes to the good history
+
+def edit(records, index=0, **fields):
+    return lambda history: vars(getattr(history, records)[index]).update(fields)
+
+
+def add(records, *more):
+    return lambda history: getattr(history, records).extend(more)
+
+
+def request(**fields):
+    return edit("requests", **fields)
+
+
+def fault(kind, site, began=99, ended=102, **fields):
+    return add("faults", Fault(kind, began, ended, site, **fields))
+
+
+def stall(seconds, at=101):
+    return add("stalls", Stall(at, seconds))
+
+
+def failure(status=502, code="mesh_upstream_failed"):
+    return request(status=status, error_code=code, end_marks=0, words=[])
+
+
+def deaths(prompt, count):
+    return add("executions", *(Execution(prompt, "beta", "pooled", f"pooled-{number}", 100 + number, 100.5 + number,
+                                         outcome=Outcome.KILLED_SERVER) for number in range(count)))
+
+
+def lost_with_servers(prompt, *causes):
+    return add("executions", *(Execution(prompt, "beta", "pooled", "pooled-1", 100, 101, outcome=Outcome.SERVER_DIED,
+                                         cause=cause) for cause in causes))
+
+
+def hang(seconds, kind=Kind.SERVER_HANGS, site="beta"):
+    return [fault(kind, site, 200, 240, model="shared", server="shared-1"),
+            add("executions", Execution("r2", site, "shared", "shared-1", 201, 201 + seconds))]
+
+
+def growth(name, until=600):
+    def change(history):
+        history.resources = [sample for sample in history.resources if sample.at < until]
+        for sample in history.resources:
+            sample.amounts[name] += GROWTH_MARGINS[name] * sample.at / until * 10
+    return change
+
+
+def limited(count):
+    return add("requests", *(answered(f"q{number}", LIMITED_USER, 61 + number) for number in range(count)))
+
+
+FATAL = [request(nature=Nature.FATAL), failure(422, "request_crashed_servers")]
+INTERRUPTED = request(words=words("r1", 0), end_marks=0, error_code="upstream_lost")
+BETA_IS_DOWN = fault(Kind.KILL, "beta")
+NOBODY_SERVES = [BETA_IS_DOWN, fault(Kind.PAUSE, "gamma")]
+CUT = request(words=words("r1", 0), end_marks=0, connection_error="ReadError")
+GIVEN_UP = edit("results", words=[], error="502")
+DIFFERENT_BOOKS = edit("books", 1, served={"alpha": [1, 0, 10, 4]})
+
+BROKEN = [
+    ("whole_or_typed_error", [request(words=words("r1", 0, 1))]),
+    ("whole_or_typed_error", [request(end_marks=2)]),
+    ("whole_or_typed_error", [request(error_code="upstream_lost"), BETA_IS_DOWN]),
+    ("whole_or_typed_error", [request(end_marks=0), BETA_IS_DOWN]),
+    ("whole_or_typed_error", [failure(500, ""), *NOBODY_SERVES]),
+    ("whole_or_typed_error", [CUT, BETA_IS_DOWN]),
+    ("each_token_once", [request(words=words("r1", 0, 1, 1))]),
+    ("each_token_once", [request(words=words("r1", 0, 2, 3))]),
+    ("each_token_once", [edit("results", words=words("b1-1", 0, 0))]),
+    ("no_text_of_others", [request(words=words("r1", 0, 1) + words("r11", 2))]),
+    ("no_text_of_others", [edit("results", words=words("b1-2", 0, 1))]),
+    ("deadlines_hold", [request(ended=170)]),
+    ("deadlines_hold", [request(ended=170), fault(Kind.PAUSE, "beta"), stall(1)]),
+    ("deadlines_hold", [request(ended=NEVER, deadline_seconds=None)]),
+    ("healthy_sites_answer", [failure()]),
+    ("healthy_sites_answer", [failure(), BETA_IS_DOWN]),
+    ("healthy_sites_answer", [INTERRUPTED, fault(Kind.RELOAD, "beta")]),
+    ("healthy_sites_answer", [INTERRUPTED, fault(Kind.FULL_DISK, "alpha")]),
+    ("healthy_sites_answer", [INTERRUPTED, fault(Kind.SERVER_DIES, "beta", model="pooled", server="pooled-1")]),
+    ("batches_complete", [edit("batches", status="in_progress", ended=NEVER)]),
+    ("batches_complete", [edit("batches", status="expired")]),
+    ("each_line_has_one_result", [lambda history: history.results.pop()]),
+    ("each_line_has_one_result", [add("results", LineResult("b1", "b1-2", error="400"))]),
+    ("each_line_has_one_result", [add("results", LineResult("b1", "b2-1", error="400"))]),
+    ("each_line_has_one_result", [edit("results", words=words("b1-1", 0))]),
+    ("each_line_has_one_result", [edit("results", 1, error="", words=words("b1-2", 0, 1))]),
+    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3)]),
+    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 5), fault(Kind.KILL, "alpha")]),
+    ("one_request_ends_two_servers_at_most", [deaths("b1-2", 3)]),
+    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3), fault(Kind.PARTITION, "alpha", peer="delta")]),
+    ("bystanders_are_not_blamed", [failure(422, "request_crashed_servers"), *NOBODY_SERVES,
+                                   lost_with_servers("r1", "by r2", "by r2")]),
+    ("lines_fail_by_their_own_fault", [GIVEN_UP, fault(Kind.KILL, "gamma")]),
+    ("lines_fail_by_their_own_fault", [GIVEN_UP, lost_with_servers("b1-1", "by r2", "by r2")]),
+    ("lines_fail_by_their_own_fault", [GIVEN_UP, *FATAL, deaths("r1", 2), lost_with_servers("b1-1", "by r1", "by r1")]),
+    ("connections_match_slots", [edit("connections", count=300), fault(Kind.CPU_QUOTA, "gamma")]),
+    ("no_wait_at_a_hung_server", hang(30)),
+    ("no_wait_at_a_hung_server", hang(30, Kind.ENGINE_HANGS)),
+    ("data_stays_at_allowed_sites", [request(allowed_sites=["gamma"])]),
+    ("nothing_private_in_files", [add("leaks", Leak("alpha.log", "storm-prompt r1"))]),
+    ("quotas_hold", [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.PARTITION, "alpha", peer="beta")]),
+    ("accounts_agree", [DIFFERENT_BOOKS]),
+    ("accounts_agree", [DIFFERENT_BOOKS, edit("books", disputes=["beta"])]),
+    ("answers_are_accounted", [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 200, 201)]),
+    ("nodes_keep_running", [add("exits", Exit(300, "beta", 1))]),
+    ("nodes_keep_running", [add("exits", Exit(300, "beta", -4)), fault(Kind.FULL_DISK, "beta", 290, 310)]),
+    ("service_recovers", [edit("recoveries", ended=700)]),
+    ("service_recovers", [edit("recoveries", ended=NEVER), stall(100, 700)]),
+    ("slots_are_returned", [edit("books", busy_gauges={"meshnode_admission_running": 1})]),
+    ("databases_stay_whole", [edit("books", damaged_databases=["usage.db"])]),
+    *(("nothing_keeps_growing", [growth(name)]) for name in GROWTH_MARGINS),
+]
+
+ALLOWED = {
+    "nothing goes wrong": [],
+    "a stream ends with its site": [INTERRUPTED, BETA_IS_DOWN],
+    "a connection ends with its node": [CUT, fault(Kind.KILL, "alpha")],
+    "a client leaves": [request(words=words("r1", 0), end_marks=0, is_abandoned=True)],
+    "no site is left": [failure(), *NOBODY_SERVES],
+    "the entry is cut off": [failure(), fault(Kind.PARTITION, "gamma", peer="alpha")],
+    "the sites have only just come back": [failure(), *(fault(Kind.KILL, site, 80, 95) for site in ("beta", "gamma"))],
+    "a busy machine loses a link": [failure(), stall(3)],
+    "a model behind Globus still counts as failed": [
+        failure(), request(model="tasks", allowed_sites=["delta"]), lambda history: history.executions.clear(),
+        fault(Kind.SERVER_DIES, "delta", 70, 74, model="tasks")],
+    "a short deadline passes": [failure(504, "deadline_exceeded"), request(deadline_seconds=2)],
+    "a paused node is late": [request(ended=170), fault(Kind.PAUSE, "alpha", 150, 170)],
+    "a busy machine is late": [request(ended=170), stall(10, 169)],
+    "two servers die": [*FATAL, deaths("r1", 2)],
+    "a killed entry forgets two deaths": [*FATAL, deaths("r1", 4), fault(Kind.KILL, "alpha")],
+    "the last release ends three servers": [*FATAL, deaths("r1", 3), fault(Kind.OLD_RELEASE, "beta", 0, 200)],
+    "a line meets two unrelated deaths": [GIVEN_UP, lost_with_servers("b1-1", "by r2", "by r3")],
+    "a batch sends all its lines to one site": [edit("connections", peer="delta", count=68)],
+    "a partition hides the cause of two deaths": [
+        GIVEN_UP, *FATAL, deaths("r1", 2), lost_with_servers("b1-1", "by r1", "by r1"),
+        fault(Kind.PARTITION, "alpha", peer="beta")],
+    "a request soon leaves a hung server": hang(10),
+    "the hung server is the only one": hang(30, site="gamma"),
+    "both servers hang": [*hang(30), fault(Kind.ENGINE_HANGS, "beta", 200, 240, model="shared", server="shared-2")],
+    "the node of a hung server is paused": [*hang(30), fault(Kind.PAUSE, "beta", 205, 225)],
+    "a busy machine leaves a hung server late": [*hang(30), stall(15, 225)],
+    "a quota is used up": [limited(REQUESTS_PER_MINUTE), request(user=LIMITED_USER), failure(429, "rate_limit")],
+    "a clock that is set renews a quota": [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.CLOCK_STEP, "beta", 70, 75)],
+    "both sites list a dispute": [DIFFERENT_BOOKS, edit("books", disputes=["beta"]),
+                                  edit("books", 1, disputes=["alpha"])],
+    "a kill loses the last record": [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 101.01, 105)],
+    "a node does not start on a full disk": [add("exits", Exit(300, "beta", 1)),
+                                             fault(Kind.FULL_DISK, "beta", 290, 310)],
+    "a busy machine recovers late": [edit("recoveries", ended=700), stall(60, 690)],
+    "caches fill at first": [growth("memory, MB", until=200)],
+}
+
+
+def changed(changes):
+    history = good_history()
+    for change in changes:
+        change(history)
+    return history
+
+
+@pytest.mark.parametrize(("rule", "changes"), BROKEN)
+def test_a_broken_history_fails_its_rule_and_no_other(rule, changes):
+    history = changed(changes)
+    violations = checker.check(history)
+    assert list(violations) == [rule]
+    assert report.describe(history, rule, violations[rule]).startswith(f"FAILED {rule}: ")
+
+
+@pytest.mark.parametrize("name", ALLOWED)
+def test_an_allowed_history_passes(name):
+    assert checker.check(changed(ALLOWED[name])) == {}
+
+
+def test_every_rule_has_a_history_that_breaks_it():
+    assert {rule for rule, _ in BROKEN} == {rule.__name__ for rule in checker.RULES}
+
+
+def test_many_faults_do_not_push_the_prompt_out_of_a_timeline():
+    history = changed([failure(), *(fault(Kind.RELOAD, "beta", 90 + number / 20) for number in range(200)),
+                       *[fault(Kind.RELOAD, "beta", 100.5)] * 100])
+    [violation] = checker.check(history)["healthy_sites_answer"]
+    lines = report.timeline(history, violation)
+    assert sum("FAULT" in line for line in lines) == report.MAX_EVENTS
+    assert sum("r1" in line for line in lines) == 4
+
+
+def test_a_timeline_has_the_prompts_way_and_the_faults_around_it():
+    history = changed([failure(), BETA_IS_DOWN, fault(Kind.PAUSE, "delta", 10, 20)])
+    [violation] = checker.check(history)["healthy_sites_answer"]
+    assert report.timeline(history, violation) == [
+        "   99.0  FAULT kill: beta, until 102.0",
+        "  100.0  r1 is sent to alpha by ada: model shared, whole, deadline 60 s",
+        "  100.0  r1 arrives at beta shared-1",
+        "  101.0  r1 ends: status 502, 0 of 3 tokens. mesh_upstream_failed",
+        "  101.0  r1 at beta shared-1: answered"]
