@@ -23,7 +23,11 @@ jobs:
         run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v4
         with:
+          # The storms build the last release from the history.
+          fetch-depth: 0
           persist-credentials: false
+      - name: Trust the checkout, which belongs to another user
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -11,12 +11,12 @@ case $call in *"${SKIP:-nothing}"*) echo "SKIPPED [2] test_x.py:7: there is no c
 case $call in *"${FAIL:-nothing}"*) echo "FAILED test_x.py::test_y" && exit 1 ;; esac
 """
 CHECKS = ["check-clients", "check-globus", "check-openid", "check-slurm", "check-tarball", "check-vllm"]
-SCRIPTS = [*CHECKS, "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate"]
+SCRIPTS = [*CHECKS, "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate", "storm"]
 
 
 @pytest.fixture
 def project(checkout: Checkout) -> Checkout:
-    benchmarks = [f"Benchmarks/{name}" for name in ("budgets", "growth", "soak")]
+    benchmarks = [f"Benchmarks/{name}" for name in ("budgets", "growth")]
     for path in [*(f"scripts/{name}" for name in SCRIPTS), *benchmarks, ".build-venv/bin/python"]:
         checkout.write_program(path, PART)
     for path in ("Tests/Mesh/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
@@ -31,6 +31,7 @@ def calls(project: Checkout) -> str:
 def test_the_first_level_needs_no_release_and_ends_with_what_it_left_out(project: Checkout):
     left_out = project.run("scripts/test", SKIP="Tests/Mesh").partition("\nLeft out:\n")[2].splitlines()
     assert "released-program" not in calls(project)
+    assert "Tests/Storm" in calls(project)
     assert "-m not releases" in calls(project)
     assert "-m not slow" in calls(project)
     assert [line.split(":")[0].strip() for line in left_out] == [
@@ -46,9 +47,10 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
 
 @pytest.mark.parametrize(("level", "expected"), [
     ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long", "check-globus -m not long",
-               "simulate --program",
+               "simulate --program", "storm --seed",
                "check-vllm \n", "check-clients \n", "check-openid \n", "check-tarball \n"]),
-    ("--long", ["soak", "fuzz", "check-slurm -m long", "check-globus -m long", "check-vllm --all", "--all --long"])])
+    ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
+                "check-vllm --all", "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
     project.run("scripts/test", level)
     assert [call for call in expected if call not in calls(project)] == []
@@ -66,6 +68,11 @@ def test_a_failure_is_named_at_the_end_and_the_other_parts_still_run(project: Ch
     output = project.run("scripts/test", "--all", status=1, FAIL=failing)
     assert output.endswith(f"FAILED test_x.py::test_y\ntest: failed: {part}\n")
     assert "check-tarball" in calls(project)
+
+
+def test_a_failed_storm_fails_the_long_level_although_the_last_one_passes(project: Checkout):
+    assert project.run("scripts/test", "--long", status=1, FAIL="storm --storms").endswith("test: failed: storms\n")
+    assert "storm --seconds" in calls(project)
 
 
 def test_no_mesh_is_started_after_a_failed_build(project: Checkout):
