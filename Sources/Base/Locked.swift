@@ -1,3 +1,4 @@
+import Glibc
 import Synchronization
 
 /// Mutable state that is only accessible under a lock. All state shared between threads uses this type.
@@ -18,9 +19,29 @@ public struct Locked<Value: ~Copyable>: ~Copyable {
     public borrowing func withLock<Result: ~Copyable, Failure: Error>(
         _ body: (inout sending Value) throws(Failure) -> sending Result
     ) throws(Failure) -> sending Result {
-        try mutex.withLock(body)
+        #if DEBUG
+            try mutex.withLock { (value) throws(Failure) in
+                let address = withUnsafeMutablePointer(to: &value) { Int(bitPattern: $0) }
+                ThreadSanitizer.acquire?(address)
+                defer { ThreadSanitizer.release?(address) }
+                return try body(&value)
+            }
+        #else
+            try mutex.withLock(body)
+        #endif
     }
 }
+
+#if DEBUG
+    /// The sanitizer cannot see inside `Mutex`, and would take each access under it for a race. Both functions are nil without it.
+    @usableFromInline
+    enum ThreadSanitizer {
+        @usableFromInline typealias Annotation = @convention(c) @Sendable (_ address: Int) -> Void
+
+        @usableFromInline static let acquire = unsafeBitCast(dlsym(nil, "__tsan_acquire"), to: Annotation?.self)
+        @usableFromInline static let release = unsafeBitCast(dlsym(nil, "__tsan_release"), to: Annotation?.self)
+    }
+#endif
 
 extension Locked: Sendable where Value: ~Copyable {}
 
