@@ -20,14 +20,14 @@ public struct Locked<Value: ~Copyable>: ~Copyable {
         _ body: (inout sending Value) throws(Failure) -> sending Result
     ) throws(Failure) -> sending Result {
         #if DEBUG
-            try mutex.withLock { (value) throws(Failure) in
-                let address = withUnsafeMutablePointer(to: &value) { Int(bitPattern: $0) }
+            let address = withUnsafePointer(to: mutex) { Int(bitPattern: $0) }
+            return try mutex.withLock { (value) throws(Failure) in
                 ThreadSanitizer.acquire?(address)
                 defer { ThreadSanitizer.release?(address) }
                 return try body(&value)
             }
         #else
-            try mutex.withLock(body)
+            return try mutex.withLock(body)
         #endif
     }
 }
