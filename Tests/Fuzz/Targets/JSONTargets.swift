@@ -76,8 +76,10 @@ enum JSON5Target {
         guard !["\\\n", "\\\r", "\\u"].contains(where: input.includes), hasOrdinaryNumbers(document.root) else { return }
         let decoder = JSONDecoder()
         decoder.allowsJSON5 = true
-        // Foundation refuses some valid JSON5, such as unquoted keys beyond ASCII.
-        guard document.duplicateKeys.isEmpty, let theirs = try? decoder.decode(PlainJSON.self, from: Data(input)) else {
+        // Foundation may trap on a number that ends its input.
+        let terminated = Data(input + [UInt8(ascii: "\n")])
+        // It refuses some valid JSON5, such as unquoted keys beyond ASCII.
+        guard document.duplicateKeys.isEmpty, let theirs = try? decoder.decode(PlainJSON.self, from: terminated) else {
             return
         }
         try check(plain, equals: theirs, "Foundation reads the same value")
