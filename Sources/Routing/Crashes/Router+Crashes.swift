@@ -11,7 +11,7 @@ extension Router {
     /// The longest delay of a suspect's retry, in nanoseconds.
     private static let maxRetryDelay: UInt64 = 500_000_000
     /// How long a job has to explain the death of its server, in nanoseconds.
-    private static let jobReportTimeout: UInt64 = 2_000_000_000
+    private static let jobReportTimeout: UInt64 = 1_000_000_000
 
     // MARK: Remembering
 
@@ -147,10 +147,11 @@ extension Router {
         _ = await server.isUp(for: model, asking: request.cancellation)
         guard server.isDown(for: model) else { return false }
         if request.attempt.hasTimedOut { return true }
-        if model.pool?.supplier != nil { await awaitReportOfJob(of: server, request) }
-        if server.expectsEnd { return true }
+        // This comes before the wait, during which a suspect's turn may end.
         let now = request.loop.now
         let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }
+        if model.pool?.supplier != nil { await awaitReportOfJob(of: server, request) }
+        if server.expectsEnd { return true }
         let fingerprint = await fingerprint(of: request)
         let isAccused = accused.contains(fingerprint)
         // Another request has explained this crash.
