@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import math
 from collections.abc import Iterator
 
@@ -53,7 +52,7 @@ def may_have_a_copy(evidence: Evidence, prompt: str) -> bool:
     runs = evidence.executions[prompt]
     return any(first.site != second.site and second.began < first.ended + REPORT_SECONDS
                and second.began >= runs[0].began + SLOW_LINE_SECONDS - TRAVEL_SECONDS
-               for first, second in itertools.pairwise(runs))
+               for first, second in zip(runs, runs[1:]))
 
 
 def faults_that_hide(evidence: Evidence, death: Execution, entry: str) -> list[Fault]:
