@@ -74,11 +74,6 @@ def failure(status=502, code="mesh_upstream_failed"):
     return request(status=status, error_code=code, end_marks=0, words=[])
 
 
-def late_death_elsewhere(prompt, began):
-    return add("executions", Execution(prompt, "gamma", "shared", "shared-1", began, began + 1, None,
-                                       Outcome.KILLED_SERVER))
-
-
 def deaths(prompt, count):
     return add("executions", *(Execution(prompt, "beta", "pooled", f"pooled-{number}", 100 + number, 100.5 + number,
                                          outcome=Outcome.KILLED_SERVER) for number in range(count)))
@@ -144,8 +139,6 @@ BROKEN = [
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3)]),
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 5), fault(Kind.KILL, "alpha")]),
     ("one_request_ends_two_servers_at_most", [deaths("b1-2", 3)]),
-    ("one_request_ends_two_servers_at_most", [deaths("b1-2", 2), late_death_elsewhere("b1-2", 120)]),
-    ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 2), late_death_elsewhere("r1", 105)]),
     ("one_request_ends_two_servers_at_most", [*FATAL, deaths("r1", 3), fault(Kind.PARTITION, "alpha", peer="delta")]),
     ("bystanders_are_not_blamed", [failure(422, "request_crashed_servers"), *NOBODY_SERVES,
                                    lost_with_servers("r1", "by r2", "by r2")]),
@@ -186,7 +179,6 @@ ALLOWED = {
     "a paused node is late": [request(ended=170), fault(Kind.PAUSE, "alpha", 150, 170)],
     "a busy machine is late": [request(ended=170), stall(10, 169)],
     "two servers die": [*FATAL, deaths("r1", 2)],
-    "a slow line's copy ends a third server": [deaths("b1-2", 2), late_death_elsewhere("b1-2", 105)],
     "a killed entry forgets two deaths": [*FATAL, deaths("r1", 4), fault(Kind.KILL, "alpha")],
     "the last release ends three servers": [*FATAL, deaths("r1", 3), fault(Kind.OLD_RELEASE, "beta", 0, 200)],
     "a line meets two unrelated deaths": [GIVEN_UP, lost_with_servers("b1-1", "by r2", "by r3")],

@@ -12,10 +12,6 @@ from .evidence import DOWN, HARMFUL, SLOWED, Evidence, Violation
 MAX_DEATHS = 2
 #: A serving node needs at most this long to find out that a server has died, and to tell the entry node.
 REPORT_SECONDS = 5
-#: A batch may send a line a second time once it has taken this long (`BatchRun.minStragglerNanoseconds`).
-SLOW_LINE_SECONDS = 5
-#: From the entry node to a server.
-TRAVEL_SECONDS = 1
 CRASH_CODE = "request_crashed_servers"
 #: A batch runs this many lines for each slot of its model, and may send them all to one site.
 CONNECTIONS_PER_SLOT = 2
@@ -42,17 +38,7 @@ def count_lapses(evidence: Evidence, prompt: str) -> float:
     lapses = evidence.faults(DOWN, [entry], began, ended)
     for death in deaths[:-1]:
         lapses += [fault for fault in faults_that_hide(evidence, death, entry) if fault not in lapses]
-    return len(lapses) + may_have_a_copy(evidence, prompt)
-
-
-def may_have_a_copy(evidence: Evidence, prompt: str) -> bool:
-    """Whether a slow line was at two sites at once, or so nearly that neither can have known of the other's deaths."""
-    if not any(prompt in batch.lines for batch in evidence.history.batches):
-        return False
-    runs = evidence.executions[prompt]
-    return any(first.site != second.site and second.began < first.ended + REPORT_SECONDS
-               and second.began >= runs[0].began + SLOW_LINE_SECONDS - TRAVEL_SECONDS
-               for first, second in zip(runs, runs[1:]))
+    return len(lapses)
 
 
 def faults_that_hide(evidence: Evidence, death: Execution, entry: str) -> list[Fault]:
