@@ -125,7 +125,9 @@ struct BatchWatch {
                 batch.phase != lastPhase || batch.isFinished || now >= lastPrintedAt + Self.printIntervalSeconds
             {
                 Output.write(text + "\n")
-                (lastPrinted, lastPhase, lastPrintedAt) = (text, batch.phase, now)
+                lastPrinted = text
+                lastPhase = batch.phase
+                lastPrintedAt = now
             }
             guard batch.isFinished else {
                 sleep(Self.pollIntervalSeconds)
