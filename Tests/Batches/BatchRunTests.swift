@@ -240,6 +240,16 @@ private let second: UInt64 = 1_000_000_000
     }
 
     /// A line that hangs does not block the batch: another lane sends it, and only one result counts.
+    @Test func aLineUnderWhichAServerDiedIsNotSentTwice() throws {
+        let run = BatchRun((1...2).map(position), BatchTally(), now: 0)
+        let suspect = try #require(nextLine(of: run, now: second))
+        let other = try #require(nextLine(of: run, now: second))
+        #expect(run.finishAttempt(other, answer(to: other), wasQueued: false, now: 2 * second))
+        _ = run.finishAttempt(suspect, .init(outcome: .outage, didCrashServer: true), wasQueued: false, now: 2 * second)
+        #expect(nextLine(of: run, now: 20 * second)?.position == suspect.position)
+        #expect(nextLine(of: run, now: 60 * second) == nil)
+    }
+
     @Test func aStragglerIsSentAgain() throws {
         let run = BatchRun((1...2).map(position), BatchTally(), now: 0)
         func next(_ now: UInt64) -> BatchRun.Work? { nextLine(of: run, now: now) }

@@ -156,6 +156,20 @@ def test_a_fatal_line_of_a_batch_ends_two_servers_and_fails_alone(tmp_path):
         assert deaths(sites) == 2
 
 
+def test_a_slow_fatal_line_ends_two_servers_although_it_is_sent_twice(tmp_path):
+    with FixedSites(tmp_path, 4, 4, 4) as sites:
+        def wait_for_the_copy(handler, body):
+            if prompt_of(body) == FATAL:
+                wait_for("the copy runs", lambda: sites.runs(FATAL) >= 2, SECONDS)
+            dying(report_the_crash)(handler, body)
+
+        sites.script(wait_for_the_copy)
+        errors = Batch(sites.entry, ["First.", FATAL, "Last."]).await_errors()
+        assert {text: error["body"]["error"]["code"] for text, error in errors.items()} == {FATAL: REFUSED}
+        assert sites.runs(FATAL) == 2
+        assert metric(sites.entry, "meshnode_crashing_requests_total") == 1
+
+
 def test_an_error_that_ends_no_server_has_one_budget_at_all_sites(tmp_path):
     with FixedSites(tmp_path, 4, 4, 4) as sites:
         sites.script(lambda handler, _: handler.answer(500, CRASH))

@@ -47,8 +47,8 @@ package enum BatchLineOutcome: Equatable, Sendable {
 
 /// One attempt of a batch's line: what its batch allows it, and how the router has ended it. Confined to its worker.
 package final class BatchLineAttempt {
-    /// How often servers may fail the line in this attempt.
-    let budget: Int
+    /// What the router begins with.
+    private(set) var history = AttemptHistory.initial
     private let attemptsLeft: Int
     private let mayFail: Bool
     private let hasAnswers: Bool
@@ -58,13 +58,18 @@ package final class BatchLineAttempt {
     package private(set) var reason: String?
     /// How often servers have failed the line in this attempt, if it is `broken`.
     package private(set) var failures = 1
+    /// Whether the attempt has ended with its server's death.
+    package private(set) var didCrashServer = false
 
     /// - Parameters:
     ///   - attemptsLeft: how often servers may still fail the line.
     ///   - mayFail: false while so many lines fail that it is hardly their fault.
     ///   - hasAnswers: whether any line of the batch has been answered.
-    package init(attemptsLeft: Int, mayFail: Bool, hasAnswers: Bool) {
-        budget = min(max(attemptsLeft, 1), AttemptHistory.maxAttempts)
+    ///   - didBothCopiesCrash: whether the line was sent twice at once, and a server died under each copy.
+    package init(attemptsLeft: Int, mayFail: Bool, hasAnswers: Bool, didBothCopiesCrash: Bool) {
+        history.attemptsLeft = min(max(attemptsLeft, 1), AttemptHistory.maxAttempts)
+        history.stopsAtCrash = true
+        if didBothCopiesCrash { history.recordCrashesOfBothCopies() }
         self.attemptsLeft = attemptsLeft
         self.mayFail = mayFail
         self.hasAnswers = hasAnswers
@@ -75,11 +80,12 @@ package final class BatchLineAttempt {
 
     /// Returns whether the line is sent again.
     func record(_ failure: RoutingFailure, _ history: AttemptHistory) -> Bool {
-        failures = max(budget - history.attemptsLeft, 1)
+        failures = max(self.history.attemptsLeft - history.attemptsLeft, 1)
         reason = failure.message
         // The sites that the batch allows did have the model.
         let found = failure.kind == .notAllowed && hasAnswers ? .outage : BatchLineOutcome(failure)
         outcome = found
+        didCrashServer = found == .outage && history.hasCrashes
         return found != .failed && !(found == .broken && isExhausted)
     }
 }

@@ -239,7 +239,7 @@ extension NodeAPI {
         request.mayWait = call.batch != .rejectWhenFull
         if let attempt = call.lineAttempt {
             request.backlog = call.backlog
-            request.history.attemptsLeft = attempt.budget
+            request.history = attempt.history
             request.isRetried = attempt.record
         }
         request.resumes = draft.resumes

@@ -87,7 +87,8 @@ struct BatchLane: Sendable {
                 let result = response.result(line: work.position.line, customID: customID, tag: job.tag)
                 return BatchRun.Ending(outcome: outcome, result: result)
             }
-            return BatchRun.Ending(outcome: outcome, failures: attempt.failures, wait: wait)
+            return BatchRun.Ending(
+                outcome: outcome, failures: attempt.failures, wait: wait, didCrashServer: attempt.didCrashServer)
         } catch {
             if error.code == .memoryShortage, 2 * work.text.count <= api.memory.limit.value {
                 return BatchRun.Ending(outcome: .noCapacity, wait: BatchWait(.noFreeSlot, error.message))

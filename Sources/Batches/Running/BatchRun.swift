@@ -28,6 +28,7 @@ final class BatchRun: Sendable {
         /// How often servers have failed the line, if it is `broken`.
         var failures = 1
         var wait: BatchWait?
+        var didCrashServer = false
     }
 
     /// Results waiting to be written to disk.
@@ -52,6 +53,8 @@ final class BatchRun: Sendable {
         var lanes = 1
         /// Whether it may be waiting for a slot.
         var isQueued = false
+        /// How many of its copies have ended with their server's death.
+        var crashes = 0
     }
 
     private struct State {
@@ -69,6 +72,9 @@ final class BatchRun: Sendable {
         /// Moving average of the response time, in nanoseconds; 0 if unknown.
         var averageNanoseconds: UInt64 = 0
         var failures = LineFailures()
+        /// The lines under which a server has died, and those of them under which two died at once.
+        var suspects: Set<Int> = []
+        var convicted: Set<Int> = []
         /// When a line last got its result, and what has kept lines from theirs since.
         var progressAt: UInt64
         var obstacle: BatchWait?
@@ -143,9 +149,12 @@ final class BatchRun: Sendable {
         guard state.next == state.positions.count, state.ready.isEmpty, state.retries.isEmpty, state.averageNanoseconds > 0
         else { return nil }
         let threshold = max(state.averageNanoseconds * stragglerFactor, minStragglerNanoseconds)
+        let suspects = state.suspects
         // Each loop has its own clock, and another loop's may be ahead.
-        return state.inFlight.first { $0.value.lanes == 1 && now > $0.value.sentAt && now - $0.value.sentAt > threshold }?
-            .key
+        return state.inFlight.first {
+            $0.value.lanes == 1 && now > $0.value.sentAt + threshold && !suspects.contains($0.key)
+        }?
+        .key
     }
 
     /// - Parameter slots: the total slots that sites advertise now.
@@ -221,6 +230,7 @@ final class BatchRun: Sendable {
                 return false
             }
             let sentAt = state.inFlight[line]?.sentAt ?? now
+            if ending.didCrashServer { Self.recordCrash(under: line, &state) }
             if let slow = state.inFlight[line] {
                 state.inFlight[line]?.lanes -= 1
                 if result == nil, slow.lanes > 1 { return false }
@@ -242,6 +252,8 @@ final class BatchRun: Sendable {
                 if isError { state.results.errors += text } else { state.results.output += text }
                 state.results.records.append((record, isError))
                 state.failures.remove(line)
+                state.suspects.remove(line)
+                state.convicted.remove(line)
                 state.remaining -= 1
                 state.done.insert(line)
                 // This cancels lanes still sending a line that another lane has completed.
@@ -252,6 +264,12 @@ final class BatchRun: Sendable {
             Self.retry(work, after: ending, sentAt: sentAt, &state, now: now)
             return false
         }
+    }
+
+    private static func recordCrash(under line: Int, _ state: inout State) {
+        state.suspects.insert(line)
+        state.inFlight[line]?.crashes += 1
+        if state.inFlight[line]?.crashes == 2 { state.convicted.insert(line) }
     }
 
     private static func retry(_ work: Work, after ending: Ending, sentAt: UInt64, _ state: inout State, now: UInt64) {
@@ -283,10 +301,12 @@ final class BatchRun: Sendable {
     /// What the next attempt of a line may cost.
     func attempt(of work: Work) -> BatchLineAttempt {
         let line = work.position.line
-        let (count, mayFail, hasAnswers) = state.withLock {
-            ($0.failures.count(of: line), $0.failures.blames(line), $0.tally.completed > 0)
+        let (count, mayFail, hasAnswers, isConvicted) = state.withLock {
+            ($0.failures.count(of: line), $0.failures.blames(line), $0.tally.completed > 0, $0.convicted.contains(line))
         }
-        return BatchLineAttempt(attemptsLeft: LineFailures.maxAttempts - count, mayFail: mayFail, hasAnswers: hasAnswers)
+        return BatchLineAttempt(
+            attemptsLeft: LineFailures.maxAttempts - count, mayFail: mayFail, hasAnswers: hasAnswers,
+            didBothCopiesCrash: isConvicted)
     }
 
     /// Why the batch makes no progress; nil if it does, or its lines are merely slow.

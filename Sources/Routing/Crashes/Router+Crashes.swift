@@ -22,6 +22,8 @@ extension Router {
         guard crashLog.mayContain(outline: outline) else { return }
         let fingerprint = await fingerprint(of: request)
         request.history.crashes.merge(crashLog.record(of: fingerprint, now: request.loop.now))
+        // A batch may know more than the log.
+        if request.history.crashes.isProven { await rememberCrashes(of: request) }
     }
 
     private func fingerprint(of request: InferenceRequest) async -> RequestFingerprint {
@@ -157,6 +159,7 @@ extension Router {
         // Another request has explained this crash.
         if accused.count == 1, !isAccused { return true }
         request.history.crashes.add(afterRunning: runNanoseconds, isOnlySuspect: isAccused && accused.count == 1)
+        if request.history.stopsAtCrash { request.history.attemptsLeft = 0 }
         await rememberCrashes(of: request)
         // The request that came last is the likeliest cause, so it gets the first turn at the next server.
         _ = await pause(request, nanoseconds: min(runNanoseconds / 4, Self.maxRetryDelay))

@@ -133,7 +133,9 @@ struct PeerFields: Equatable {
             guard (1...64).contains(value.count) else { throw invalid(name, "1 to 64 bytes") }
             asksToKeep = true
         case .history:
-            guard let parsed = AttemptHistory(value) else { throw invalid(name, "left=N; crashes=N; ran=N; proven=0 or 1") }
+            guard let parsed = AttemptHistory(value) else {
+                throw invalid(name, "left=N; crashes=N; ran=N; proven=0 or 1; stop=0 or 1")
+            }
             history = parsed
         }
     }

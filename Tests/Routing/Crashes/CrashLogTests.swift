@@ -79,18 +79,18 @@ private func request(_ body: String, user: String = "ada", isForm: Bool = false)
 @Suite struct AttemptHistoryTests {
     @Test func itsTextParsesBack() {
         let history = AttemptHistory(attemptsLeft: 1, crashes: CrashRecord(count: 2, runNanoseconds: second, isProven: true))
-        #expect(history.text == "left=1; crashes=2; ran=1000; proven=1")
+        #expect(history.text == "left=1; crashes=2; ran=1000; proven=1; stop=0")
         #expect(AttemptHistory(history.text) == history)
     }
 
     @Test(arguments: [
-        "", "left=1", "left=-1; crashes=0; ran=0; proven=0", "left=1; crashes=0; ran=0; proven=2",
-        "left=1; crashes=0; ran=99999999999999999999; proven=0", "left=1; crashes=0; ran=0; proven=0; more",
+        "", "left=1", "left=-1; crashes=0; ran=0; proven=0; stop=0", "left=1; crashes=0; ran=0; proven=2; stop=0",
+        "left=1; crashes=0; ran=99999999999999999999; proven=0; stop=0", "left=1; crashes=0; ran=0; proven=0; stop=0; more",
     ])
     func otherTextIsRejected(_ text: String) { #expect(AttemptHistory(text) == nil) }
 
     @Test func aPeerCannotRaiseTheBudget() throws {
-        let claimed = try #require(AttemptHistory("left=999; crashes=0; ran=0; proven=0"))
+        let claimed = try #require(AttemptHistory("left=999; crashes=0; ran=0; proven=0; stop=0"))
         #expect(claimed.attemptsLeft == AttemptHistory.maxAttempts)
         var history = AttemptHistory(attemptsLeft: 1)
         history.merge(claimed)
