@@ -13,6 +13,8 @@ import time
 #: A client gives a request up after this time, and closes its connection.
 TIMEOUT_SECONDS = 2.0
 TICK_SECONDS = 0.005
+#: A client that has fallen behind would otherwise spend seconds on opening connections, and read no answer.
+MAX_NEW_CONNECTIONS_PER_TICK = 64
 WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 CONTENT_LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
@@ -59,7 +61,8 @@ class Client:
         while (now := time.monotonic()) < began + seconds:
             due = int((now - began) * rate) - self.tally.offered
             self.tally.offered += due
-            for _ in range(min(due, max_connections - len(self.in_flight))):
+            room = min(max(max_connections - len(self.connections), 0), MAX_NEW_CONNECTIONS_PER_TICK)
+            for _ in range(min(due, len(self.idle) + room)):
                 self.begin(now)
             for descriptor, _ in self.poller.poll(TICK_SECONDS):
                 self.advance(self.connections[descriptor])

@@ -30,7 +30,7 @@ WAYS = {"kept": "Kept TLS connections", "new": "A new TLS connection each", "mes
 LOADS = (0.5, 1, 2, 5, 10)
 RECOVERY_LOAD = 0.5
 RECOVERY_SECONDS = 5
-#: The capacity is what this many connections complete, each sending without a pause.
+#: The capacity is what this many connections complete without a pause, or what is completed of twice that load.
 CAPACITY_CONNECTIONS = {"kept": 32, "new": 8, "mesh": 32}
 UNLIMITED_RATE = 1e6
 MAX_CONNECTIONS = 4000
@@ -153,7 +153,9 @@ def measure(way: str, sites: Sites, seconds: float) -> Result:
             client.run(rate, SETTLE_SECONDS, connections)
             return len(client.run(rate, seconds, connections).latencies) / seconds
 
-        capacity = completed(UNLIMITED_RATE, CAPACITY_CONNECTIONS[way])
+        # A node under a quota pauses for most of each 100 ms, in which a fixed number of connections wait.
+        closed_loop = completed(UNLIMITED_RATE, CAPACITY_CONNECTIONS[way])
+        capacity = max(closed_loop, completed(2 * closed_loop))
         rates = [completed(capacity * load) for load in LOADS]
         client.run(capacity * RECOVERY_LOAD, RECOVERY_SECONDS, MAX_CONNECTIONS)
         after = client.run(capacity * RECOVERY_LOAD, seconds, MAX_CONNECTIONS)
