@@ -84,7 +84,7 @@ let package = Package(
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimized + unchecked),
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
-        module("Planning", ["Gossip"]),
+        module("Planning", ["Base", "Gossip"]),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(

@@ -33,6 +33,23 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     /// The number of models whose scheduler does not answer, and the first of them with the reason.
     package var modelsWithoutScheduler: Int?
     package var firstSchedulerError: String?
+    /// The first of the problems of its jobs that need a person.
+    package var jobProblems: [JobProblem]?
+
+    package struct JobProblem: Codable, Sendable, Equatable {
+        package static let maxCount = 8
+
+        package let model: String
+        package let what: String
+        package let advice: String
+
+        /// Cuts the texts, because a report has a size limit, and a peer's may hold anything.
+        package init(model: String, what: String, advice: String) {
+            self.model = String(model.unicodeScalars.prefix(256))
+            self.what = String(what.unicodeScalars.prefix(400))
+            self.advice = String(advice.unicodeScalars.prefix(200))
+        }
+    }
 
     package init(at: UInt64, stateFreeBytes: UInt64, heldEntries: Int, globusQueueSeconds: Double? = nil) {
         self.at = at
@@ -44,6 +61,10 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package mutating func addModelWithoutScheduler(_ id: String, because reason: String) {
         modelsWithoutScheduler = (modelsWithoutScheduler ?? 0) + 1
         firstSchedulerError = firstSchedulerError ?? "\(id.prefix(100)): \(reason.prefix(200))"
+    }
+
+    package mutating func add(_ problem: JobProblem) {
+        jobProblems = Array(((jobProblems ?? []) + [problem]).prefix(JobProblem.maxCount))
     }
 
     package mutating func addUnofferedModels(_ ids: [String], because reason: String) {

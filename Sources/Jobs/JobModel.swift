@@ -1,5 +1,4 @@
 import Base
-import CLinux
 import Configuration
 import Gossip
 import Host
@@ -9,31 +8,27 @@ import Routing
 import Transport
 import Trust
 
-/// The planner's time: seconds since 1970, which do not jump while the node runs.
-enum JobClock {
-    private static let origin = Double(mesh_realtime_ns()) * 1e-9 - Double(mesh_monotonic_ns()) * 1e-9
-
-    static var now: Double { origin + Double(mesh_monotonic_ns()) * 1e-9 }
-
-    /// The same moment in monotonic nanoseconds.
-    static func monotonic(_ moment: Double) -> UInt64 { nanoseconds(min(moment - origin, 1e10)) }
-}
-
 /// One model's jobs: their planner, their tokens and their attached servers. Any thread may report an event. What follows from it is left for
 /// `JobDriver`, which stores it before it acts.
 final class JobModel: Sendable {
     struct State {
         var planner: Planner
         var access: SchedulerAccess
-        /// Nil if no scheduler can be asked. Every job on record then counts as ended.
+        /// The schedulers of the jobs that were submitted before `access` changed, by the name of the job.
+        var formerAccess: [String: SchedulerAccess]
+        /// Nil if no scheduler can be asked, which counts as an empty listing.
         var launcher: (any Launcher)?
-        /// The digest of the recipe at the model's endpoint, if it has one.
-        var endpointRecipe: String?
+        /// The recipe at the model's endpoint, if it has one.
+        var endpointRecipe: RecipeSummary?
         var attachments: [String: Attachment]
         /// Nil once the model has been removed from the configuration.
         var entry: JobModelEntry?
-        /// Whether this is the node of its site that submits the model's jobs.
-        var isOwner = false
+        /// Whether this is the node of its site that submits the model's jobs. It offers that until it knows better.
+        var isOwner = true
+        /// When each job last reported.
+        var reportedAt: [String: Double] = [:]
+        /// For each key that is not yet bound to a run: the earliest beginning of a listing that decides about it.
+        var newKeys: [NewKey: Double] = [:]
         var servers: [String: AttachedServer] = [:]
         /// The same servers as members of pools that a reload has replaced, while those have requests.
         var superseded: [String: [AttachedServer]] = [:]
@@ -61,11 +56,16 @@ final class JobModel: Sendable {
         }
     }
 
+    struct NewKey: Hashable {
+        let job: String
+        let digest: String
+    }
+
     let id: String
     let state: Locked<State>
-    private let host: any ServerHost
-    private let log: Logger
-    private let wake: @Sendable () -> Void
+    let host: any ServerHost
+    let log: Logger
+    let wake: @Sendable () -> Void
 
     /// A token for a server that is attached by hand must be used within this time.
     static let manualTokenSeconds = 3600.0
@@ -76,6 +76,8 @@ final class JobModel: Sendable {
     private static let endingSeconds = 10.0
     /// A replaced pool keeps its servers at least this long, for requests that have chosen it already.
     private static let handoverSeconds = 2.0
+    /// A key that has not come again is forgotten after this time.
+    private static let newKeySeconds = 120.0
 
     /// - Parameter wake: makes the driver look at the model now.
     init(id: String, _ record: JobRecord, host: any ServerHost, log: Logger, wake: @escaping @Sendable () -> Void) {
@@ -86,7 +88,10 @@ final class JobModel: Sendable {
         }
         let planner = Planner(Planner.Settings(), record.memory, now: JobClock.now)
         let launcher = record.access.launcher(client: host.endpointClient)
-        state = Locked(State(planner: planner, access: record.access, launcher: launcher, attachments: attachments))
+        state = Locked(
+            State(
+                planner: planner, access: record.access, formerAccess: record.formerAccess, launcher: launcher,
+                attachments: attachments))
     }
 
     /// Applies an event to the planner.
@@ -101,14 +106,45 @@ final class JobModel: Sendable {
             if let entry, entry.pool !== state.entry?.pool { moveServers(to: entry, &state) }
             state.entry = entry
             guard let entry else { return }
-            if case let access = SchedulerAccess(entry.backend, entry.start), access != state.access {
-                (state.access, state.launcher) = (access, access.launcher(client: host.endpointClient))
-            }
+            let access = SchedulerAccess(entry.backend, entry.start)
+            if access != state.access { changeScheduler(to: access, &state) }
             state.planner.onSettings(Planner.Settings(entry, endpointRecipe: state.endpointRecipe))
         }
         entry?.pool.setSupplier(self, consent: entry?.start ?? Starter.Settings())
         entry?.model.poolDidChange()
         wake()
+    }
+
+    private func changeScheduler(to access: SchedulerAccess, _ state: inout State) {
+        for job in state.planner.memory.jobs where !job.hasEnded && !job.isAtFormerScheduler {
+            state.formerAccess[job.name] = state.access
+        }
+        state.access = access
+        state.launcher = access.launcher(client: host.endpointClient)
+        state.planner.onSchedulerChange(now: JobClock.now)
+        state.hasChanged = true
+    }
+
+    /// Where a job's commands run.
+    func scheduler(of job: Job) -> (access: SchedulerAccess, launcher: (any Launcher)?) {
+        state.withLock { state in
+            guard job.isAtFormerScheduler, let former = state.formerAccess[job.name] else {
+                return (state.access, state.launcher)
+            }
+            return (former, former.launcher(client: host.endpointClient))
+        }
+    }
+
+    /// What is stored.
+    var record: JobRecord {
+        let offset = JobClock.calendarOffsetSeconds
+        return state.withLock { state in
+            var record = JobRecord(access: state.access, memory: state.planner.memory.shifted(by: offset))
+            record.attachments = state.attachments
+            for name in record.attachments.keys { record.attachments[name]?.manual?.seenAt += offset }
+            record.formerAccess = state.formerAccess
+            return record
+        }
     }
 
     /// Makes the attached servers members of a new pool.
@@ -131,9 +167,9 @@ final class JobModel: Sendable {
         state.withLock { state in
             guard access == state.access else { return }
             state.launcher = launcher
-            if let digest = listing.recipeDigest(id), digest != state.endpointRecipe, let entry = state.entry {
-                state.endpointRecipe = digest
-                state.planner.onSettings(Planner.Settings(entry, endpointRecipe: digest))
+            if let recipe = listing.recipe(id), recipe != state.endpointRecipe, let entry = state.entry {
+                state.endpointRecipe = recipe
+                state.planner.onSettings(Planner.Settings(entry, endpointRecipe: recipe))
             }
             state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
         }
@@ -157,6 +193,8 @@ final class JobModel: Sendable {
             var situation = situation
             state.isOwner = isOwner
             situation.load = state.entry?.pool.takeLoad() ?? RequestLoad()
+            state.reportedAt = state.reportedAt.filter { now - $0.value < Thresholds.reportTimeoutSeconds }
+            situation.reporting = Set(state.reportedAt.keys)
             for name in state.servers.keys {
                 if state.isBusy(name) { situation.busy.insert(name) }
                 guard state.members(name).contains(where: \.isAnswering) else { continue }
@@ -198,7 +236,7 @@ final class JobModel: Sendable {
             } else {
                 isOver = state.job(name)?.hasEnded ?? true
                 if isOver, state.isFinishingRequests(name) { continue }
-                if attachment.run != state.job(name)?.run?.id { detach(name, &state) }
+                if attachment.run != state.job(name)?.run?.mark { detach(name, &state) }
             }
             guard isOver else { continue }
             (state.attachments[name], state.hasChanged) = (nil, true)
@@ -211,20 +249,26 @@ final class JobModel: Sendable {
             state.superseded[name] = needed.isEmpty ? nil : needed
         }
         for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil { state.logs[name] = nil }
+        for name in state.formerAccess.keys where state.job(name).map({ $0.hasEnded || !$0.isAtFormerScheduler }) ?? true {
+            state.formerAccess[name] = nil
+        }
+        state.newKeys = state.newKeys.filter { now - $0.value < newKeySeconds }
     }
 
-    private static func detach(_ name: String, _ state: inout State) {
+    static func detach(_ name: String, _ state: inout State) {
         state.leaving += state.members(name).filter { !$0.detach() }
         state.servers[name] = nil
         state.superseded[name] = nil
     }
 
-    private static func applyToPool(_ state: inout State) {
+    static func applyToPool(_ state: inout State) {
         for name in state.servers.keys {
             let job = state.job(name)
             let isWanted = job?.acceptsRequests ?? (state.attachments[name]?.manual?.isReleased == false)
             let end = job?.run.flatMap { run in
-                run.endsAt.map { ServerPool.End(at: JobClock.monotonic($0), walltimeSeconds: $0 - run.startedAt) }
+                run.endsAt.map {
+                    ServerPool.End(at: JobClock.monotonicNanoseconds(at: $0), walltimeSeconds: $0 - run.startedAt)
+                }
             }
             let isEnding = job?.run.map { $0.isEnding || $0.endsAt ?? .infinity < JobClock.now + endingSeconds } ?? false
             for server in state.members(name) {
@@ -232,104 +276,6 @@ final class JobModel: Sendable {
                 if isEnding { server.server.expectsEnd = true }
             }
         }
-    }
-
-    // MARK: Tokens
-
-    /// Makes the token of a job, or of a server that an operator attaches by hand.
-    func issueToken(for name: String, manual: Attachment.Manual? = nil) -> String {
-        let token = Random.token()
-        state.withLock {
-            ($0.attachments[name], $0.hasChanged) = (Attachment(tokenDigest: Attachment.digest(token), manual: manual), true)
-        }
-        if manual != nil { wake() }
-        return token
-    }
-
-    func name(ofToken digest: String) -> String? {
-        state.withLock { $0.attachments.first { $0.value.tokenDigest == digest }?.key }
-    }
-
-    enum Refusal {
-        case unknown, notRunning, otherKey
-        /// It depends on a listing that has not arrived yet.
-        case undecided
-    }
-
-    /// Decides whether the holder of a job's token and of a key is that job. The first key that comes while the scheduler reports the job running
-    /// is the only one for that run.
-    func admit(_ name: String, keyDigest: String) -> Refusal? {
-        let now = JobClock.now
-        let (refusal, hasNews): (Refusal?, Bool) = state.withLock { state in
-            guard var attachment = state.attachments[name] else { return (.unknown, false) }
-            let run = state.job(name)?.run
-            let isCurrent = attachment.manual != nil || run != nil && attachment.run == run?.id
-            if attachment.keyDigest == keyDigest, isCurrent || state.isFinishingRequests(name) { return (nil, false) }
-            if attachment.manual == nil {
-                guard state.planner.hasListing(since: now - 3) else {
-                    state.planner.requireListing(since: now - 1)
-                    return (.undecided, true)
-                }
-                guard run?.isEnding == false else { return (.notRunning, false) }
-            }
-            // A key of an earlier run is that of a process which should have ended with it.
-            guard !isCurrent || attachment.keyDigest == nil, attachment.keyDigest != keyDigest else {
-                return (.otherKey, false)
-            }
-            Self.detach(name, &state)
-            (attachment.keyDigest, attachment.run) = (keyDigest, run?.id)
-            (state.attachments[name], state.hasChanged) = (attachment, true)
-            return (nil, true)
-        }
-        if hasNews { wake() }
-        return refusal
-    }
-
-    // MARK: Reports of jobs
-
-    func connections(of name: String) -> AttachedConnections? { state.withLock { $0.servers[name]?.connections } }
-
-    /// - Returns: why the job is to stop; nil if it is to go on.
-    func take(_ report: AttachmentReport, from name: String) -> String? {
-        let now = JobClock.now
-        defer { if report.state == .ending || report.state == .exited { wake() } }
-        return state.withLock { state in
-            if let text = report.log { state.logs[name] = text }
-            state.attachments[name]?.manual?.seenAt = now
-            state.attachments[name]?.manual?.host = printable(report.host.utf8)
-            state.servers[name]?.connections.didReport()
-            switch report.state {
-            case .loading: break
-            case .listening:
-                guard state.servers[name] == nil, let entry = state.entry else { break }
-                state.servers[name] = AttachedServer(name: name, key: report.serverKey, of: entry, host: host, log: log)
-            case .ending:
-                for server in state.members(name) { server.server.expectsEnd = true }
-                state.planner.onWarning(name, now: now)
-            case .exited:
-                for server in state.members(name) { server.server.didExit() }
-                let how = printable((report.exit ?? "").utf8, limit: 200)
-                state.directives += state.planner.onServerFault(name, cause: "ended (\(how))", now: now)
-            }
-            if report.state == .ending || report.state == .exited || state.entry == nil {
-                state.attachments[name]?.manual?.isReleased = true
-            }
-            Self.applyToPool(&state)
-            return Self.reasonToStop(name, &state)
-        }
-    }
-
-    private static func reasonToStop(_ name: String, _ state: inout State) -> String? {
-        guard !state.isBusy(name) else { return nil }
-        if state.attachments[name]?.manual?.isReleased == true {
-            (state.attachments[name], state.hasChanged) = (nil, true)
-            detach(name, &state)
-            return "it is released"
-        }
-        guard let job = state.job(name) else { return nil }
-        // The planner releases nothing while the scheduler is silent.
-        if state.entry == nil, state.planner.schedulerError != nil { return "its model was removed" }
-        return job.release?.reason ?? (job.run?.isEnding == true ? "the scheduler ends the job" : nil)
     }
 }
 
@@ -386,15 +332,20 @@ extension JobModelEntry {
 }
 
 extension Planner.Settings {
-    fileprivate init(_ entry: JobModelEntry, endpointRecipe: String?) {
+    fileprivate init(_ entry: JobModelEntry, endpointRecipe: RecipeSummary?) {
         self.init()
-        let (backend, start) = (entry.backend, entry.start)
-        (servers, isKept, expectedSeconds) = (entry.servers, start.isKept, start.expectedSeconds)
-        (idleSeconds, nodeHoursPerDay) = (start.idleSeconds ?? idleSeconds, start.nodeHoursPerDay)
+        let backend = entry.backend
+        servers = entry.servers
+        isKept = entry.start.isKept
+        expectedSeconds = entry.start.expectedSeconds
+        idleSeconds = entry.start.idleSeconds ?? idleSeconds
+        guestBudget.nodeHours = entry.start.nodeHoursPerDay
+        guestBudget.gpuHours = entry.start.gpuHoursPerDay
+        walltimeSeconds = backend.endpoint == nil ? backend.recipe.walltimeSeconds : endpointRecipe?.walltimeSeconds
         silenceSeconds = min(silenceSeconds, backend.orphanSeconds)
         if backend.scheduler == .none { servers.max = 0 }
         let address = [backend.nodeAddress?.description ?? "", backend.proxy ?? ""]
-        let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe
+        let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe?.digest
         let parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address]
         recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
     }

@@ -18,12 +18,16 @@ extension JobsCapability {
             "detail": .maybe(.text),
             "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
             "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
-            "forOtherSites": .boolean, "purpose": .maybe(.text),
+            "forOtherSites": .boolean, "purpose": .maybe(.text), "gpus": .maybe(.integer), "gpuHours": .number,
+        ]
+        let problem: Schema = [
+            "kind": .enumeration(JobProblem.Kind.self), "job": .maybe(.text), "what": .text, "advice": .text,
         ]
         let model: Schema = [
             "id": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
             "state": .maybe(.modelState), "stateReason": .maybe(.text), "wanted": .integer, "max": .integer,
-            "pausedSeconds": .integer, "otherSitesNodeHours": .number, "jobs": [job],
+            "pausedSeconds": .integer, "otherSitesNodeHours": .number, "otherSitesGpuHours": .number, "jobs": [job],
+            "wantedReason": .maybe(.text), "problems": [problem],
         ]
         registry.route(
             "jobs", .get, "/mesh/jobs", role: .viewer, handler: listJobs,
@@ -61,10 +65,19 @@ extension JobsCapability {
                     item.field("schedulerError", planner.schedulerError)
                     item.field("state", variant?.state.rawValue)
                     item.field("stateReason", variant?.stateReason)
-                    item.field("wanted", planner.wantedServers(now: now))
+                    let wanted = planner.wantedServers(now: now)
+                    item.field("wanted", wanted.count)
+                    item.field("wantedReason", wanted.count > 0 ? wanted.reason.text : nil)
                     item.field("max", planner.settings.servers.max)
-                    item.field("pausedSeconds", Int(max(planner.memory.pausedUntil - now, 0).rounded(.up)))
-                    item.field("otherSitesNodeHours", planner.memory.guestNodeHours)
+                    item.field("pausedSeconds", Int(max(planner.memory.backoff.until - now, 0).rounded(.up)))
+                    item.field("otherSitesNodeHours", planner.memory.guestHours.nodes)
+                    item.field("otherSitesGpuHours", planner.memory.guestHours.gpus)
+                    item.objects("problems", planner.problems(now: now)) { item, problem in
+                        item.field("kind", problem.kind.rawValue)
+                        item.field("job", problem.job)
+                        item.field("what", problem.text)
+                        item.field("advice", problem.kind.advice)
+                    }
                     item.objects("jobs", JobRow.all(of: model.state, now: now)) { $1.write(to: &$0) }
                 }
             })
@@ -183,7 +196,6 @@ private struct JobRow {
 
     func write(to item: inout JSONWriter) {
         func seconds(until moment: Double?) -> Int? { moment.map { Int(max($0 - now, 0)) } }
-        let startsAt: Double? = if case .queued(_, let startsAt) = job?.phase { startsAt } else { nil }
         let member = server?.member
         item.field("id", job?.id)
         item.field("name", name)
@@ -193,12 +205,14 @@ private struct JobRow {
         item.field("detail", job?.release?.reason ?? job?.detail)
         item.field("hosts", hosts)
         item.field("nodes", job?.nodes ?? 1)
-        item.field("submitted", job.map { Timestamp.text(seconds: Int($0.submittedAt)) })
-        item.field("startsInSeconds", seconds(until: startsAt))
+        item.field("submitted", job.map { Timestamp.text(seconds: Int($0.submittedAt + JobClock.calendarOffsetSeconds)) })
+        item.field("startsInSeconds", seconds(until: job?.wait?.startsAt))
         item.field("secondsLeft", seconds(until: job?.run?.endsAt))
         item.field("running", member?.running)
         item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
-        item.field("nodeHours", job?.nodeHours ?? 0)
+        item.field("nodeHours", job?.hours.nodes ?? 0)
+        item.field("gpus", job?.gpus)
+        item.field("gpuHours", job?.hours.gpus ?? 0)
         item.field("forOtherSites", job?.isForGuests ?? false)
     }
 }

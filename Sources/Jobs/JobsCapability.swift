@@ -18,7 +18,7 @@ package final class JobsCapability: Capability {
     /// Including removed models that still have jobs, and sorted by id.
     private let known = Locked<[JobModel]>([])
     private let store: JobStore
-    private let doorbell = Doorbell()
+    private let wakeup = Wakeup()
     private let isRunning = Atomic(false)
     private let isStopping = Flag()
     private let hasStopped = Flag()
@@ -61,8 +61,11 @@ package final class JobsCapability: Capability {
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             for model in self.models {
-                guard let error = model.state.withLock({ $0.planner.schedulerError }) else { continue }
-                health.addModelWithoutScheduler(model.id, because: error)
+                let planner = model.state.withLock { $0.planner }
+                if let error = planner.schedulerError { health.addModelWithoutScheduler(model.id, because: error) }
+                for problem in planner.problems(now: JobClock.now) {
+                    health.add(NodeHealth.JobProblem(model: model.id, what: problem.text, advice: problem.kind.advice))
+                }
             }
         }
     }
@@ -86,7 +89,7 @@ package final class JobsCapability: Capability {
     package func beginShutdown() {
         for model in models { model.stopWatchingServers() }
         isStopping.raise()
-        doorbell.ring()
+        wakeup.signal()
     }
 
     package var isIdle: Bool { hasStopped.isRaised || !isRunning.load(ordering: .relaxed) }
@@ -96,7 +99,7 @@ package final class JobsCapability: Capability {
         while !isStopping.isRaised {
             driver.run(models)
             known.withLock { $0.removeAll(where: \.isFinished) }
-            doorbell.wait(milliseconds: 500)
+            wakeup.wait(milliseconds: 500)
         }
         driver.save(models)
         hasStopped.raise()
@@ -105,7 +108,7 @@ package final class JobsCapability: Capability {
     // MARK: Models
 
     private func model(id: String, _ record: JobRecord) -> JobModel {
-        JobModel(id: id, record, host: host, log: log) { [doorbell] in doorbell.ring() }
+        JobModel(id: id, record, host: host, log: log) { [wakeup] in wakeup.signal() }
     }
 
     private func configure() {
@@ -142,7 +145,7 @@ package final class JobsCapability: Capability {
             }
         }
         page.family(.gauge, "meshnode_jobs_wanted", "Servers that a model should have now.") {
-            for (id, planner, _) in states { $0.add(["model": id], planner.wantedServers(now: now)) }
+            for (id, planner, _) in states { $0.add(["model": id], planner.wantedServers(now: now).count) }
         }
         page.family(.counter, "meshnode_job_events_total", "What has happened to a model's jobs, by event.") { series in
             for (id, _, events) in states {
@@ -153,7 +156,23 @@ package final class JobsCapability: Capability {
         }
         page.family(.gauge, "meshnode_jobs_guest_node_hours", "Node-hours that jobs for other sites have taken today (UTC).")
         {
-            for (id, planner, _) in states { $0.add(["model": id], planner.memory.guestNodeHours) }
+            for (id, planner, _) in states { $0.add(["model": id], planner.memory.guestHours.nodes) }
+        }
+        page.family(.gauge, "meshnode_jobs_guest_gpu_hours", "GPU-hours that jobs for other sites have taken today (UTC).") {
+            for (id, planner, _) in states { $0.add(["model": id], planner.memory.guestHours.gpus) }
+        }
+        page.family(.gauge, "meshnode_jobs_gpus", "GPUs that a model's running jobs hold.") {
+            for (id, planner, _) in states {
+                $0.add(["model": id], planner.memory.jobs.reduce(0) { $0 + ($1.run == nil ? 0 : $1.gpus ?? 0) })
+            }
+        }
+        page.family(.gauge, "meshnode_job_problems", "Problems of a model's jobs that need a person, by kind.") { series in
+            for (id, planner, _) in states {
+                let problems = planner.problems(now: now)
+                for kind in JobProblem.Kind.allCases {
+                    series.add(["model": id, "kind": kind.rawValue], problems.count { $0.kind == kind })
+                }
+            }
         }
         page.family(.gauge, "meshnode_scheduler_up", "Whether a model's scheduler answered the last listing.") {
             for (id, planner, _) in states { $0.add(["model": id], planner.schedulerError == nil ? 1 : 0) }

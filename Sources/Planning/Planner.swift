@@ -1,7 +1,10 @@
-/// Decides which jobs one model has: when to submit one, and when to drain and cancel one.
+/// Decides which jobs one model has: when to submit one, and when to drain and cancel one. docs/internals/scaling.md has the whole picture.
 ///
-/// It does no I/O. Its owner passes in the time, in seconds since 1970, saves `memory`, and then carries out the directives. So every job is
-/// on record before the scheduler hears of it. Jobs are submitted and cancelled only while the scheduler answers.
+/// It does no I/O. Its owner passes in the time, saves `memory`, and then carries out the directives. So every job is on record before the
+/// scheduler hears of it.
+///
+/// The planner's time is in seconds, and never jumps. It agrees with the calendar when the node starts, and `Situation` says how far they have
+/// moved apart since.
 package struct Planner: Sendable {
     package struct Settings: Sendable, Equatable {
         package var servers = ServerCount()
@@ -11,63 +14,40 @@ package struct Planner: Sendable {
         package var idleSeconds = 7200.0
         /// The time from a job's start to its first answer, until that was measured.
         package var expectedSeconds: Double?
-        /// The node-hours that jobs for guests may take on one day (UTC).
-        package var nodeHoursPerDay: Double?
+        package var guestBudget = GuestBudget()
         /// A job whose server no longer answers is given up after this time.
         package var silenceSeconds = 120.0
         /// A digest of what a job is submitted with. Jobs with another are replaced.
         package var recipe = ""
+        /// The length of a job; nil if unknown.
+        package var walltimeSeconds: Int?
 
         package init() {}
-    }
-
-    /// What must survive a restart of the node.
-    package struct Memory: Codable, Sendable, Equatable {
-        /// The beginning of the names of this model's jobs, and of no others.
-        package let prefix: String
-        /// Oldest first, including the latest that have ended.
-        package internal(set) var jobs: [Job] = []
-        /// The operator's override of `isKept`.
-        package var isPinned: Bool?
-        var serial = 0
-        /// The number of servers that requests call for.
-        var demanded = 0
-        /// When the model was last used: by anyone, by this site's users, and by guests.
-        var usedAt = 0.0
-        var ownUseAt = 0.0
-        var guestUseAt = 0.0
-        /// When it was last used by someone who may use no other site's.
-        var boundUseAt: Double?
-        var promise: Promise?
-        /// The latest measurements of the time in the queue, and from there to the first answer.
-        var queueSeconds: [Double] = []
-        var loadSeconds: [Double] = []
-        /// A day, counted from 1970, and the node-hours that jobs for guests took on it.
-        var day = 0
-        package internal(set) var guestNodeHours = 0.0
-        /// Jobs that failed in a row, the last one's reason, and the end of the pause after it.
-        var failures = 0
-        var failure: String?
-        package internal(set) var pausedUntil = 0.0
-
-        package init(prefix: String) { self.prefix = prefix }
     }
 
     /// What the node knows of the model at one moment.
     package struct Situation: Sendable {
         package var load = RequestLoad()
+        /// The names of the jobs that have reported within `Thresholds.reportTimeoutSeconds`.
+        package var reporting: Set<String> = []
         /// The names of the jobs whose servers answer.
         package var answering: Set<String> = []
         /// The names of the jobs whose servers have requests, or may still be given one.
         package var busy: Set<String> = []
         /// Servers that answer and belong to no job.
         package var otherServers = 0
-        /// Why this node may submit nothing now.
-        package var hindrance: String?
+        /// Why this node submits nothing for a moment. Requests wait.
+        package var delayReason: String?
+        /// Why this node may submit nothing. Requests are refused.
+        package var blockedReason: String?
         /// Why this node is to keep no job at all.
-        package var withdrawal: String?
+        package var withdrawalReason: String?
+        /// How far the calendar is ahead of the planner's time, because the machine's clock was set.
+        package var calendarOffsetSeconds = 0.0
         /// How far the schedule's time zone is ahead of UTC.
         package var utcOffsetSeconds = 0.0
+        /// When the node's announced maintenance begins, by the calendar.
+        package var maintenanceAt: Double?
         /// Nil unless the site starts the model for other sites too.
         package var federation: FederationState?
 
@@ -76,13 +56,13 @@ package struct Planner: Sendable {
 
     package enum Directive: Sendable, Equatable {
         case submit(Job)
-        case cancel(id: String)
+        case cancel(Job)
         /// Something has happened to a job that operators should know.
         case report(Event, Job, reason: String)
     }
 
     package enum Event: String, CaseIterable, Sendable {
-        case submitted, started, ready, requeued, released, ended, failed
+        case submitted, started, ready, suspended, resumed, requeued, released, ended, failed
     }
 
     package var settings: Settings
@@ -92,46 +72,59 @@ package struct Planner: Sendable {
     var situation = Situation()
     var meter = DemandMeter()
     var lending = Lending()
-    /// Why `memory.demanded` last rose, and why it last fell unless it has risen since.
-    var riseReason = "it is in use"
-    var fallReason: String?
+    /// Why `memory.demanded` last changed.
+    var demandChange = DemandChange.rose("it is in use")
     /// When the latest listing, successful or not, began and ended.
     var listing = (beganAt: -Double.infinity, endedAt: -Double.infinity)
+    /// How many of the account's jobs the latest listing had.
+    var listedJobs = 0
     /// The planner needs a listing that began at this time or later.
     var listingNeededAt: Double
     /// The last server is not released before this time, so that the requests that have waited for it can arrive.
-    var freshUntil: Double
+    var graceUntil: Double
     let createdAt: Double
     private var tickedAt: Double
 
-    /// The time that a new server gets for its first request.
-    static let graceSeconds = 30.0
-    /// A longer time between two ticks means that the node stood still.
-    private static let maxTickSeconds = 5.0
-
     package init(_ settings: Settings, _ memory: Memory, now: Double) {
-        (self.settings, self.memory) = (settings, memory)
-        (createdAt, tickedAt, listingNeededAt, freshUntil) = (now, now, now, now + Self.graceSeconds)
-        for index in memory.jobs.indices {
+        self.settings = settings
+        // The clock may have been set back while the node was down.
+        self.memory = memory.shifted(by: min(now - memory.latestTime, 0))
+        // An operator who restarts the node has probably corrected something.
+        self.memory.backoff.until = 0
+        createdAt = now
+        tickedAt = now
+        listingNeededAt = now
+        graceUntil = now + Thresholds.firstRequestGraceSeconds
+        for (index, job) in memory.jobs.enumerated() {
+            self.memory.jobs[index].run?.isReporting = false
             self.memory.jobs[index].run?.isAnswering = false
             self.memory.jobs[index].run?.silentSeconds = 0
             // The command that was submitting it may have outlived the node.
-            if memory.jobs[index].phase == .submitting { self.memory.jobs[index].visibleAt = now + Self.settlingSeconds }
+            if job.phase == .submitting { self.memory.jobs[index].visibleAt = now + Thresholds.submissionSettleSeconds }
         }
     }
 
-    /// Looks at the model. Call this about once a second, and after every other event.
+    /// Compares what is wanted with what is. Call this about once a second, and after every other event.
     package mutating func onTick(_ situation: Situation, now: Double) -> [Directive] {
-        let seconds = min(max(now - tickedAt, 0), Self.maxTickSeconds)
-        (self.situation, tickedAt) = (situation, now)
-        countNodeHours(now: now)
+        let elapsed = max(now - tickedAt, 0)
+        let seconds = min(elapsed, Thresholds.maxTickSeconds)
+        self.situation = situation
+        tickedAt = now
+
         var directives = observeServers(seconds: seconds, now: now)
+        countHours(seconds: elapsed, now: now)
+
         followFederation(seconds: seconds, now: now)
-        scale(seconds: seconds, now: now)
+        followLoad(seconds: seconds, now: now)
+
+        assignCosts(now: now)
+        directives += releaseUnfunded(now: now)
+        // A server that is released while the scheduler is silent could not be replaced.
         guard schedulerError == nil, listing.endedAt >= createdAt else { return directives }
         directives += releaseUnwanted(now: now)
         directives += cancelReleased(now: now)
-        return directives + submitMissing(now: now)
+        directives += submitMissing(now: now)
+        return directives
     }
 
     package enum StartAnswer: Sendable, Equatable {
@@ -142,100 +135,78 @@ package struct Planner: Sendable {
 
     /// A request has found no server.
     package mutating func onRequest(by requester: Requester, now: Double) -> StartAnswer {
-        if !memory.jobs.contains(where: \.isLive), let refusal = refusal(of: requester, now: now) {
-            return .refused(refusal)
-        }
+        let isServerComing = memory.jobs.contains { $0.isPlanned || $0.isServing }
+        if !isServerComing, let refusal = refusal(of: requester, now: now) { return .refused(refusal) }
         var arrivals = Arrivals()
         arrivals.add(requester)
         noteUse(arrivals, now: now)
         if memory.demanded == 0 { setDemand(1, "it was requested") }
-        lending.isYielding = false
+        lending.isHandingOver = false
         return .starting(seconds: status(now: now).etaSeconds)
     }
 
     private func refusal(of requester: Requester, now: Double) -> String? {
-        if let reason = situation.withdrawal ?? situation.hindrance { return reason }
+        if let reason = situation.withdrawalReason ?? blockedReason(now: now) { return reason }
         if settings.servers.max == 0 { return "no server is attached" }
         if schedulerError != nil { return Self.schedulerIsDown }
-        if now < memory.pausedUntil { return memory.failure }
+        if now < memory.backoff.until { return memory.backoff.reason }
         guard requester != .own, !hasGuestBudget else { return nil }
-        return "the \(settings.nodeHoursPerDay ?? 0) node-hours per day allowed for other sites are spent"
+        return "the \(settings.guestBudget.text) \(Self.budgetRefusalEnding)"
     }
 
-    /// Sets the operator's override of `isKept`. It also ends the pause after a failure.
-    package mutating func onPin(_ isPinned: Bool) { (memory.isPinned, memory.pausedUntil) = (isPinned, 0) }
+    /// How a refusal ends that holds until midnight (UTC). Other nodes see only the text.
+    package static let budgetRefusalEnding = "per day allowed for other sites are spent"
 
-    /// The settings have changed. A new recipe may be the cure for a failure, and is tried at once.
+    /// Sets the operator's override of `isKept`. It also ends the pause after a failure.
+    package mutating func onPin(_ isPinned: Bool) {
+        memory.isPinned = isPinned
+        memory.backoff.until = 0
+    }
+
+    /// The settings have changed. A new recipe may be the cure for a failure, and is tried at once, on any host.
     package mutating func onSettings(_ next: Settings) {
-        if next.recipe != settings.recipe { (memory.failures, memory.failure, memory.pausedUntil) = (0, nil, 0) }
+        let hasChanged = next.recipe != settings.recipe || next.walltimeSeconds != settings.walltimeSeconds
+        if hasChanged, !settings.recipe.isEmpty {
+            memory.backoff = Backoff()
+            memory.avoidedHosts = AvoidedHosts()
+        }
         settings = next
+    }
+
+    /// The settings name another way to a scheduler. It may well be the same scheduler, which its next listing shows.
+    package mutating func onSchedulerChange(now: Double) {
+        for index in indices(where: { !$0.hasEnded }) { memory.jobs[index].isAtFormerScheduler = true }
+        memory.backoff = Backoff()
+        schedulerError = nil
+        listing = (beganAt: now.nextDown, endedAt: -.infinity)
     }
 
     /// The operator wants a job to end. Another takes its place if one is needed.
     package mutating func onCancel(_ name: String, reason: String) -> [Directive] {
-        memory.jobs.firstIndex { $0.name == name && $0.isLive }.map { [release($0, reason)] } ?? []
+        indices { $0.name == name && $0.isLive }.map { release($0, reason) }
     }
 
     mutating func release(_ index: Int, _ reason: String) -> Directive {
         memory.jobs[index].release = Job.Release(reason: reason)
         return .report(.released, memory.jobs[index], reason: reason)
     }
-}
 
-/// The model's state, as users see it.
-extension Planner {
-    package struct Status: Sendable, Equatable {
-        package enum State: Sendable { case stopped, queued, starting, failed, offline }
+    func indices(where condition: (Job) -> Bool) -> [Int] { memory.jobs.indices.filter { condition(memory.jobs[$0]) } }
 
-        package var state: State
-        package var etaSeconds: Double?
-        package var reason: String?
-    }
+    func calendarTime(_ now: Double) -> Double { now + situation.calendarOffsetSeconds }
 
-    static let schedulerIsDown = "its scheduler does not answer"
-
-    /// The state of the model while no server takes requests.
-    package func status(now: Double) -> Status {
-        // A job that is still queued cannot attach before the scheduler answers again.
-        let jobs = memory.jobs.filter {
-            $0.isLive && (schedulerError == nil || $0.run.map { now < $0.endsAt ?? .infinity } == true)
-        }
-        .map { status(of: $0, now: now) }
-        // A job without an estimate may start at any moment, but one that runs is ahead of it.
-        if let soonest = jobs.min(by: { rank($0) < rank($1) }) { return soonest }
-        if schedulerError != nil { return Status(state: .offline, reason: Self.schedulerIsDown) }
-        if now < memory.pausedUntil { return Status(state: .failed, reason: memory.failure) }
-        if situation.hindrance == nil, fundedServers(now: now) > situation.otherServers {
-            return Status(state: .queued, etaSeconds: startSeconds)
-        }
-        let reason = situation.withdrawal ?? memory.failure ?? memory.jobs.last?.release.map { "released: \($0.reason)" }
-        return Status(state: .stopped, reason: settings.servers.max == 0 ? "no server is attached" : reason)
-    }
-
-    private func rank(_ status: Status) -> (Int, Double) { (status.state == .starting ? 0 : 1, status.etaSeconds ?? 0) }
-
-    private func status(of job: Job, now: Double) -> Status {
-        switch job.phase {
-        case .running(let run) where run.isEnding:
-            return Status(state: .queued, etaSeconds: startSeconds, reason: "its job is being ended by the scheduler")
-        case .running(let run) where run.readyAt != nil:
-            return Status(state: .starting, etaSeconds: 0, reason: run.isAnswering ? nil : "its server does not answer")
-        case .running(let run):
-            return Status(state: .starting, etaSeconds: loadSeconds.map { max(run.startedAt + $0 - now, 0) })
-        case .queued(let since, let startsAt):
-            let reason = "its job is queued" + (job.detail.map { ": \($0)" } ?? "")
-            let wait = max((startsAt ?? since + (memory.queueSeconds.last ?? 0)) - now, 0)
-            // Without the time to load, only a long wait says anything.
-            return Status(
-                state: .queued, etaSeconds: loadSeconds.map { wait + $0 } ?? (wait > 60 ? wait : nil), reason: reason)
-        case .submitting, .ended: return Status(state: .queued, etaSeconds: startSeconds)
-        }
-    }
-
-    var loadSeconds: Double? { memory.loadSeconds.last ?? settings.expectedSeconds }
-
-    /// The expected time from a submission to the first answer.
-    package var startSeconds: Double? { loadSeconds.map { $0 + (memory.queueSeconds.last ?? 0) } }
+    /// The servers that answer and are not being ended, with or without a job.
+    var servingCount: Int { memory.jobs.count(where: \.isServing) + situation.otherServers }
 
     package var isKept: Bool { memory.isPinned ?? settings.isKept }
+
+    // MARK: Estimates
+
+    /// The expected time from a job's start to its first answer; nil if it is neither measured nor configured.
+    var loadSeconds: Double? { memory.loadSeconds.typical ?? settings.expectedSeconds }
+    var queueSeconds: Double { memory.queueSeconds.typical ?? 0 }
+
+    /// The expected time from a submission to the first answer.
+    package var startSeconds: Double? { loadSeconds.map { queueSeconds + $0 } }
+    var assumedStartSeconds: Double { startSeconds ?? Thresholds.defaultLoadSeconds }
 }

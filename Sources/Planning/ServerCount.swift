@@ -33,10 +33,23 @@ package struct ServerCount: Sendable, Equatable {
     /// The highest minimum of the periods that contain a moment, or else `min`.
     ///
     /// - Parameter localSeconds: seconds since 1970 on the time zone's clock.
-    func minimum(at localSeconds: Double) -> Int {
+    package func minimum(at localSeconds: Double) -> Int {
         let minutes = Int(localSeconds / 60)
         // The first of January 1970 was a Thursday.
         let day = (minutes / 1440 + 3) % 7
         return schedule.filter { $0.contains(day: day, minute: minutes % 1440) }.map(\.min).max() ?? min
+    }
+
+    /// The highest minimum between two moments. It changes only where a period begins or ends, and repeats after a week.
+    func highestMinimum(from start: Double, to end: Double) -> Int {
+        let firstDay = Int(start / 86_400)
+        var highest = minimum(at: start)
+        for day in firstDay...Swift.min(Int(end / 86_400), firstDay + 7) {
+            for minute in schedule.flatMap({ [$0.from, $0.to] }) {
+                let boundary = Double(day * 86_400 + minute * 60)
+                if (start...end).contains(boundary) { highest = Swift.max(highest, minimum(at: boundary)) }
+            }
+        }
+        return highest
     }
 }

@@ -20,15 +20,18 @@ def test_a_preempted_job_finishes_its_streams_and_is_followed_through_the_queue(
             urgent = slurm.submit("--partition=urgent", "--nodelist=gpu01", "--exclusive")
             sites.gpu.await_jobs("draining")
             assert [line for line in lines if line][-1] == "data: [DONE]"
-        assert [found["id"] for found in sites.gpu.await_jobs("queued")] == [job]
+        # Its replacement needs the same host, so one of the two is released again.
+        wait_for("it is requeued", lambda: "job requeued" in sites.gpu.log, SECONDS)
+        [kept] = [found["id"] for found in sites.gpu.await_jobs("queued")]
         wait_for("users see it", lambda: sites.entry.offer()["stateReason"].startswith("its job is queued"), SECONDS)
         slurm.run("scancel", urgent)
         # Slurm holds a requeued job back for two minutes.
-        slurm.run("scontrol", "update", f"JobId={job}", "StartTime=now")
-        assert [found["id"] for found in sites.gpu.await_jobs("serving", seconds=2 * SECONDS)] == [job]
+        if kept == job:
+            slurm.run("scontrol", "update", f"JobId={job}", "StartTime=now")
+        assert [found["id"] for found in sites.gpu.await_jobs("serving", seconds=2 * SECONDS)] == [kept]
         sites.entry.await_state("running")
-        assert sites.entry.ask().json()["choices"][0]["message"]["content"].startswith(job)
-        assert sites.gpu.log.count("job submitted") == 1 and "job requeued" in sites.gpu.log
+        assert sites.entry.ask().json()["choices"][0]["message"]["content"].startswith(kept)
+        assert list(slurm.queue()) == [kept] and "job failed" not in sites.gpu.log
 
 
 def test_a_preemption_with_a_grace_time_fails_no_request(slurm, tmp_path):
@@ -52,7 +55,8 @@ def test_scancel_fails_no_request(slurm, tmp_path):
         slurm.run("scancel", job)
         wait_for("another job answers", lambda: len(traffic.served) == 2, SECONDS)
         assert traffic.failures == []
-        assert len(slurm.queue()) == 1 and f"job ended: it was cancelled; model=m job={job}" in sites.gpu.log
+        wait_for("its end is known", lambda: f"job ended: it was cancelled; model=m job={job}" in sites.gpu.log, SECONDS)
+        assert len(slurm.queue()) == 1
 
 
 def test_a_node_that_is_killed_finds_its_server_again(slurm, tmp_path, record_property):
@@ -76,7 +80,7 @@ def test_a_node_that_is_killed_before_it_hears_the_id_finds_its_job(slurm, tmp_p
         assert sites.gpu.jobs("submitting")[0]["id"] is None
         sites.gpu.kill()
         sites.gpu.start()
-        assert [found["id"] for found in sites.gpu.await_jobs("queued")] == [job]
+        assert [found["id"] for found in sites.gpu.await_jobs("held")] == [job]
         slurm.run("scontrol", "release", job)
         sites.gpu.await_jobs("serving")
         assert list(slurm.queue()) == [job]
@@ -84,11 +88,11 @@ def test_a_node_that_is_killed_before_it_hears_the_id_finds_its_job(slurm, tmp_p
 
 def test_jobs_are_replaced_when_their_record_is_lost(slurm, tmp_path):
     with Sites(tmp_path, [model(servers=KEPT, options=["--hold"])], slurm.environment) as sites:
-        job = sites.gpu.await_jobs("queued")[0]["id"]
+        job = sites.gpu.await_jobs("held")[0]["id"]
         sites.gpu.kill()
         (tmp_path / "gpu-n1-state/jobs.json").write_text("{")
         sites.gpu.start()
-        second = sites.gpu.await_jobs("queued")[0]["id"]
+        second = sites.gpu.await_jobs("held")[0]["id"]
         wait_for("only the new job is left", lambda: list(slurm.queue()) == [second], SECONDS)
         assert second != job and "jobs.json is damaged" in sites.gpu.log
 

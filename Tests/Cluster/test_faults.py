@@ -66,8 +66,8 @@ FAULTS = {
     "misnamed": ({"command": [*SERVER, "{port}", "--name", "other"], "start": {"expectedSeconds": 30}},
                  "set backend.upstreamModel", "loading other"),
     "missing": ({"command": ["vllm-nowhere", "{socket}"], "setup": "source /nowhere/activate"},
-                "vllm-nowhere cannot be started", "/nowhere/activate: No such file"),
-    "leaving": ({"setup": "echo no modules; exit 3"}, "ended (FAILED) before its server answered", "no modules"),
+                "vllm-nowhere cannot be started: No such file or directory, after setup ended", "/nowhere/activate: No such file"),
+    "leaving": ({"setup": "echo no modules; exit 3"}, "setup ended with exit code 3", "no modules"),
     "walled": ({"nodeAddress": "127.0.0.1:9", "orphanSeconds": 10}, "before its server answered",
                "cannot report to the node at 127.0.0.1:9"),
 }
@@ -92,7 +92,7 @@ def test_a_stored_script_attaches_nothing(slurm, tmp_path):
 
     script = tmp_path / "stolen.sh"
     with Sites(tmp_path, [model(servers={"min": 1}, options=["--hold"], orphanSeconds=10)], slurm.environment) as sites:
-        job = sites.gpu.await_jobs("queued")[0]["id"]
+        job = sites.gpu.await_jobs("held")[0]["id"]
         script.write_text(slurm.script(job))
         assert "the scheduler does not report the job as running" in run_script().stdout
         slurm.run("scontrol", "release", job)
@@ -108,7 +108,7 @@ def test_a_stored_script_attaches_nothing(slurm, tmp_path):
 
 def test_a_job_of_the_same_name_by_another_user_is_left_alone(slurm, tmp_path):
     with Sites(tmp_path, [model(servers={"min": 1}, options=["--hold"])], slurm.environment) as sites:
-        [job] = sites.gpu.await_jobs("queued")
+        [job] = sites.gpu.await_jobs("held")
         other = slurm.submit(f"--job-name={job['name']}", user="nobody")
         wait_for("the other job runs", lambda: slurm.queue()[other] == "RUNNING", SECONDS)
         sites.gpu.kill()

@@ -1,4 +1,4 @@
-"""A stand-in for `qsub`, `qselect`, `qstat` and `qdel`, with the outputs and exit codes that OpenPBS's source has.
+"""A stand-in for `qsub`, `qselect`, `qstat` and `qdel`, with the outputs and exit codes of OpenPBS.
 
 The first argument is its folder and the second the command. A job runs at once, unless the file `full` exists there.
 """
@@ -22,21 +22,27 @@ def fail(status, text):
     sys.exit(status % 256)
 
 
+def all_jobs():
+    return {path.stem + ".pbs01": json.loads(path.read_text()) for path in folder.glob("*.json")}
+
+
 def live_jobs():
-    jobs = {path.stem + ".pbs01": json.loads(path.read_text()) for path in folder.glob("*.json")}
-    return {name: job for name, job in jobs.items() if job["pid"] is None or is_running(job["pid"])}
+    return {name: job for name, job in all_jobs().items() if job["pid"] is None or is_running(job["pid"])}
 
 
 def describe(name, job):
     options = job["options"]
     attributes = {"Job_Name": options[options.index("-N") + 1], "Job_Owner": "root@login1"}
-    if job["pid"]:
+    if job["pid"] and not is_running(job["pid"]):
+        attributes |= {"job_state": "F", "substate": 93, "Exit_status": 1}
+    elif job["pid"]:
         attributes |= {"job_state": "R", "exec_host": "x1/0*64+x2/0*64", "stime": time.ctime(job["at"]),
-                       "substate": 42, "run_count": 1}
+                       "substate": 42, "run_count": 1,
+                       "resources_used.walltime": time.strftime("%H:%M:%S", time.gmtime(time.time() - job["at"]))}
     else:
         attributes |= {"job_state": "Q", "substate": 10, "estimated.start_time": time.ctime(job["at"] + 7200),
                        "comment": "Not Running: Insufficient amount of resource: ngpus"}
-    attributes |= {"Resource_List.nodect": 2, "Resource_List.walltime": options[-1].removeprefix("walltime=")}
+    attributes |= {"Resource_List.nodect": 2, "Resource_List.walltime": options[-1].rpartition("=")[2]}
     print(f"Job Id: {name}", *(f"    {key} = {value}" for key, value in attributes.items()), "", sep="\n")
 
 
@@ -46,7 +52,7 @@ if command == "qsub":
     number = len(list(folder.glob("*.sh"))) + 1
     script = folder / f"{number}.sh"
     script.write_text(sys.stdin.read())
-    pid = None if (folder / "full").exists() else subprocess.Popen(
+    pid = None if (folder / "full").exists() or "-h" in arguments else subprocess.Popen(
         ["bash", script], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True).pid
     (folder / "next").write_text(json.dumps({"pid": pid, "options": arguments, "at": time.time()}))
     (folder / "next").rename(folder / f"{number}.json")
@@ -54,10 +60,11 @@ if command == "qsub":
 elif command == "qselect":
     print(*live_jobs(), sep="\n")
 elif command == "qstat":
-    jobs = live_jobs()
-    for name in filter(jobs.get, arguments[2:]):
+    jobs = all_jobs() if "-x" in arguments else live_jobs()
+    names = [argument for argument in arguments if not argument.startswith("-")]
+    for name in filter(jobs.get, names):
         describe(name, jobs[name])
-    if set(arguments[2:]) - set(jobs):
+    if set(names) - set(jobs) and "-E" not in arguments:
         fail(15001, "Unknown Job Id")
 elif job := live_jobs().get(arguments[0]):
     if job["pid"]:

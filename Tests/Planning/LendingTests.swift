@@ -92,7 +92,7 @@ struct FederationPlanTests {
         var watch = ShortageWatch()
         let chosen = [0.0, 20, 120, 121].map { now in
             let plan = FederationPlan([full, member("b"), member("c", startSeconds: 900)], demands: [demand(15)], now: now)
-            return watch.additions(in: plan, patience: 10).firstIndex(of: 1)
+            return watch.additions(in: plan, delaySeconds: 10).firstIndex(of: 1)
         }
         #expect(chosen == [nil, 1, 1, 2])
     }
@@ -178,12 +178,12 @@ struct LendingTests {
     }
 
     @Test(arguments: seeds) func inventedDemandSpendsNoMoreThanWasGranted(seed: UInt64) {
-        var federation = VirtualFederation(seed: seed) { $0.nodeHoursPerDay = 0.25 }
+        var federation = VirtualFederation(seed: seed) { $0.guestBudget.nodeHours = 0.25 }
         federation.sites[0].planner.settings.servers.min = 1
         federation.demands = [demand(1e9)]
         federation.run(4000)
         for site in federation.sites.dropFirst() {
-            #expect((0.2...0.25).contains(site.planner.memory.jobs.reduce(0) { $0 + $1.nodeHours }) && site.live.isEmpty)
+            #expect((0.2...0.25).contains(site.planner.memory.jobs.reduce(0) { $0 + $1.hours.nodes }) && site.live.isEmpty)
         }
     }
 

@@ -126,11 +126,90 @@ struct PlannerTests {
     }
 
     @Test func guestsSpendTheirNodeHoursAndNoMore() {
-        var cluster = VirtualCluster { $0.nodeHoursPerDay = 0.5 }
+        var cluster = VirtualCluster { $0.guestBudget.nodeHours = 0.5 }
         (cluster.requester, cluster.requests) = (.guest, 5)
         cluster.run(4000)
         #expect(cluster.entries.count == 1 && cluster.live.isEmpty)
-        #expect((0.49...0.5).contains(cluster.planner.memory.guestNodeHours))
+        #expect((0.49...0.5).contains(cluster.planner.memory.guestHours.nodes))
+    }
+
+    @Test func guestsSpendTheirGPUHoursAndNoMore() {
+        var cluster = VirtualCluster { $0.guestBudget.gpuHours = 2 }
+        cluster.requester = .guest
+        cluster.requests = 5
+        cluster.run(4000)
+        #expect(cluster.entries.count == 1 && cluster.live.isEmpty)
+        #expect((1.96...2).contains(cluster.planner.memory.guestHours.gpus))
+    }
+
+    @Test func aBudgetBelowAnUnknownLoadTimeIsNotSpentBeforeTheFirstJob() {
+        var cluster = VirtualCluster {
+            $0.guestBudget.nodeHours = 0.1
+            $0.expectedSeconds = nil
+        }
+        #expect(cluster.planner.onRequest(by: .guest, now: cluster.now) == .starting(seconds: nil))
+    }
+
+    @Test(arguments: [(JobReport.WaitCause.held, JobProblem.Kind.held), (.unrunnable, .unrunnable)])
+    func aJobThatOnlyAPersonCanStartIsAProblem(cause: JobReport.WaitCause, kind: JobProblem.Kind) {
+        var cluster = VirtualCluster(min: 1)
+        cluster.run(5)
+        cluster.entries[0].obstacle = cause
+        cluster.run(20)
+        #expect(cluster.planner.problems(now: cluster.now).map(\.kind) == [kind])
+        #expect(cluster.planner.status(now: cluster.now).state == .failed && cluster.entries.count == 1)
+        cluster.run(3000)
+        cluster.entries[0].obstacle = nil
+        cluster.run(200)
+        #expect(cluster.planner.problems(now: cluster.now).isEmpty && cluster.planner.startSeconds ?? .infinity < 120)
+    }
+
+    @Test func aShorterWalltimeReplacesAJobThatCanNeverStart() {
+        var cluster = VirtualCluster(min: 1)
+        cluster.run(5)
+        cluster.entries[0].obstacle = .unrunnable
+        cluster.run(20)
+        var settings = cluster.planner.settings
+        settings.walltimeSeconds = 1800
+        cluster.planner.onSettings(settings)
+        cluster.run(200)
+        #expect(cluster.live.map(\.id) == ["1"] && cluster.serving == 1)
+    }
+
+    @Test func oneLongWaitDoesNotReplaceFreshJobs() {
+        var cluster = VirtualCluster(min: 1)
+        cluster.queueSeconds = 5000
+        cluster.run(5200)
+        cluster.queueSeconds = 20
+        cluster.run(3000)
+        #expect(cluster.entries.count == 2)
+    }
+
+    @Test func aWalltimeIsShortenedToFitBeforeMaintenance() {
+        var cluster = VirtualCluster(min: 1)
+        cluster.maintenanceAt = cluster.now + 1830
+        cluster.walltimeSeconds = 1800
+        cluster.run(1800)
+        #expect(cluster.planner.memory.jobs.map(\.constraints.walltimeSeconds) == [900...1800])
+    }
+
+    @Test func aHostOnWhichAStartFailedIsAvoided() throws {
+        var cluster = VirtualCluster(min: 1)
+        cluster.run(40)
+        let name = try #require(cluster.live.first?.name)
+        _ = cluster.planner.onServerFault(name, cause: "ended (exit code 1)", now: cluster.now)
+        cluster.run(60)
+        #expect(cluster.planner.memory.jobs.map(\.constraints.avoidedHosts) == [[], ["gpu0"]])
+    }
+
+    @Test func aPeriodThatIsShorterThanTheStartCountsUntilItEnds() {
+        var servers = ServerCount()
+        var period = ServerCount.Period()
+        period.from = 600
+        period.to = 660
+        servers.schedule = [period]
+        let minimums = [7.0, 9, 10.5, 11].map { servers.highestMinimum(from: $0 * 3600, to: ($0 + 2.5) * 3600) }
+        #expect(minimums == [0, 1, 1, 0])
     }
 
     @Test(arguments: [(0.0, 0), (21.9, 0), (22, 2), (29.9, 2), (30, 0), (46, 0), (190, 2)])

@@ -7,6 +7,8 @@ struct VirtualCluster {
         let name: String
         var startsAt: Double
         var isOver = false
+        /// Why it does not start.
+        var obstacle: JobReport.WaitCause?
     }
 
     var planner: Planner
@@ -19,6 +21,7 @@ struct VirtualCluster {
     var isSchedulerUp = true
     var crashes = false
     var federation: FederationState?
+    var maintenanceAt: Double?
     /// Whether the node dies after the next submission, before it hears the id.
     var diesAtSubmission = false
     private(set) var secondsWithoutServer = 0
@@ -26,6 +29,7 @@ struct VirtualCluster {
     init(min: Int = 0, max: Int = 4, _ change: (inout Planner.Settings) -> Void = { _ in }) {
         var settings = Planner.Settings()
         (settings.servers.min, settings.servers.max, settings.expectedSeconds) = (min, max, 100)
+        settings.walltimeSeconds = 3600
         change(&settings)
         planner = Planner(settings, Planner.Memory(prefix: "m-"), now: now)
     }
@@ -40,13 +44,16 @@ struct VirtualCluster {
 
     mutating func step() {
         now += 1
+        for index in entries.indices where entries[index].obstacle != nil { entries[index].startsAt = now + 1 }
         for (index, entry) in entries.enumerated() where now >= entry.startsAt + (crashes ? 2 : walltimeSeconds) {
             entries[index].isOver = true
         }
         if planner.nextListingAt <= now { list() }
         var situation = Planner.Situation()
         (situation.answering, situation.load.slotsPerServer) = (answering, 10)
+        situation.reporting = Set(live.filter { now >= $0.startsAt }.map(\.name))
         situation.federation = federation
+        situation.maintenanceAt = maintenanceAt
         if requests > 0, serving == 0 {
             secondsWithoutServer += 1
             _ = planner.onRequest(by: requester, now: now)
@@ -61,12 +68,20 @@ struct VirtualCluster {
 
     private mutating func list() {
         guard isSchedulerUp else { return planner.onListingFailed("down", beganAt: now, now: now) }
-        let reports = live.map { entry in
+        let reports = entries.map { entry in
             let elapsed = now - entry.startsAt
-            let running = JobReport.State.running(
-                run: "\(entry.startsAt)", elapsedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
-            return JobReport(
-                id: entry.id, name: entry.name, state: elapsed < 0 ? .queued(startsInSeconds: -elapsed) : running)
+            var report = JobReport(id: entry.id, name: entry.name, state: .running)
+            report.gpus = 4
+            if entry.isOver {
+                report.state = .ended(crashes ? .exited("FAILED") : elapsed >= walltimeSeconds ? .walltime : .cancelled)
+            } else if elapsed < 0 {
+                report.state = .queued(entry.obstacle ?? .ordinary, startsInSeconds: entry.obstacle == nil ? -elapsed : nil)
+            } else {
+                report.run = JobReport.Run(
+                    number: UInt64(entry.startsAt), usedSeconds: elapsed, secondsLeft: walltimeSeconds - elapsed)
+                report.hosts = "gpu\(entry.id)"
+            }
+            return report
         }
         carryOut(planner.onListing(reports, beganAt: now, now: now))
     }
@@ -86,7 +101,10 @@ struct VirtualCluster {
                     return restart()
                 }
                 carryOut(planner.onSubmitted(job.name, .success(id), now: now))
-            case .cancel(let id): if isSchedulerUp, let index = Int(id) { entries[index].isOver = true }
+            case .cancel(let job):
+                guard isSchedulerUp, let index = job.id.flatMap({ Int($0) }) else { continue }
+                entries[index].isOver = true
+                planner.onCancelled(job.name, now: now)
             case .report: break
             }
         }

@@ -304,6 +304,7 @@ extension Starter.Settings: ConfigurationSection {
         }
         table.list("groups", &groups, atMost: 64) { $0.group() }
         table.number("nodeHoursPerDay", &nodeHoursPerDay, in: 0...1_000_000)
+        table.number("gpuHoursPerDay", &gpuHoursPerDay, in: 0...10_000_000)
         table.written(if: nodeHours != Self().nodeHours).number("nodeHours", &nodeHours, in: 0...1_000_000)
         table.seconds("expectedSeconds", &expectedSeconds, in: 1...604_800)
         table.seconds("walltimeSeconds", &walltimeSeconds, in: FirstBackend.walltimeSecondsRange)
@@ -321,6 +322,9 @@ extension Starter.Settings: ConfigurationSection {
                 fields[key].fail("is set, but the node submits and follows this model's jobs itself; allowed: without it")
             }
             return
+        }
+        if has("gpuHoursPerDay") {
+            fields["gpuHoursPerDay"].fail("is set, but only the GPUs of jobs are known; allowed: nodeHoursPerDay")
         }
         if has("idleSeconds"), !has("stop") { fields["idleSeconds"].fail("is set without stop; allowed: together with it") }
         if has("stop"), !has("idleSeconds"), !has("command") {

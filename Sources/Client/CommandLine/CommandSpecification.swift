@@ -266,7 +266,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .doctor, summary: "diagnose a node's problems and suggest fixes",
             discussion: "Works whether or not the node is running. Exit 1 if a check fails.",
-            options: [.doctorConfig, .firewall, .json, .wide]),
+            options: [.doctorConfig, .firewall, .submitJobs, .json, .wide]),
         CommandSpecification(
             name: .login, summary: "log in to a federation in your browser",
             discussion: "Requests consent for all sites at once; tokens are stored in ~/.config/meshnode/tokens.json.",

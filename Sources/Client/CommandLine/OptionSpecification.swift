@@ -154,6 +154,8 @@ extension OptionSpecification {
         name: "--config", value: .text, placeholder: "FILE", summary: "the node's configuration", fallback: "node.json5")
     package static let firewall = OptionSpecification(
         name: "--firewall", value: .flag, summary: "print a firewall request for the network team instead")
+    package static let submitJobs = OptionSpecification(
+        name: "--submit", value: .flag, summary: "also run a short job for each model; the node must be running")
 
     // MARK: Options for backup and restore
 

@@ -1,3 +1,4 @@
+import API
 import Configuration
 import Host
 import Routing
@@ -90,6 +91,7 @@ package struct HealthResponse: Decodable {
         var firstUnofferedModel: String?
         var modelsWithoutScheduler: Int?
         var firstSchedulerError: String?
+        var jobProblems: [NodeHealth.JobProblem]?
         package var requests: Int?
         var failures: Int?
         package var lastFailure: String?

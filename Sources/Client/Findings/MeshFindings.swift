@@ -35,7 +35,7 @@ package struct MeshFindings {
     package var all: [Finding] {
         let findings =
             nodes + forgottenNodes + links + certificates + models + successors + machines + limits + extremeClockSkews
-            + versions
+            + versions + jobs
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }
     }
@@ -228,6 +228,16 @@ package struct MeshFindings {
         }
     }
 
+    /// Problems of jobs that need a person.
+    private var jobs: [Finding] {
+        health.nodes.flatMap { node in
+            (node.jobProblems ?? []).map { problem in
+                Finding.warn("job", "\(problem.model) at \(node.name): \(problem.what)", problem.advice)
+                    .about(site: node.site, node: node.node, model: problem.model)
+            }
+        }
+    }
+
     /// Nodes whose clocks are so far off that they cannot take part in the mesh.
     private var extremeClockSkews: [Finding] {
         let measured = health.nodes.filter { $0.clockAheadSeconds != nil }.map(\.name)
@@ -342,10 +352,16 @@ extension MeshFindings {
             level: isSerious ? .fail : .warn, name: "request",
             what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
                 + "with \(counted(slots, "slot")): \(total.reason ?? "no reason is known")",
-            advice: total.reason?.contains("asked to start it") == true
-                ? "ask that site's operator; meshnode jobs and the log there say more"
-                : "add slots if it is full; else: meshnode receipts --outcome failed"
+            advice: Self.advice(onFailure: total.reason ?? "")
         ).about(model: total.model, since: total.sinceText, alert: isSerious ? .requestsFail : nil).affecting(total)
+    }
+
+    private static func advice(onFailure reason: String) -> String {
+        if reason.contains("is not started for") { return "ask that site's operator to add your site to start.sites" }
+        let isAboutStart = ["asked to start it", "job", "is being started", "the model is"].contains(where: reason.contains)
+        return isAboutStart
+            ? "ask that site's operator; meshnode jobs and the log there say more"
+            : "add slots if it is full; else: meshnode receipts --outcome failed"
     }
 
     /// The sites of one model that fail at least 10% of their attempts, and three times as often as the others.

@@ -87,6 +87,11 @@ extension JobBackend: ConfigurationSection {
         }
         table.integer("walltimeSeconds", &recipe.walltimeSeconds, in: 60...31_536_000)
         guard let fields = table.reading else { return }
+        if scheduler == .pbs, Self.namesOtherServer(recipe.options) {
+            fields["options"].fail(
+                #"names a queue with @, whose jobs the node could not list; write prefix: ["env", "PBS_SERVER=NAME"] instead"#
+            )
+        }
         let command = recipe.command
         if command.isEmpty {
             if scheduler != .none { fields["command"].fail("is missing; allowed: the server's program and its arguments") }
@@ -97,6 +102,12 @@ extension JobBackend: ConfigurationSection {
         }
     }
 
+    private static func namesOtherServer(_ options: [String]) -> Bool {
+        zip([""] + options, options).contains { before, option in
+            option.contains("@") && (before == "-q" || option.hasPrefix("-q"))
+        }
+    }
+
     /// Options that would take a job out of the node's hands, and what to write instead.
     private static let reserved: [Scheduler: [(names: [String], advice: String)]] = [
         .slurm: [
@@ -104,6 +115,7 @@ extension JobBackend: ConfigurationSection {
             (["--time", "-t"], "write walltimeSeconds instead"),
             (["--clusters", "--cluster", "-M"], #"write prefix: ["env", "SLURM_CLUSTERS=NAME"] instead"#),
             (["--array", "-a"], "write servers: { max: N } instead"),
+            (["--quiet", "-Q"], "the node needs the id that sbatch prints"),
             (["--wrap", "--wait", "-W", "--test-only"], "the node submits a script of its own, and follows the job"),
         ],
         .pbs: [
@@ -118,6 +130,9 @@ extension JobBackend: ConfigurationSection {
         let name = option.hasPrefix("--") ? String(option.prefix { $0 != "=" }) : String(option.prefix(2))
         if name.contains(" ") || option.hasPrefix("-") && option.dropFirst(2).first == " " {
             return "no shell splits it, so write the option and its value as two strings"
+        }
+        if scheduler == .slurm, name != "--comment", option.contains(" --") {
+            return "no shell splits it, so write each option as a string of its own"
         }
         return reserved[scheduler]?.first { $0.names.contains(name) }?.advice
     }

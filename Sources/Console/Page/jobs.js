@@ -6,7 +6,10 @@ import { DASH, count, duration, plural } from "./format.js";
 import { state } from "./marks.js";
 import { section, table } from "./parts.js";
 
-const STATES = { serving: "running", failed: "failed", unresponsive: "failed", ended: "stopped", draining: "stopped" };
+const STATES = {
+    serving: "running", failed: "failed", unresponsive: "failed", held: "failed", unrunnable: "failed",
+    ended: "stopped", draining: "stopped", ending: "stopped", suspended: "stopped",
+};
 
 const time = job => job.startsInSeconds != null ? `starts in ${duration(job.startsInSeconds)}`
     : job.secondsLeft != null ? `${duration(job.secondsLeft)} left` : DASH;
@@ -24,13 +27,16 @@ function summary(plan) {
         + (plan.schedulerError ? ` The scheduler does not answer: ${plan.schedulerError}` : "");
 }
 
-export const jobSection = plan => section("Jobs", h("p", {}, summary(plan)), table("Jobs, the latest first", [
+const problems = plan => plan.problems.map(problem => h("p", {}, state("failed", problem.kind), ` ${problem.what}: ${problem.advice}.`));
+
+export const jobSection = plan => section("Jobs", h("p", {}, summary(plan)), ...problems(plan), table("Jobs, the latest first", [
     { title: "Job", cell: job => h("code", {}, job.id ?? job.name) },
     { title: "State", cell: job => state(STATES[job.state] ?? "starting", job.state) },
     { title: "Hosts", cell: job => job.hosts ?? DASH },
     { title: "Requests", isNumber: true, cell: job => job.running == null ? DASH : `${count(job.running)} of ${count(job.slots)}` },
     { title: "Time", cell: time },
     { title: "Node-hours", isNumber: true, cell: job => job.nodeHours.toFixed(2) },
+    { title: "GPU-hours", isNumber: true, cell: job => job.gpus == null ? DASH : job.gpuHours.toFixed(2) },
     { title: "Why", isWide: true, cell: job => job.detail ?? (job.state === "serving" ? job.purpose : null) ?? job.reason },
     { title: "", cell: cancelButton },
 ], [...plan.jobs].reverse(), { key: job => job.name, empty: "No job has been submitted." }));

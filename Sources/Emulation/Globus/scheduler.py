@@ -1,7 +1,8 @@
 """A stand-in for Slurm's sbatch, squeue and scancel, at an emulated endpoint. It is called by those names.
 
 Every job starts at once, as a process on this machine. It ends at its walltime, when it is cancelled, or with the
-process that EMULATION_PID names. Each job is a file in the folder `jobs` beside this program.
+process that EMULATION_PID names. Each job is a file in the folder `jobs` beside this program. As with Slurm, a job is
+listed for five minutes after its end.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import sys
 import time
 
 JOBS = pathlib.Path(sys.argv[0]).with_name("jobs")
+HISTORY_SECONDS = 300
 
 
 def option(name: str) -> str:
@@ -28,6 +30,10 @@ def is_emulation_running() -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+def line(job: str, name: str, state: str, start: int, end: int) -> str:
+    return f"{job}|{name}|{state}|{start}|{end}|{min(int(time.time()), end) - start}|1|emulated|None|node=1|N/A|N/A|"
 
 
 def sbatch() -> None:
@@ -50,6 +56,14 @@ def sbatch() -> None:
         time.sleep(0.05)
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
+    if not record.exists():
+        state = "CANCELLED"
+    elif time.time() >= end:
+        state = "TIMEOUT"
+    else:
+        state = "FAILED" if process.wait() else "COMPLETED"
+    with contextlib.suppress(OSError):
+        record.with_suffix(".ended").write_text(line(str(job), option("job-name"), state, start, int(time.time())))
     for path in (record, record.with_suffix(".sh")):
         path.unlink(missing_ok=True)
 
@@ -58,7 +72,10 @@ def squeue() -> None:
     for record in JOBS.glob("*.json"):
         with contextlib.suppress(FileNotFoundError):
             name, start, end = json.loads(record.read_text())
-            print(f"{record.stem}|{name}|RUNNING|{start}|{end}|{int(time.time()) - start}|1|emulated|None")
+            print(line(record.stem, name, "RUNNING", start, end))
+    for record in JOBS.glob("*.ended"):
+        if time.time() - record.stat().st_mtime < HISTORY_SECONDS:
+            print(record.read_text())
 
 
 def scancel() -> None:

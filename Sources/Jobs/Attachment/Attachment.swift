@@ -42,6 +42,8 @@ struct AttachmentReport: Decodable {
     var serverKey: String?
     /// How the server ended.
     var exit: String?
+    /// What has gone wrong without ending the job.
+    var warning: String?
     /// The end of the job's log, if it has changed.
     var log: String?
 

@@ -50,6 +50,7 @@ struct AttachmentPort: HTTPHandler {
         let (status, code, message) =
             switch refusal {
             case .unknown: (401, "invalid_job_token", "the job's token is unknown or has expired")
+            case .released: (401, "invalid_job_token", "the job is no longer needed")
             case .notRunning: (403, "job_not_running", "the scheduler does not report the job as running")
             case .otherKey: (409, "job_token_in_use", "the job's token is already in use by another process")
             case .undecided: (503, "scheduler_not_asked", "the scheduler has not confirmed the job yet")

@@ -30,12 +30,6 @@ struct NodeContact: Sendable {
 }
 
 extension Submission {
-    /// A job without a token. It starts no server, and only logs whether it could do so and reach the mesh port.
-    package static func probe(named name: String, of model: String, _ backend: JobBackend, mesh: HostAndPort) -> Self {
-        let contact = NodeContact(address: mesh, uri: "", issuer: "").json(token: "", backend)
-        return Self(name: name, model: model, contact: contact, recipe: backend.recipe)
-    }
-
     var script: String { JobScript.text(name: name, setup: recipe.setup, contact: contact, command: recipe.command) }
 }
 
@@ -53,23 +47,29 @@ enum JobScript {
         (umask 077 && mkdir -p "${meshnode_log%/*}" && : >>"$meshnode_log") 2>/dev/null || meshnode_log=$(mktemp)
         find \(logFolder) -name '*.log' -mtime +14 -delete 2>/dev/null
         meshnode_python=$(command -v python3)
-        if [ $# -eq 0 ]; then
-            eval \(shellQuoted(setup ?? ":")) </dev/null >>"$meshnode_log" 2>&1 ||
-                echo "meshnode: setup ended with exit code $?" >>"$meshnode_log"
-            set +eux --
-        fi
-        for meshnode_python in "$meshnode_python" python3 python3.{14..9} ""; do
-            "$meshnode_python" -I -c 'import ssl, sys; sys.exit(sys.version_info < (3, 9))' 2>/dev/null && break
-        done
-        if [ -z "$meshnode_python" ]; then
-            echo "meshnode: $(hostname) has no Python 3.9 or later: load one in setup" | tee -a "$meshnode_log"
-            exit 1
-        fi
-        exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' <<'END_OF_PROGRAM'
+        meshnode_attach() {
+            for meshnode_python in "$meshnode_python" python3 python3.{14..9} ""; do
+                "$meshnode_python" -I -c 'import ssl, sys; sys.exit(sys.version_info < (3, 9))' 2>/dev/null && break
+            done
+            if [ -z "$meshnode_python" ]; then
+                echo "meshnode: $(hostname) has no Python 3.9 or later: load one in setup" | tee -a "$meshnode_log"
+                exit 1
+            fi
+            exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' <<'END_OF_PROGRAM'
         \(contact)
         [\(command.map { jsonQuoted($0) }.joined(separator: ","))]
         END_OF_SETTINGS
         \(String(cString: job_attach_program))END_OF_PROGRAM
+        }
+        [ $# -eq 0 ] || meshnode_attach finished 0 "$@"
+        # A setup that ends the shell, as under `set -e`, ends the job, and the node is told why.
+        trap 'meshnode_status=$?; set +eux; meshnode_attach aborted $meshnode_status >/dev/null' EXIT
+        trap 'trap - EXIT; exit 143' TERM
+        eval \(shellQuoted(setup ?? ":")) </dev/null >>"$meshnode_log" 2>&1
+        meshnode_status=$?
+        set +eux
+        trap - EXIT TERM
+        meshnode_attach finished $meshnode_status
 
         """
     }

@@ -4,7 +4,8 @@ It reads two lines of JSON from descriptor 3: its settings, and the server's com
 node: one for reports, and spare ones on which the node later sends HTTP requests. Their bytes are passed to the server
 unread. Without a token, it only tries whether it would work.
 
-Arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
+Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
+arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
 """
 
 from __future__ import annotations
@@ -43,6 +44,11 @@ MAX_SURGE = 44
 #: The node closes a spare connection well before this age, unless the network has lost it.
 SPARE_SECONDS = 120.0
 LOG_TAIL_BYTES = 8192
+#: At this size the log file loses what was written since the server attached.
+MAX_LOG_BYTES = 64 << 20
+#: The node needs a listing to confirm a job, so reports may fail for this long before that is worth logging.
+QUIET_START_SECONDS = 20.0
+ATTACHED = "the server answers, and is attached"
 #: X509_V_FLAG_PARTIAL_CHAIN, which Python names only from 3.10 on.
 PARTIAL_CHAIN = 0x80000
 #: The variables from which servers take their API key.
@@ -64,6 +70,18 @@ class Settings:
     orphan_seconds: float
 
 
+@dataclass
+class Setup:
+    """How the site's `setup` has ended."""
+
+    is_aborted: bool
+    exit_code: int
+
+    @property
+    def problem(self) -> str | None:
+        return f"setup ended with exit code {self.exit_code}" if self.is_aborted or self.exit_code else None
+
+
 class Refused(Exception):
     """The node will never accept this job."""
 
@@ -74,22 +92,37 @@ class Log:
     def __init__(self, path: str) -> None:
         self.lock = threading.Lock()
         self.tail = b""
-        self.descriptors = [1]
+        self.file: int | None = None
+        #: How much of the file is never dropped. Readers rely on the line that says where prompts may begin.
+        self.kept_bytes = 0
         with contextlib.suppress(OSError), open(path, "ab+") as file:
-            file.seek(max(file.tell() - LOG_TAIL_BYTES, 0))
+            self.kept_bytes = file.tell()
+            file.seek(max(self.kept_bytes - LOG_TAIL_BYTES, 0))
             self.tail = file.read()
-            self.descriptors.append(os.dup(file.fileno()))
+            self.file = os.dup(file.fileno())
 
     def write(self, data: bytes) -> None:
         with self.lock:
             self.tail = (self.tail + data)[-LOG_TAIL_BYTES:]
-        for descriptor in self.descriptors:
-            # A full disk must not stop the server.
-            with contextlib.suppress(OSError):
-                os.write(descriptor, data)
+        # A full disk must not stop the server.
+        with contextlib.suppress(OSError):
+            os.write(1, data)
+        if self.file is None:
+            return
+        with contextlib.suppress(OSError):
+            if os.fstat(self.file).st_size > self.kept_bytes + MAX_LOG_BYTES:
+                os.ftruncate(self.file, self.kept_bytes)
+                os.write(self.file, b"meshnode: the log was too long, and lines are left out here\n")
+            os.write(self.file, data)
 
     def say(self, text: str) -> None:
         self.write(f"meshnode: {text}\n".encode())
+
+    def say_attached(self) -> None:
+        self.say(ATTACHED)
+        if self.file is not None:
+            with contextlib.suppress(OSError):
+                self.kept_bytes = os.fstat(self.file).st_size
 
     def copy(self, output: IO[bytes]) -> None:
         while data := os.read(output.fileno(), 65536):
@@ -486,13 +519,15 @@ class Relay:
 class Job:
     """Reports to the node until the server ends, the node says so, or the node stays out of reach."""
 
-    def __init__(self, settings: Settings, log: Log) -> None:
-        self.settings, self.log = settings, log
+    def __init__(self, settings: Settings, setup: Setup, log: Log) -> None:
+        self.settings, self.setup, self.log = settings, setup, log
         self.node = Node(settings)
         self.relay: Relay | None = None
-        self.heard_at = time.monotonic()
+        #: Since when reports have failed. A job that was suspended has not tried in the meantime.
+        self.failing_since: float | None = None
+        self.attempted_at = time.monotonic()
         self.was_accepted = False
-        self.problem: str | None = None
+        self.logged_error: str | None = None
         self.reported_log = b""
         self.warnings = 0
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
@@ -504,36 +539,51 @@ class Job:
         self.warnings = min(self.warnings + 1, 2 if number == signal.SIGINT else 1)
 
     def report(self, state: str, **facts: object) -> str | None:
-        """Returns why to stop, if there is a reason. Sets `problem` if the node was not reached."""
+        """Returns why to stop, if there is a reason. Sets `failing_since` if the node was not reached."""
         tail = self.log.tail
         if tail != self.reported_log:
             facts["log"] = tail.decode(errors="replace")
         try:
             stop = self.node.report({"state": state, "host": socket.gethostname(), **facts})
         except OSError as error:
-            if isinstance(error, ssl.SSLCertVerificationError) and not self.was_accepted:
-                raise Refused(f"{self.settings.host} is not the node: {error}") from error
-            if str(error) != self.problem and time.monotonic() - self.heard_at > 2 * REPORT_SECONDS:
-                self.log.say(f"cannot report to the node at {self.settings.host}:{self.settings.port}: {error}")
-                self.reported_log = b""
-                self.problem = str(error)
-            self.problem = self.problem or "not yet logged"
-            if self.relay:
-                self.relay.doubted_at = time.monotonic()
-            if time.monotonic() - self.heard_at > self.settings.orphan_seconds:
-                raise Refused(f"the node has not answered for {self.settings.orphan_seconds:g} s") from error
+            self.on_failed_report(error)
             return None
-        self.heard_at, self.was_accepted, self.problem, self.reported_log = time.monotonic(), True, None, tail
+        self.failing_since = None
+        self.logged_error = None
+        self.was_accepted = True
+        self.reported_log = tail
         return stop
+
+    def on_failed_report(self, error: OSError) -> None:
+        settings, now = self.settings, time.monotonic()
+        if isinstance(error, ssl.SSLCertVerificationError) and not self.was_accepted:
+            raise Refused(f"{settings.host} is not the node: {error}") from error
+        was_suspended = now - self.attempted_at > 4 * TIMEOUT_SECONDS
+        self.attempted_at = now
+        if self.failing_since is None or was_suspended:
+            self.failing_since = now
+        if self.relay:
+            self.relay.doubted_at = now
+        quiet_seconds = 2 * REPORT_SECONDS if self.was_accepted else QUIET_START_SECONDS
+        quiet_seconds = min(quiet_seconds, settings.orphan_seconds / 2)
+        if str(error) != self.logged_error and now - self.failing_since > quiet_seconds:
+            self.log.say(f"cannot report to the node at {settings.host}:{settings.port}: {error}")
+            self.reported_log = b""
+            self.logged_error = str(error)
+        if now - self.failing_since > settings.orphan_seconds:
+            raise Refused(f"the node has not answered for {settings.orphan_seconds:g} s") from error
 
     def run(self, command: list[str], folder: str) -> int:
         # The first report binds the token to this job's key. No server is loaded for a node that cannot use it.
+        warning = None if self.setup.is_aborted else self.setup.problem
         while not self.was_accepted:
-            stop = self.report("loading")
+            stop = self.report("loading", warning=warning)
             if stop or self.warnings:
-                self.log.say(f"stopping: {stop or 'a signal came'}")
-                return 0
+                return self.stop(stop)
             time.sleep(0 if self.was_accepted else RETRY_SECONDS)
+        if self.setup.is_aborted:
+            self.report("exited", exit=self.setup.problem)
+            return self.setup.exit_code or 1
         server = Server(command, folder, self.log)
         try:
             limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -542,35 +592,54 @@ class Job:
         finally:
             server.stop()
 
+    def stop(self, reason: str | None) -> int:
+        self.log.say(f"stopping: {reason or 'a signal came'}")
+        return 0
+
+    def ending(self, server: Server) -> str | None:
+        """How the server has ended; None while it runs."""
+        if self.relay and not self.relay.thread.is_alive():
+            return "its relay failed"
+        ending = server.ending()
+        if ending and self.relay is None and self.setup.problem:
+            return f"{ending}, after {self.setup.problem}"
+        return ending
+
     def supervise(self, server: Server) -> int:
         state, reported_at = "loading", time.monotonic()
-        while True:
-            before, ending = state, server.ending()
-            if self.relay and not self.relay.thread.is_alive():
-                ending = "its relay failed"
+        while not self.warnings:
+            ending = self.ending(server)
             if ending and not self.warnings:
                 self.log.say(f"the server has ended: {ending}")
                 self.report("exited", exit=ending)
                 return 1
-            if self.warnings:
-                state = "ending"
-            elif state == "loading" and server.is_listening():
+            has_begun_to_listen = state == "loading" and server.is_listening()
+            if has_begun_to_listen:
                 state = "listening"
-            pause = RETRY_SECONDS if self.problem or state == "ending" else REPORT_SECONDS
-            if state != before or time.monotonic() - reported_at >= pause:
-                stop = self.report(state, serverKey=server.key)
+            pause = REPORT_SECONDS if self.failing_since is None else RETRY_SECONDS
+            if has_begun_to_listen or time.monotonic() - reported_at >= pause:
+                if stop := self.report(state, serverKey=server.key):
+                    return self.stop(stop)
                 reported_at = time.monotonic()
-                if stop or state == "ending" and (self.problem or ending or self.warnings > 1):
-                    self.log.say(f"stopping: {stop or 'a signal came'}")
-                    return 0
-                if state == "listening" and self.relay is None:
-                    self.log.say("the server answers, and is attached")
-                    self.relay = Relay(self.node, server)
+            if has_begun_to_listen:
+                self.log.say_attached()
+                self.relay = Relay(self.node, server)
             time.sleep(RETRY_SECONDS if state == "loading" else 0.1)
+        return self.drain(server)
+
+    def drain(self, server: Server) -> int:
+        """After a signal, keeps the server until the node has no more requests there."""
+        while True:
+            stop = self.report("ending", serverKey=server.key)
+            if stop or self.failing_since is not None or self.ending(server) or self.warnings > 1:
+                return self.stop(stop)
+            time.sleep(RETRY_SECONDS)
 
 
-def probe(settings: Settings, command: list[str]) -> str:
+def probe(settings: Settings, setup: Setup, command: list[str]) -> str:
     """Says whether the server's program is there and the mesh port answers. It sends nothing, and trusts nobody."""
+    if setup.is_aborted:
+        return f"probe failed: {setup.problem}"
     if shutil.which(command[0]) is None:
         return f"probe failed: {command[0]} is not found after setup"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -589,13 +658,16 @@ def main() -> int:
     with open(3, encoding="utf-8") as file:
         settings, command = Settings(**json.loads(file.readline())), json.loads(file.readline())
     log = Log(sys.argv[1])
+    setup = Setup(is_aborted=sys.argv[2] == "aborted", exit_code=int(sys.argv[3]))
+    if setup.problem:
+        log.say(setup.problem)
     if not settings.token:
-        log.say(probe(settings, command))
+        log.say(probe(settings, setup, command))
         return 0
     # The path of a socket must be short, which a job's TMPDIR may not be.
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
     try:
-        return Job(settings, log).run(sys.argv[2:] or command, folder)
+        return Job(settings, setup, log).run(sys.argv[4:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")
         return 1

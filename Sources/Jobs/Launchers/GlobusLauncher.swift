@@ -12,13 +12,21 @@ import Planning
 package final class GlobusLauncher: Launcher {
     private let endpoint: JobEndpoint
     private let client: any JobEndpointClient
-    /// What the latest listing showed: how far the endpoint's clock is ahead of `JobClock` at least, and which scheduler it has.
-    private let known = Locked<(clockOffset: Double, isSlurm: Bool)?>(nil)
+    private let known = Locked<EndpointFacts?>(nil)
+
+    /// What the latest listings have shown.
+    private struct EndpointFacts {
+        let isSlurm: Bool
+        /// How far the endpoint's clock is ahead of `JobClock` at least, by each listing. A late result gives too small a figure.
+        let clockOffsets: [Double]
+    }
+
+    private static let maxClockSamples = 4
 
     /// The time limit of a task, in seconds. An endpoint that has to start its worker takes a quarter of it.
     private static let taskSeconds = 60.0
     /// A submission is void before the planner concludes that it never reached the scheduler.
-    private static let validSeconds = Planner.settlingSeconds - 5
+    private static let validSeconds = Thresholds.submissionSettleSeconds - 5
 
     package init(_ endpoint: JobEndpoint, client: any JobEndpointClient) {
         (self.endpoint, self.client) = (endpoint, client)
@@ -29,45 +37,68 @@ package final class GlobusLauncher: Launcher {
         let texts = JSONWriter.object {
             $0.field(
                 "script", JobScript.text(name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: ["@COMMAND@"]))
-            $0.field("slurm list", SlurmLauncher.listCommands)
+            $0.field("slurm setup", "")
+            $0.field("slurm list", SlurmListing.commands)
             $0.field("slurm cancel", SlurmLauncher.cancelCommands(id: "@ID@"))
-            $0.field("slurm rehearse", SlurmLauncher.rehearsalCommands(arguments: "@ARGUMENTS@"))
-            $0.field("pbs list", PBSLauncher.listCommands)
+            $0.field("slurm dry run", SlurmLauncher.dryRunCommands(arguments: "@ARGUMENTS@"))
+            $0.field("pbs setup", PBSLauncher.setup)
+            $0.field("pbs list", PBSListing.commands)
             $0.field("pbs cancel", PBSLauncher.cancelCommands(id: "@ID@"))
+            $0.field("pbs dry run", PBSLauncher.dryRunCommands(arguments: "@ARGUMENTS@"))
         }
         let declaration = "TEXTS: dict[str, str] = "
         return String(cString: job_globus_function).replacing(declaration + "{}", with: declaration + texts)
     }()
 
+    private func facts() throws(LaunchError) -> EndpointFacts {
+        if known.withLock({ $0 == nil }) { _ = try list(following: []) }
+        return known.withLock { $0 } ?? EndpointFacts(isSlurm: true, clockOffsets: [])
+    }
+
     package func submit(_ submission: Submission) throws(LaunchError) -> String {
-        if known.withLock({ $0 == nil }) { _ = try list() }
-        let (offset, isSlurm) = known.withLock { $0 } ?? (0, true)
+        let facts = try facts()
         let output = try output(of: "submit") {
             $0.field("model", EndpointTemplates.label(of: submission.model))
             $0.field("name", submission.name)
             $0.key("contact")
             $0.value(json: submission.contact)
-            $0.field("notAfter", Int(JobClock.now + offset + Self.validSeconds))
+            $0.field("notAfter", Int(JobClock.now + (facts.clockOffsets.max() ?? 0) + Self.validSeconds))
+            $0.field("minWalltimeSeconds", submission.constraints.walltimeSeconds?.lowerBound)
+            $0.field("maxWalltimeSeconds", submission.constraints.walltimeSeconds?.upperBound)
+            $0.field("avoid", submission.constraints.avoidedHosts.joined(separator: ","))
         }
-        return isSlurm ? try SlurmLauncher.id(in: output) : try PBSLauncher.id(in: output)
+        return facts.isSlurm ? try SlurmLauncher.id(in: output) : try PBSLauncher.id(in: output)
     }
 
-    package func rehearse(_ submission: Submission) throws(LaunchError) -> String? {
-        let output = try output(of: "rehearse") { $0.field("model", EndpointTemplates.label(of: submission.model)) }
-        return output.split(separator: "\n").last.map { printable($0.utf8) }
+    package func dryRun(_ submission: Submission) throws(LaunchError) -> String? {
+        let isSlurm = try facts().isSlurm
+        // The function of release 0.2.0 knows the order by this name.
+        let result = try run("rehearse") { $0.field("model", EndpointTemplates.label(of: submission.model)) }
+        let output = result["output"]?.text ?? ""
+        guard isSlurm else { return PBSLauncher.answer(inDryRun: output) }
+        return try SlurmLauncher.answer(inDryRun: output, walltimeSeconds: Self.seconds(result["walltimeSeconds"]))
     }
 
-    package func list() throws(LaunchError) -> JobListing {
-        let result = try run("list") { _ in }
+    package func list(following ids: [String]) throws(LaunchError) -> JobListing {
+        let result = try run("list") { $0.field("followed", ids.joined(separator: " ")) }
         guard let output = result["output"]?.text, let time = result["time"]?.number, (0..<1e10).contains(time) else {
             throw LaunchError("its endpoint returned no listing")
         }
         let isSlurm = result["scheduler"]?.text == "slurm"
-        known.withLock { $0 = (time - JobClock.now, isSlurm) }
-        var listing = JobListing(isSlurm ? try SlurmLauncher.reports(output) : try PBSLauncher.reports(output))
-        listing.recipeDigest = { result["recipes"]?[EndpointTemplates.label(of: $0)]?.text }
+        known.withLock { known in
+            let offsets = (known?.clockOffsets ?? []) + [time - JobClock.now]
+            known = EndpointFacts(isSlurm: isSlurm, clockOffsets: offsets.suffix(Self.maxClockSamples))
+        }
+        var listing = JobListing(isSlurm ? try SlurmListing.reports(output) : try PBSListing.reports(output))
+        listing.recipe = { model in
+            let label = EndpointTemplates.label(of: model)
+            guard let digest = result["recipes"]?[label]?.text else { return nil }
+            return RecipeSummary(digest: digest, walltimeSeconds: Self.seconds(result["walltimes"]?[label]))
+        }
         return listing
     }
+
+    private static func seconds(_ value: WireValue?) -> Int? { value?.number.flatMap { UInt32(exactly: $0) }.map(Int.init) }
 
     package func cancel(id: String) throws(LaunchError) { _ = try run("cancel") { $0.field("id", id) } }
 
@@ -86,7 +117,8 @@ package final class GlobusLauncher: Launcher {
             fields(&$0)
         }
         let result = try client.result(of: order, source: Self.functionSource, at: endpoint, seconds: Self.taskSeconds)
-        if let error = result["error"]?.text { throw LaunchError(printable(error.utf8, limit: 400)) }
-        return result
+        guard let error = result["error"]?.text else { return result }
+        let reason = result["errorOutput"]?.text.flatMap { SchedulerText.reason(inErrorOutput: $0.utf8) }
+        throw LaunchError(reason ?? printable(error.utf8, limit: 400))
     }
 }

@@ -20,10 +20,9 @@ package struct SchedulerAccess: Codable, Hashable, Sendable {
 
     /// - Returns: nil if servers are attached by hand only, or there is no client for the endpoint.
     package func launcher(client: (any JobEndpointClient)?) -> (any Launcher)? {
-        let shell = LoginShell(prefix: prefix, environment: environment)
         switch scheduler {
-        case .slurm: return SlurmLauncher(shell: shell)
-        case .pbs: return PBSLauncher(shell: shell)
+        case .slurm: return SlurmLauncher(shell: LoginShell(prefix: prefix, environment: environment))
+        case .pbs: return PBSLauncher(shell: LoginShell(prefix: prefix, environment: environment, setup: PBSLauncher.setup))
         case .globusCompute: return endpoint.flatMap { endpoint in client.map { GlobusLauncher(endpoint, client: $0) } }
         case .none: return nil
         }

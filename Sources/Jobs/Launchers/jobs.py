@@ -7,10 +7,13 @@ file `MODEL.json` of the folder that the endpoint's variable MESHNODE_JOBS names
 MESHNODE_SCHEDULER is `slurm` or `pbs`.
 
 The orders, each with {"version": 1}, and their results:
-    {"action": "list"}                           {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}}
-    {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>}             {"output"}
-    {"action": "rehearse", "model"}    {"action": "cancel", "id"}    {"action": "log", "name"}             {"output"}
-Every failure that can be expected is the result {"error": "<text>"}.
+    {"action": "list", "followed": "ID ID"}
+        {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>}}
+    {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>,
+     "minWalltimeSeconds", "maxWalltimeSeconds", "avoid": "<hosts>"}                                       {"output"}
+    {"action": "rehearse", "model"}                                                     {"output", "walltimeSeconds"}
+    {"action": "cancel", "id"}    {"action": "log", "name"}                                                {"output"}
+Every failure that can be expected is the result {"error": "<text>"}, with "errorOutput" if a command has failed.
 """
 
 from __future__ import annotations
@@ -42,11 +45,25 @@ ATTACHED = b"meshnode: the server answers, and is attached"
 NAME = r"meshnode-[A-Za-z0-9-]{1,100}"
 ID = r"[0-9][A-Za-z0-9._-]{0,200}"
 #: The attributes that a node reads. Others, such as a job's environment, stay here.
-PBS_ATTRIBUTES = r" {4}(Job_Name|job_state|substate|stime|run_count|exec_host|comment|(Resource_List|estimated)\.\w+) ="
+PBS_ATTRIBUTES = (r" {4}(Job_Name|job_state|substate|stime|run_count|exec_host|comment|Hold_Types|Exit_status"
+                  r"|Execution_Time|resources_used\.walltime|(Resource_List|estimated)\.\w+) =")
+HOSTS = r"[A-Za-z0-9._,\[\]-]{1,2000}"
+#: A site that chooses the hosts itself, with one of these options, is not overruled.
+HOST_OPTIONS = ("--nodelist", "-w", "--nodefile", "-F", "--exclude", "-x")
+PBS_DEFAULTS = (("-o", "/dev/null"), ("-j", "oe"), ("-k", "doe"), ("-S", "/bin/bash"), ("-f",))
+ERROR_OUTPUT_CHARACTERS = 8192
 
 
 class Refusal(Exception):
     """Why an order was not carried out."""
+
+    def __init__(self, message: str, error_output: str = "") -> None:
+        super().__init__(message)
+        self.result: dict[str, object] = {"error": message, "errorOutput": error_output[-ERROR_OUTPUT_CHARACTERS:]}
+
+
+def clock_text(seconds: int) -> str:
+    return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
 
 
 def field(order: dict[str, Any], key: str, pattern: str) -> str:
@@ -75,7 +92,8 @@ def run(commands: str, text: str = "") -> str:
         stream.seek(0)
         said = stream.read().decode(errors="replace")
     if process.returncode:
-        raise Refusal("; ".join(said.splitlines()[-2:]) or f"its command ended with exit code {process.returncode}")
+        last_lines = "; ".join(said.splitlines()[-2:])
+        raise Refusal(last_lines or f"its command ended with exit code {process.returncode}", said)
     return said
 
 
@@ -126,40 +144,64 @@ class LoginNode:
     def recipe(self, order: dict[str, Any]) -> Recipe:
         return Recipe(self.recipes / (field(order, "model", r"[A-Za-z0-9._-]{1,250}") + ".json"))
 
-    def jobs(self) -> tuple[str, dict[str, str]]:
-        """The time, and what the scheduler says of each job that a node has submitted, by its id."""
-        clock, _, listing = run(TEXTS[f"{self.scheduler} list"]).partition("\n")
+    def run(self, commands: str, text: str = "") -> str:
+        return run(f"{TEXTS[f'{self.scheduler} setup']}\n{commands}", text)
+
+    def jobs(self, followed: str = "") -> tuple[list[str], dict[str, str]]:
+        """The time and the scheduler's errors, and what it says of each job that a node has submitted, by its id."""
+        commands = f"followed={shlex.quote(followed)}\n{TEXTS[f'{self.scheduler} list']}"
+        clock, _, listing = self.run(commands).partition("\n")
+        head = [clock, *re.findall(r"^! .*", listing, re.MULTILINE)]
         if self.scheduler == "slurm":
-            return clock, {job[1]: job[0] for job in re.finditer(rf"^([0-9]+)\|{NAME}\|.*", listing, re.MULTILINE)}
+            lines = re.finditer(rf"^([0-9]+) *\|{NAME} *\|.*", listing, re.MULTILINE)
+            return head, {job[1]: job[0] for job in lines}
         jobs = {}
         for block in f"\n{listing}".split("\nJob Id: ")[1:]:
-            job, *lines = block.split("\n")
-            if any(re.fullmatch(f"    Job_Name = {NAME}", line) for line in lines):
-                jobs[job] = "\n".join([f"Job Id: {job}"] + [line for line in lines if re.match(PBS_ATTRIBUTES, line)])
-        return clock, jobs
+            job, *attributes = block.split("\n")
+            if any(re.fullmatch(f"    Job_Name = {NAME}", line) for line in attributes):
+                needed = [line for line in attributes if re.match(PBS_ATTRIBUTES, line)]
+                jobs[job] = "\n".join([f"Job Id: {job}", *needed])
+        return head, jobs
 
-    def listing(self) -> dict[str, object]:
-        digests = {}
+    def listing(self, order: dict[str, Any]) -> dict[str, object]:
+        recipes = {}
         for path in self.recipes.glob("*.json"):
             with contextlib.suppress(Refusal):
-                digests[path.stem] = Recipe(path).digest()
-        clock, jobs = self.jobs()
-        return {"output": "\n".join([clock, *jobs.values()]), "scheduler": self.scheduler, "recipes": digests,
-                "time": time.time()}
+                recipes[path.stem] = Recipe(path)
+        followed = [job for job in str(order.get("followed", "")).split() if re.fullmatch(ID, job)]
+        head, jobs = self.jobs(" ".join(followed))
+        return {"output": "\n".join([*head, *jobs.values()]), "scheduler": self.scheduler, "time": time.time(),
+                "recipes": {model: recipe.digest() for model, recipe in recipes.items()},
+                "walltimes": {model: recipe.walltime_seconds for model, recipe in recipes.items()}}
 
-    def arguments(self, name: str, options: list[str], seconds: int) -> str:
-        clock = f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
-        if self.scheduler == "slurm":
-            return shlex.join(["--output=/dev/null", *options, "--parsable", f"--job-name={name}", f"--time={clock}"])
-        defaults = [word for pair in (("-o", "/dev/null"), ("-j", "oe"), ("-S", "/bin/bash"))
-                    if not any(option.startswith(pair[0]) for option in options) for word in pair]
-        return shlex.join([*defaults, *options, "-N", name, "-l", f"walltime={clock}"])
+    def arguments(self, name: str, options: list[str], seconds: int, order: dict[str, Any]) -> str:
+        """An order can shorten the job and keep it off some hosts, and nothing else."""
+        shortest, longest = order.get("minWalltimeSeconds"), order.get("maxWalltimeSeconds")
+        minimum = None
+        if isinstance(shortest, int) and isinstance(longest, int) and 0 < shortest <= longest:
+            seconds = min(seconds, longest)
+            minimum = clock_text(min(shortest, seconds))
+        walltime = clock_text(seconds)
+        if self.scheduler == "pbs":
+            defaults = [word for default in PBS_DEFAULTS for word in default
+                        if not any(option.startswith(default[0]) for option in options)]
+            limits = f"min_walltime={minimum},max_walltime={walltime}" if minimum else f"walltime={walltime}"
+            return shlex.join([*defaults, *options, "-N", name, "-l", limits])
+        words = ["--output=/dev/null", *options, "--parsable", f"--job-name={name}", f"--time={walltime}"]
+        if minimum:
+            words.append(f"--time-min={minimum}")
+        avoided = str(order.get("avoid", ""))
+        if re.fullmatch(HOSTS, avoided) and not any(option.startswith(HOST_OPTIONS) for option in options):
+            words.append(f"--exclude={avoided}")
+        return shlex.join(words)
 
-    def rehearse(self, recipe: Recipe) -> str:
-        if self.scheduler != "slurm":
-            return ""
-        arguments = self.arguments("meshnode-check", recipe.options, recipe.walltime_seconds)
-        return run(TEXTS["slurm rehearse"].replace("@ARGUMENTS@", arguments))
+    def dry_run(self, recipe: Recipe) -> dict[str, object]:
+        # qsub would wait for the held job to end.
+        if any("block=" in option for option in recipe.options):
+            return {"output": ""}
+        arguments = self.arguments("meshnode-check", recipe.options, recipe.walltime_seconds, {})
+        output = self.run(TEXTS[f"{self.scheduler} dry run"].replace("@ARGUMENTS@", arguments))
+        return {"output": output, "walltimeSeconds": recipe.walltime_seconds}
 
     def submit_once(self, order: dict[str, Any]) -> dict[str, object]:
         """Globus may run a task twice. The first run leaves its result for the others."""
@@ -180,7 +222,7 @@ class LoginNode:
             try:
                 result = {"output": self.submit(name, order)}
             except Refusal as refusal:
-                result = {"error": str(refusal)}
+                result = refusal.result
             with contextlib.suppress(OSError):
                 os.write(file.fileno(), json.dumps(result).encode())
         return result
@@ -205,11 +247,16 @@ class LoginNode:
         script = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], TEXTS["script"])
         seconds = recipe.walltime_seconds if contact.get("token") else min(recipe.walltime_seconds, PROBE_SECONDS)
         program = "sbatch" if self.scheduler == "slurm" else "qsub"
-        return run(f"{program} {self.arguments(name, recipe.options, seconds)}", script)
+        return self.run(f"{program} {self.arguments(name, recipe.options, seconds, order)}", script)
 
     def cancel(self, job: str) -> str:
         """The account's other jobs are none of a node's business."""
-        return run(TEXTS[f"{self.scheduler} cancel"].replace("@ID@", job)) if job in self.jobs()[1] else ""
+        head, jobs = self.jobs()
+        if job in jobs:
+            return self.run(TEXTS[f"{self.scheduler} cancel"].replace("@ID@", job))
+        if head[1:] and not jobs:
+            raise Refusal(head[-1].removeprefix("! "))
+        return ""
 
     def log(self, name: str) -> str:
         """The log up to the server's first request. Later lines may quote prompts, which must not pass the cloud."""
@@ -224,11 +271,11 @@ class LoginNode:
     def carry_out(self, order: dict[str, Any]) -> dict[str, object]:
         action = field(order, "action", "list|submit|rehearse|cancel|log")
         if action == "list":
-            return self.listing()
+            return self.listing(order)
         if action == "submit":
             return self.submit_once(order)
         if action == "rehearse":
-            return {"output": self.rehearse(self.recipe(order))}
+            return self.dry_run(self.recipe(order))
         if action == "cancel":
             return {"output": self.cancel(field(order, "id", ID))}
         return {"output": self.log(field(order, "name", NAME))}
@@ -240,6 +287,6 @@ def meshnode_jobs(order: object) -> dict[str, object]:
             raise Refusal("the function knows version 1 of the protocol only")
         return LoginNode().carry_out(order)
     except Refusal as refusal:
-        return {"error": str(refusal)}
+        return refusal.result
     except OSError as error:
         return {"error": f"{os.path.basename(error.filename or 'the endpoint')}: {error.strerror}"}

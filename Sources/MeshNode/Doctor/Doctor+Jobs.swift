@@ -8,7 +8,16 @@ import Jobs
 import Planning
 import Routing
 
-/// Checks of the models that run as jobs. None submits one.
+extension NodeConfiguration {
+    /// Where compute nodes reach the mesh port by default; nil if its port changes with each start.
+    var fixedMeshAddress: HostAndPort? {
+        let advertised = advertise.mesh.flatMap { HostAndPort(meshURL: $0) }
+        let address = advertised ?? HostAndPort(host: listen.mesh.address, port: listen.mesh.port)
+        return address.port == 0 ? nil : address
+    }
+}
+
+/// Checks of the models that run as jobs. Only `submitProbes` runs one.
 extension Doctor {
     mutating func checkJobs() {
         let models = configuration.models.compactMap { model in model.job.map { (model, $0) } }
@@ -24,16 +33,53 @@ extension Doctor {
         }
     }
 
+    static let meshPortAdvice = "start the node, or set nodeAddress or proxy in the backend"
+    static let noLogAdvice =
+        "check that the home directory and any output file in options exist on compute nodes, "
+        + "and that ~/.bash_profile does not exec another shell"
+    private static let jobTimeoutSeconds = 600.0
+
+    /// Runs a short job for each model, as far as it would go before it loads the model.
+    mutating func submitProbes() {
+        for model in configuration.models {
+            guard let backend = model.job,
+                let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher(client: nil)
+            else { continue }
+            add([Self.probe(backend, of: model.id, launcher, mesh: backend.nodeAddress ?? configuration.fixedMeshAddress)])
+        }
+    }
+
+    private static func probe(_ backend: JobBackend, of model: String, _ launcher: any Launcher, mesh: HostAndPort?)
+        -> Finding
+    {
+        guard let mesh else {
+            return .fail("job", "no job of \(model) can find a mesh port that changes", "set listen.mesh to a fixed port")
+        }
+        let outcome: JobProbe.Outcome
+        do throws(LaunchError) {
+            outcome = try JobProbe.run(of: model, backend, mesh: mesh, launcher: launcher, timeoutSeconds: jobTimeoutSeconds)
+        } catch { return .fail("job", "\(model): \(error.message)", "correct backend.options") }
+        switch outcome {
+        case .passed(let verdict): return .ok("job", "\(model): \(verdict)")
+        case .cancelled(let reason):
+            return .fail("job", "\(model): \(reason)", "correct backend.options, or try again later")
+        case .noLog(let ending): return .fail("job", "\(model): its job \(ending), and wrote no log", noLogAdvice)
+        case .failed(let verdict):
+            let advice = verdict.contains(mesh.host) ? meshPortAdvice : "correct backend.setup or backend.command"
+            return .fail("job", "\(model): \(verdict)", advice)
+        }
+    }
+
     private static func submission(_ backend: JobBackend, of model: String, _ launcher: any Launcher) -> Finding {
-        do throws(LaunchError) { _ = try launcher.list() } catch {
+        do throws(LaunchError) { _ = try launcher.list(following: []) } catch {
             return .fail(
                 "scheduler", "the jobs of \(model) cannot be listed: \(error.message)",
-                "run the node where the scheduler's commands work, or set backend.prefix, such as [\"ssh\", \"login1\"]")
+                "run the node where the scheduler's commands work, or set backend.prefix to ssh and a login node")
         }
         do throws(LaunchError) {
             let submission = Submission(
                 name: "meshnode-doctor", model: model, contact: "", recipe: backend.recipe)
-            guard let answer = try launcher.rehearse(submission) else {
+            guard let answer = try launcher.dryRun(submission) else {
                 return .ok("scheduler", "the scheduler of \(model) answers; it cannot try a job without running it")
             }
             return .ok("scheduler", "a job of \(model) would be accepted: \(answer)")
@@ -97,7 +143,8 @@ struct ServiceSandbox {
                 .fail(
                     "sandbox",
                     "meshnode.service has \(setting)=yes, under which \(program == "sudo" ? "sudo" : "qsub") fails for \(model)",
-                    "set backend.prefix to [\"ssh\", \"USER@LOGIN-NODE\"], which needs no privilege"))
+                    "use the unit that federation join --systemd writes here, or set backend.prefix to ssh and a login node")
+            )
         }
         if program == "ssh", ["yes", "tmpfs"].contains(properties["ProtectHome"]), let folder = home(user),
             folder.hasPrefix("/home/") || folder == "/root"

@@ -32,6 +32,7 @@ enum DoctorCommand {
             if !asJSON, finding.site == nil { Output.write(finding.text(palette)) }
         }
         doctor.run(fipsIsRequired: configuration.fips == .required || FIPSRequirement.isRequiredByEnvironment)
+        if invocation.flag(.submitJobs) { doctor.submitProbes() }
         if !asJSON { Output.write(bySite(doctor.findings, isBrief: Width.columns != nil).map { $0.text(palette) }.joined()) }
         let failed = doctor.findings.filter { $0.level == .fail }.count
         if asJSON { Output.write(try encode(Report(ok: failed == 0, findings: doctor.findings))) }

@@ -28,7 +28,9 @@ extension GlobusCheck {
 
     /// Says whether the site could use the style `job` too, which needs a way from compute nodes to the mesh port.
     private func styles(_ model: Model) async throws(CheckFailure) -> String {
-        guard let mesh = meshAddress else { return "the style job was not tested: the mesh port is not fixed" }
+        guard let mesh = site.configuration.fixedMeshAddress else {
+            return "the style job was not tested: the mesh port is not fixed"
+        }
         var settings = model.backend.settings
         settings.callbackURL = "http://\(mesh)"
         let target = callbackJSON(settings, name: "probe", token: "none")

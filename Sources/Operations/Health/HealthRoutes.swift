@@ -169,6 +169,14 @@ extension HealthResult {
         writer.field("firstUnofferedModel", health?.firstUnofferedModel.map { String($0.unicodeScalars.prefix(300)) })
         writer.field("modelsWithoutScheduler", health?.modelsWithoutScheduler)
         writer.field("firstSchedulerError", health?.firstSchedulerError.map { String($0.unicodeScalars.prefix(300)) })
+        let problems = (health?.jobProblems ?? []).prefix(NodeHealth.JobProblem.maxCount)
+        writer.objects(
+            "jobProblems", problems.map { NodeHealth.JobProblem(model: $0.model, what: $0.what, advice: $0.advice) }
+        ) {
+            $0.field("model", $1.model)
+            $0.field("what", $1.what)
+            $0.field("advice", $1.advice)
+        }
         writer.field("inOutcomes", health?.outcomes != nil)
         writer.objects(
             "wrongClocks",
@@ -194,6 +202,7 @@ extension Schema {
                 "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
                 "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
                 "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
+                "jobProblems": [["model": .text, "what": .text, "advice": .text]],
             ]
         ],
         "outcomes": [

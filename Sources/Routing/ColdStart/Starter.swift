@@ -274,6 +274,8 @@ extension Starter {
         public var groups: [String] = []
         /// Daily budget of node-hours for starts by other sites; nil means unlimited.
         public var nodeHoursPerDay: Double?
+        /// The same in GPU-hours, for a model that runs as jobs.
+        public var gpuHoursPerDay: Double?
         /// Node-hours charged for one start.
         public var nodeHours = 1.0
         /// Expected seconds from a start to the first response, used until a start has been measured; nil if unknown.

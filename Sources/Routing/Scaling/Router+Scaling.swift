@@ -115,7 +115,7 @@ extension Router {
     // MARK: Sites without a planner
 
     /// A shortage must last this long before such a node is asked. Its start is not taken back when the shortage ends.
-    private static let startPatienceSeconds = 30.0
+    private static let startDelaySeconds = 30.0
 
     /// Finds the starts that the plan has chosen at nodes which do not follow it themselves.
     private func wantedStarts(_ watches: inout [String: ShortageWatch], in view: RoutingView) -> [String: NodeID] {
@@ -127,7 +127,7 @@ extension Router {
         for model in models {
             let (state, members) = stateAndCandidates(of: model, in: view)
             let added = watches[model, default: ShortageWatch()]
-                .additions(in: state.plan(now: Self.wallClock), patience: Self.startPatienceSeconds)
+                .additions(in: state.plan(now: Self.wallClock), delaySeconds: Self.startDelaySeconds)
             wanted[model] = zip(added, members).first { $0 > 0 && $1.startsOnRequestAlone }?.1.node
         }
         return wanted

@@ -301,13 +301,14 @@ struct ScalingWorld {
         }
         state.hasAbsentMembers = state.members.count < sites.count
         situation.federation = state
-        situation.withdrawal = index == drained ? "it is in maintenance" : nil
+        situation.withdrawalReason = index == drained ? "it is in maintenance" : nil
         (situation.load.running, situation.load.waiting) = (
             sites[index].running, sites[index].open.isEmpty ? 0 : sites[index].waiting
         )
         (situation.load.arrivals, situation.load.slotsPerServer) = (sites[index].arrivals, study.slots)
         for server in sites[index].servers where now >= servers[server].readyAt {
             situation.answering.insert(servers[server].name)
+            situation.reporting.insert(servers[server].name)
             if servers[server].running > 0 || servers[server].isWanted { situation.busy.insert(servers[server].name) }
         }
         return situation
@@ -319,7 +320,8 @@ struct ScalingWorld {
         let isQuiet =
             sites[index].servers.isEmpty
             && known.allSatisfy { $0.member.leavesAt == nil && $0.demands.allSatisfy { $0.mean < 2 } }
-        if isQuiet, sites[index].planner?.wantedServers(now: clock) == 0, now.truncatingRemainder(dividingBy: 60) != 0 {
+        if isQuiet, sites[index].planner?.wantedServers(now: clock).count == 0, now.truncatingRemainder(dividingBy: 60) != 0
+        {
             return
         }
         let situation = situation(at: index)
@@ -329,17 +331,20 @@ struct ScalingWorld {
             // The scheduler gives no estimate of a start.
             let reports = sites[index].servers.map { server in
                 let elapsed = now - servers[server].startsAt
-                let running = JobReport.State.running(run: "1", elapsedSeconds: elapsed, secondsLeft: nil)
-                return JobReport(
-                    id: "\(server)", name: servers[server].name, state: elapsed < 0 ? .queued(startsInSeconds: nil) : running
-                )
+                guard elapsed >= 0 else {
+                    return JobReport(id: "\(server)", name: servers[server].name, state: .queued(.ordinary))
+                }
+                let run = JobReport.Run(number: 1, usedSeconds: elapsed, secondsLeft: nil)
+                return JobReport(id: "\(server)", name: servers[server].name, state: .running, run: run)
             }
             directives = planner.onListing(reports, beganAt: clock, now: clock)
         }
         for directive in directives + planner.onTick(situation, now: clock) {
             switch directive {
             case .submit(let job): _ = planner.onSubmitted(job.name, .success("\(submit(job.name, at: index))"), now: clock)
-            case .cancel(let id): sites[index].servers.removeAll { $0 == Int(id) }
+            case .cancel(let job):
+                sites[index].servers.removeAll { job.id == "\($0)" }
+                planner.onCancelled(job.name, now: clock)
             case .report: break
             }
         }

@@ -16,6 +16,8 @@ package enum JobsCommand {
             var max: Int
             var pausedSeconds: Int
             var jobs: [Job]
+            /// Nil from release 0.2.0.
+            var problems: [Problem]?
 
             var summary: String {
                 var text = "\(id): \(state ?? "removed")" + (stateReason.map { " (\($0))" } ?? "")
@@ -23,6 +25,11 @@ package enum JobsCommand {
                 if pausedSeconds > 0 { text += "; no new job for \(duration(pausedSeconds))" }
                 return text + (schedulerError.map { "; \(scheduler) does not answer: \($0)" } ?? "")
             }
+        }
+
+        struct Problem: Decodable {
+            var what: String
+            var advice: String
         }
 
         struct Job: Decodable {
@@ -38,10 +45,15 @@ package enum JobsCommand {
             var running: Int?
             var slots: Int?
             var nodeHours: Double
+            var gpus: Int?
+            var gpuHours: Double?
 
             var isOver: Bool { state == "ended" || state == "failed" }
             var time: String {
-                startsInSeconds.map { "starts in \(duration($0))" } ?? secondsLeft.map { "\(duration($0)) left" } ?? "-"
+                if let startsInSeconds {
+                    return startsInSeconds > 0 ? "starts in \(duration(startsInSeconds))" : "starts now"
+                }
+                return secondsLeft.map { "\(duration($0)) left" } ?? "-"
             }
         }
 
@@ -58,13 +70,15 @@ package enum JobsCommand {
         if invocation.flag(.json) { return Output.writeLine(body) }
         let models = try decode(Listing.self, body).models
         guard !models.isEmpty else { return Output.write("no model of this node runs as jobs: see docs/jobs.md\n") }
-        var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "WHY"])
+        var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "GPU-HOURS", "WHY"])
         for model in models {
             Output.write(terminalSafe(model.summary) + "\n")
+            for problem in model.problems ?? [] { Output.write(terminalSafe("  \(problem.what): \(problem.advice)") + "\n") }
             for job in model.jobs.filter(\.isOver).suffix(maxEndedRows) + model.jobs.filter({ !$0.isOver }) {
                 table.add([
                     model.id, job.id ?? job.name, job.state, job.hosts ?? "-",
                     job.running.map { "\($0) of \(short(job.slots))" } ?? "-", job.time, short(job.nodeHours),
+                    job.gpus == nil ? "-" : short(job.gpuHours ?? 0),
                     job.detail ?? (job.state == "serving" ? job.purpose : nil) ?? job.reason,
                 ])
             }

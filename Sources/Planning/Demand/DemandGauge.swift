@@ -2,9 +2,11 @@ import Gossip
 
 /// Turns samples of the number of requests in flight into the mean and the variance that a node publishes.
 package struct DemandGauge: Sendable {
-    private var (mean, variance) = (0.0, 0.0)
+    private var mean = 0.0
+    private var variance = 0.0
     /// The part of the mean that is known not to be a queue, and the slots at the latest sample.
-    private var (served, slots) = (0.0, 0.0)
+    private var served = 0.0
+    private var slots = 0.0
     /// An earlier sample, and its age.
     private var earlier = (requests: 0.0, seconds: 0.0)
 
@@ -20,7 +22,7 @@ package struct DemandGauge: Sendable {
     ///   - seconds: the time since the last sample.
     package mutating func observe(requests: Double, slots: Int, seconds: Double) {
         self.slots = Double(slots)
-        let requests = min(requests, max(FederationPlan.maxGrowth * self.slots, served, 1))
+        let requests = min(requests, max(Thresholds.maxFederationScaleUpRate * self.slots, served, 1))
         mean += (requests - mean) * min(seconds / Self.meanSeconds, 1)
         served = min(mean, requests < self.slots ? self.slots : served)
         earlier.seconds += seconds

@@ -36,7 +36,8 @@ package struct OwnerReserve: Sendable {
     package mutating func onOwnRequest(now: Double) {
         longestPause = min(
             max(longestPause * (1 - Self.toleratedShare), now - (ownUseAt ?? now)), Self.pauseSeconds.upperBound)
-        (extra, ownUseAt) = (max(extra - Self.toleratedShare, 0), now)
+        extra = max(extra - Self.toleratedShare, 0)
+        ownUseAt = now
     }
 
     /// An owner's request has found no free slot.

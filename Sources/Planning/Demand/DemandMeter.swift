@@ -1,48 +1,3 @@
-/// The kind of user behind a request, which decides who pays for a job.
-package enum Requester: Sendable {
-    /// A user of this site.
-    case own
-    /// A user of another site who may start the model.
-    case guest
-    /// A user of another site who may only use what runs anyway.
-    case bystander
-}
-
-/// The requests of a model at one moment.
-package struct RequestLoad: Sendable, Equatable {
-    package var running = 0
-    /// Requests that wait for a slot, at the node or at a server.
-    package var waiting = 0
-    /// Those of them that are batch requests.
-    package var waitingBatch = 0
-    /// Requests that have arrived since the last moment.
-    package var arrivals = Arrivals()
-    /// How many requests one server runs at once.
-    package var slotsPerServer = 1
-
-    package init() {}
-
-    var isInUse: Bool { running + waiting > 0 || arrivals.total > 0 }
-}
-
-package struct Arrivals: Sendable, Equatable {
-    package var own = 0.0
-    package var guests = 0.0
-    package var bystanders = 0.0
-
-    package init() {}
-
-    var total: Double { own + guests + bystanders }
-
-    package mutating func add(_ requester: Requester) {
-        switch requester {
-        case .own: own += 1
-        case .guest: guests += 1
-        case .bystander: bystanders += 1
-        }
-    }
-}
-
 /// Finds out from a model's load how many servers it needs.
 ///
 /// It asks for more once requests have queued most of the time, and for fewer once nine tenths of the time would have had no queue with
@@ -62,12 +17,10 @@ struct DemandMeter: Sendable {
 
     /// The age at which an arrival has lost most of its weight.
     private static let memorySeconds = 60.0
-    /// The part of a server's slots by which demand may exceed them without another server.
-    private static let tolerance = 0.1
 
-    /// The parts of recent requests that came from this site's users, and from guests.
+    /// The parts of recent requests that came from this site's users, and from guests. Without any, all count as the site's own.
     var shares: (own: Double, guests: Double) {
-        recent.total > 0 ? (recent.own / recent.total, recent.guests / recent.total) : (0, 0)
+        recent.total > 0 ? (recent.own / recent.total, recent.guests / recent.total) : (1, 0)
     }
 
     /// Whether one server fewer has been enough for a minute.
@@ -88,7 +41,7 @@ struct DemandMeter: Sendable {
         requestSeconds = queueSeconds > 0 ? requestSeconds + Double(requests) * seconds : 0
         measuredSeconds = queueSeconds > 0 ? measuredSeconds + seconds : 0
         let fits = requests <= (servers - 1) * load.slotsPerServer
-        spareSeconds = fits ? spareSeconds + seconds : max(spareSeconds - 10 * seconds, 0)
+        spareSeconds = fits ? spareSeconds + seconds : max(spareSeconds - Thresholds.needWeight * seconds, 0)
         sparePeak = spareSeconds > 0 ? max(sparePeak, fits ? requests : 0) : 0
     }
 
@@ -98,14 +51,18 @@ struct DemandMeter: Sendable {
     mutating func takeShortage(after seconds: Double, share: Double, slots: Int) -> Int? {
         guard queueSeconds >= seconds, measuredSeconds > 0 else { return nil }
         let servers = requestSeconds / measuredSeconds * share / Double(slots)
-        (queueSeconds, requestSeconds, measuredSeconds) = (0, 0, 0)
-        return Int((servers - Self.tolerance).rounded(.up))
+        queueSeconds = 0
+        requestSeconds = 0
+        measuredSeconds = 0
+        return Int((servers - Thresholds.serverTolerance).rounded(.up))
     }
 
     /// The servers that are enough, once one has been spare for `seconds`. The measurement then begins anew.
     mutating func takeSurplus(after seconds: Double, slots: Int) -> Int? {
         guard spareSeconds >= seconds else { return nil }
-        defer { (spareSeconds, sparePeak) = (0, 0) }
-        return (sparePeak + slots - 1) / slots
+        let servers = (sparePeak + slots - 1) / slots
+        spareSeconds = 0
+        sparePeak = 0
+        return servers
     }
 }

@@ -1,0 +1,44 @@
+/// The kind of user behind a request, which decides who pays for a job.
+package enum Requester: Sendable {
+    /// A user of this site.
+    case own
+    /// A user of another site who may start the model.
+    case guest
+    /// A user of another site who may only use what runs anyway.
+    case bystander
+}
+
+/// The requests of a model at one moment.
+package struct RequestLoad: Sendable, Equatable {
+    package var running = 0
+    /// Requests that wait for a slot, at the node or at a server.
+    package var waiting = 0
+    /// Those of them that are batch requests.
+    package var waitingBatch = 0
+    /// Requests that have arrived since the last moment.
+    package var arrivals = Arrivals()
+    /// How many requests one server runs at once.
+    package var slotsPerServer = 1
+
+    package init() {}
+
+    var isInUse: Bool { running + waiting > 0 || arrivals.total > 0 }
+}
+
+package struct Arrivals: Sendable, Equatable {
+    package var own = 0.0
+    package var guests = 0.0
+    package var bystanders = 0.0
+
+    package init() {}
+
+    var total: Double { own + guests + bystanders }
+
+    package mutating func add(_ requester: Requester) {
+        switch requester {
+        case .own: own += 1
+        case .guest: guests += 1
+        case .bystander: bystanders += 1
+        }
+    }
+}

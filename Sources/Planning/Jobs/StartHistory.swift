@@ -1,0 +1,63 @@
+/// The latest measurements of one part of a start, in seconds.
+struct Samples: Codable, Sendable, Equatable {
+    /// Oldest first.
+    private(set) var values: [Double] = []
+
+    mutating func add(_ seconds: Double) { values = (values + [seconds]).suffix(Thresholds.maxSamples) }
+
+    /// The median. Of two, it is the smaller one, so a single unusual sample never outweighs another.
+    var typical: Double? { values.isEmpty ? nil : values.sorted()[(values.count - 1) / 2] }
+    var longest: Double? { values.max() }
+}
+
+/// The pause after jobs that have failed.
+package struct Backoff: Codable, Sendable, Equatable {
+    struct Failure: Codable, Sendable, Equatable {
+        enum Stage: String, Codable, Sendable {
+            case submission, start, service
+        }
+
+        var stage: Stage
+        /// What the job did, such as `ended (exit code 1)`.
+        var cause: String
+        var at: Double
+    }
+
+    /// The number of failures in a row. Jobs that were submitted together fail together, and count once.
+    var count = 0
+    /// The last of them, until a new server answers.
+    var failure: Failure?
+    package internal(set) var until = 0.0
+
+    /// The last failure, as users are told.
+    var reason: String? { failure.map { "its last job \($0.cause)" } }
+
+    mutating func record(_ failure: Failure) {
+        self.failure = failure
+        guard failure.at >= until else { return }
+        let doubled = Thresholds.backoffSeconds.lowerBound * Double(1 << min(count, 16))
+        let isRejection = failure.stage == .submission
+        let limit = isRejection ? Thresholds.maxRejectionBackoffSeconds : Thresholds.backoffSeconds.upperBound
+        until = failure.at + min(doubled, limit)
+        count += 1
+    }
+}
+
+/// The hosts on which starts have failed lately.
+struct AvoidedHosts: Codable, Sendable, Equatable {
+    struct Entry: Codable, Sendable, Equatable {
+        /// A list as the scheduler has written it.
+        let hosts: String
+        var until: Double
+    }
+
+    var entries: [Entry] = []
+
+    mutating func add(_ hosts: String, now: Double) {
+        guard !hosts.isEmpty else { return }
+        let entry = Entry(hosts: hosts, until: now + Thresholds.hostAvoidanceSeconds)
+        entries = (entries.filter { $0.hosts != hosts } + [entry]).suffix(Thresholds.maxAvoidedHosts)
+    }
+
+    func current(now: Double) -> [String] { entries.filter { now < $0.until }.map(\.hosts) }
+}

@@ -1,0 +1,82 @@
+/// Hands jobs to a scheduler. It decides nothing. Each call blocks until the scheduler has answered.
+package protocol Launcher: Sendable {
+    /// - Returns: the scheduler's id of the job.
+    /// - Throws: also if it is unknown whether the job exists.
+    func submit(_ submission: Submission) throws(LaunchError) -> String
+    /// Asks the scheduler whether it would run a job, without running it.
+    ///
+    /// - Returns: its answer; nil if it has no way to be asked.
+    func dryRun(_ submission: Submission) throws(LaunchError) -> String?
+    /// - Parameter ids: jobs of which the caller wants to know how they have ended, if they have.
+    func list(following ids: [String]) throws(LaunchError) -> JobListing
+    /// Also succeeds if the job has already ended.
+    func cancel(id: String) throws(LaunchError)
+    /// The end of a job's log.
+    func log(ofJobNamed name: String) throws(LaunchError) -> String
+}
+
+package struct Submission: Sendable {
+    package var name: String
+    package var model: String
+    /// A JSON object that tells the job how to reach its node, and holds its token.
+    package var contact: String
+    /// A launcher that has the model's recipe itself ignores this one.
+    package var recipe: JobRecipe
+    package var constraints = JobConstraints()
+
+    package init(name: String, model: String, contact: String, recipe: JobRecipe) {
+        self.name = name
+        self.model = model
+        self.contact = contact
+        self.recipe = recipe
+    }
+}
+
+/// What a job runs, and what it asks of the scheduler.
+package struct JobRecipe: Codable, Equatable, Sendable {
+    /// Shell commands that prepare the server's environment.
+    package var setup: String?
+    /// The server's program and arguments, with `{socket}` or `{port}`.
+    package var command: [String] = []
+    /// Arguments of `sbatch` or `qsub`.
+    package var options: [String] = []
+    package var walltimeSeconds = 14_400
+
+    package init() {}
+}
+
+/// What the planner asks for one job, beyond the model's recipe.
+package struct JobConstraints: Codable, Equatable, Sendable {
+    /// Set if the recipe's walltime does not fit before maintenance. The scheduler may choose any in this range.
+    package var walltimeSeconds: ClosedRange<Int>?
+    /// Lists of hosts, as the scheduler has written them.
+    package var avoidedHosts: [String] = []
+
+    package init() {}
+}
+
+/// What is known of a recipe that a launcher has itself.
+package struct RecipeSummary: Equatable, Sendable {
+    package var digest: String
+    /// Nil if the endpoint runs the function of release 0.2.0.
+    package var walltimeSeconds: Int?
+
+    package init(digest: String, walltimeSeconds: Int?) {
+        self.digest = digest
+        self.walltimeSeconds = walltimeSeconds
+    }
+}
+
+package struct JobListing: Sendable {
+    /// Jobs of this account, and no others. A job that it lacks may still exist.
+    package var reports: [JobReport]
+    package var recipe: @Sendable (_ model: String) -> RecipeSummary? = { _ in nil }
+
+    package init(_ reports: [JobReport]) { self.reports = reports }
+}
+
+package struct LaunchError: Error, Equatable {
+    package let message: String
+
+    package init(_ message: String) { self.message = message }
+}

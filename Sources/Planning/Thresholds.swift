@@ -1,0 +1,154 @@
+/// Every number that the planner's decisions depend on. docs/internals/scaling.md explains how they work together.
+///
+/// The start time is the time from a job's submission to its server's first answer.
+package enum Thresholds {
+    // MARK: Listings
+
+    /// A preemption's grace time shows only in listings, so they are frequent while there are jobs.
+    static let listingIntervalSeconds = 10.0
+    /// Without jobs, listings only look for strays.
+    static let idleListingIntervalSeconds = 600.0
+    /// A job is submitted only after a listing of at most this age, which shows that the scheduler answers.
+    static let maxListingAgeSeconds = 5.0
+    /// How long a submission whose outcome is unknown may take to show in a listing.
+    package static let submissionSettleSeconds = 30.0
+    /// A job counts as ended once listings have lacked it for this long, and it has not reported either.
+    static let unlistedTimeoutSeconds = 180.0
+    /// A job that is still listed after its cancellation is cancelled again after this time.
+    static let cancelRetrySeconds = 30.0
+    static let maxEndedJobs = 20
+
+    // MARK: Servers
+
+    /// A job reports every two seconds, and counts as silent after this time.
+    package static let reportTimeoutSeconds = 6.0
+    /// A longer time between two ticks means that the node stood still, which says nothing about its jobs.
+    static let maxTickSeconds = 5.0
+    /// The assumed time to load, if it is neither configured nor measured.
+    static let defaultLoadSeconds = 600.0
+    /// The time that a new server gets for its first request, however short `idleSeconds` is.
+    static let firstRequestGraceSeconds = 30.0
+    /// A node that has just started gives its jobs this long to attach again before it gives one up.
+    static let reattachSeconds = 10.0
+
+    /// How long a server may take to answer for the first time.
+    static func loadTimeout(expectedSeconds: Double) -> Double { max(3 * expectedSeconds, 30) }
+
+    // MARK: Failures
+
+    /// The backoff after a failed job doubles from the first of these to the second.
+    static let backoffSeconds = 30.0...3600.0
+    /// A rejected submission costs no node-hours, and its cause is often a limit that another job's end lifts.
+    static let maxRejectionBackoffSeconds = 300.0
+    /// A server that has answered for this long resets the backoff.
+    static let stableSeconds = 600.0
+    /// The hosts of this many failed starts are avoided, each for this long.
+    static let maxAvoidedHosts = 4
+    static let hostAvoidanceSeconds = 3600.0
+
+    // MARK: Estimates
+
+    /// The number of recent starts that estimates come from.
+    static let maxSamples = 5
+    /// A job that starts this soon after another of the model has ended probably waited for that one.
+    static let handoverSeconds = 60.0
+
+    // MARK: Scaling
+
+    /// A request counts as a reason for a job for at least this long, however short `idleSeconds` is.
+    static let minInterestSeconds = 300.0
+    /// A job that the scheduler takes away is replaced only if the model was used within this time, or has a minimum.
+    static let recentUseSeconds = 60.0
+    /// A queue overstates the demand, so a site that scales alone multiplies its servers by at most this much at once.
+    static let maxScaleUpRate = 3
+    /// The part of a server's slots by which demand may exceed them without another server.
+    static let serverTolerance = 0.1
+    /// A second of need cancels this many seconds in which a server was spare.
+    static let needWeight = 10.0
+    /// Jobs for guests are released this long before their budget ends.
+    static let budgetDrainSeconds = 30.0
+
+    /// How long requests must queue before a server is added. A rush that has lasted a quarter of the start time is likely to last until the
+    /// server answers: with a start time of ten minutes, that is 150 s.
+    static func scaleUpDelay(startSeconds: Double) -> Double { max(startSeconds / 4, 10) }
+
+    /// How long a server must be spare before it is released: twice the start time, but no longer than the last server may idle. With a start
+    /// time of ten minutes, that is 20 minutes.
+    static func scaleDownDelay(startSeconds: Double, idleSeconds: Double) -> Double {
+        min(max(2 * startSeconds, 60), max(idleSeconds, scaleUpDelay(startSeconds: startSeconds)))
+    }
+
+    // MARK: Successors
+
+    /// How long before a job's end its successor is submitted: one and a half start times, and time to drain. With a start time of ten minutes
+    /// and a walltime of four hours, that is 15 + 10 minutes.
+    static func successorLead(startSeconds: Double, walltimeSeconds: Double) -> Double {
+        let drainSeconds = min(max(walltimeSeconds / 10, 15), 600)
+        return 1.5 * startSeconds + drainSeconds
+    }
+
+    /// A walltime that has grown by more than this was extended by an administrator.
+    static let extensionSeconds = 60.0
+    /// Schedulers count walltimes in minutes.
+    static let minWalltimeSeconds = 60.0
+
+    // MARK: Problems
+
+    /// A job is overdue after three start times in the queue, and at least five minutes.
+    static func overdueSeconds(startSeconds: Double) -> Double { max(3 * startSeconds, 300) }
+    /// A job for which the scheduler names a start is overdue after this time.
+    static let maxEstimatedWaitSeconds = 86_400.0
+    /// A job that is unlisted for this long is reported.
+    static let unlistedWarningSeconds = 30.0
+    /// A job that outlasts its cancellation by this long is reported.
+    static let stuckSeconds = 600.0
+
+    // MARK: Nodes of one site
+
+    /// A node waits this long for a model's owner to come back before it submits the model's jobs itself.
+    static let takeoverDelaySeconds = 30.0
+
+    // MARK: The federation
+
+    /// The slots kept free, in standard deviations of the demand.
+    static let headroomDeviations = 3.5
+    /// A release must leave this multiple of the need, so that noise does not bring the server back.
+    static let releaseMargin = 1.05
+    /// Batches leave an eighth of the slots free.
+    static let batchFactor = 8.0 / 7
+    /// A queue overstates the demand, so servers are planned for at most this multiple of the slots that answer.
+    static let maxFederationScaleUpRate = 5.0
+    /// A single server is joined by one more.
+    static let maxSingleServerScaleUpRate = 2.0
+    /// The slots by which demand may exceed the servers.
+    static let slotTolerance = 0.25
+    /// The time that a chosen site has to show its new server in gossip, before the next one adds it.
+    static let turnSeconds = 90.0
+    /// The time between two releases, in which the other sites see the first.
+    static let releaseSpacingSeconds = 60.0
+    /// The longest promise that a site asks for.
+    static let maxPromiseSeconds = 900.0
+
+    /// How long the federation must be short of slots before a site adds a server: 30 s with a start time of ten minutes.
+    static func federationScaleUpDelay(startSeconds: Double) -> Double { max(startSeconds / 20, 10) }
+
+    /// How long requests must queue before a site adds a server although the federation's plan asks for none.
+    static func fallbackScaleUpDelay(startSeconds: Double) -> Double { max(2 * startSeconds, 300) }
+
+    /// How long the federation must have a server to spare before one is released: five minutes with a start time of ten.
+    static func federationScaleDownDelay(startSeconds: Double, idleSeconds: Double) -> Double {
+        min(max(startSeconds / 2, 30), 900, max(idleSeconds, 10))
+    }
+
+    /// How long a site remembers the most servers that its users have needed.
+    static func peakHoldSeconds(scaleDownDelay: Double) -> Double { 4 * scaleDownDelay }
+
+    /// A promise lasts long enough for the site that leaves to start a server again.
+    static func promiseSeconds(startSeconds: Double) -> Double { min(max(startSeconds, 120), maxPromiseSeconds) }
+
+    /// Other sites stop counting on a job that has waited this long.
+    static func lateSeconds(startSeconds: Double) -> Double { 1.5 * startSeconds + 60 }
+
+    /// How long before a site's maintenance the others start its models.
+    static func maintenanceLead(startSeconds: Double) -> Double { 2 * min(startSeconds, 7200) + 60 }
+}
