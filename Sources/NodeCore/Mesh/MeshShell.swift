@@ -224,8 +224,10 @@ extension MeshShell {
         // An adapter has the load of its parent.
         let loads = local.filter { !$0.isAdapter }.map(\.loadReport)
         let recordBytes = machine.settings.maximumRecordBytes
-        var load = Load(models: publication?.parts.loads(loads, recordBytes: recordBytes) ?? loads, audit: auditHead)
-        load.demand = CatalogPublication.demands(router.demand.demands, beside: load.models, recordBytes: recordBytes)
+        let demands = router.demand.demands
+        let fitting = publication?.parts.loads(loads, beside: demands, recordBytes: recordBytes)
+        var load = Load(models: fitting ?? loads, audit: auditHead)
+        load.demand = CatalogPublication.demands(demands, beside: load.models, recordBytes: recordBytes)
         perform(publish(.load(load)))
     }
 

@@ -98,11 +98,12 @@ struct CatalogPublication {
         record = part
     }
 
-    /// The loads that fit into a record: first those of the models that the catalog's record has.
-    func loads(_ all: [ModelLoad], recordBytes: Int) -> [ModelLoad] {
+    /// The loads that fit into a record beside the demands: first those of the models that the catalog's record has.
+    func loads(_ all: [ModelLoad], beside demands: [ModelDemand], recordBytes: Int) -> [ModelLoad] {
         guard whole != nil else { return all }
         let ids = Set(record.models.map(\.id))
-        var room = Self.contentBytes(inRecordOf: recordBytes)
+        let total = Self.contentBytes(inRecordOf: recordBytes)
+        var room = total - min(demands.reduce(0) { $0 + Self.maxBytes(of: $1) }, Int(Double(total) * Self.demandShare))
         return Array(
             (all.filter { ids.contains($0.id) } + all.filter { !ids.contains($0.id) }).prefix {
                 room -= Self.maxBytes(of: $0)
@@ -110,15 +111,22 @@ struct CatalogPublication {
             })
     }
 
-    /// The first of the demands that fit into a record beside the loads; nil if none does.
+    /// The demands that fit into a record beside the loads, the largest first; nil if none does.
     static func demands(_ all: [ModelDemand], beside loads: [ModelLoad], recordBytes: Int) -> [ModelDemand]? {
         guard !all.isEmpty else { return nil }
-        var room = loads.reduce(contentBytes(inRecordOf: recordBytes)) { $0 - maxBytes(of: $1) }
-        let fitting = all.prefix { demand in
-            room -= (demand.sites + demand.unfunded).reduce(2 * demand.id.utf8.count + 180) { $0 + $1.utf8.count + 3 }
+        var room = contentBytes(inRecordOf: recordBytes) - encoded(loads).count
+        let fitting = all.sorted { $0.mean + $0.backlog > $1.mean + $1.backlog }.prefix { demand in
+            room -= maxBytes(of: demand)
             return room >= 0
         }
         return fitting.isEmpty ? nil : Array(fitting)
+    }
+
+    /// The part of a record that demands may take from loads.
+    private static let demandShare = 0.25
+
+    private static func maxBytes(of demand: ModelDemand) -> Int {
+        (demand.sites + demand.unfunded).reduce(2 * demand.id.utf8.count + 180) { $0 + $1.utf8.count + 3 }
     }
 
     private static func maxBytes(of load: ModelLoad) -> Int {
