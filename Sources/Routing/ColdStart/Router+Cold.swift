@@ -105,8 +105,11 @@ extension Router {
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let variant = candidates[index].variant
             let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
-            if variant.awaitsWorker {
+            if variant.awaitsWorker, request.startDeadline != request.deadline {
                 left = max(ColdPlan.defaultSeconds - waited, 0)
+            } else if seconds == nil, request.startDeadline == request.deadline {
+                // The client has said how long it waits, and a guess is no reason to give up sooner.
+                left = 0
             } else if seconds == nil, variant.isLoadingAtEndpoint || variant.state == .starting && hasHadEstimate {
                 // The job has its nodes, so the worst is over. Only an estimate is a reason to give up now.
                 left = 0
