@@ -118,6 +118,7 @@ public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
+        case .unreachable(.left): "the node has left"
         case .unreachable(let state): "the node is \(state.rawValue)"
         case .draining: "the node is draining"
         case .notRunning(let state): "the model is \(state.rawValue) there"

@@ -1,4 +1,5 @@
 import Gossip
+import Planning
 
 /// What to do for a request whose model is not running anywhere. It is a pure function, so all nodes decide alike.
 ///
@@ -59,7 +60,7 @@ enum ColdPlan: Equatable {
         seconds > 0 ? min(seconds, StartOffer.secondsRange.upperBound) : 0
     }
 
-    private static func isFor(_ site: String, _ candidate: Candidate, _ offer: StartOffer) -> Bool {
+    static func isFor(_ site: String, _ candidate: Candidate, _ offer: StartOffer) -> Bool {
         candidate.isLocal || (candidate.node.federation == nil && candidate.node.site == site) || offer.isFor(site)
     }
 
@@ -142,6 +143,10 @@ struct ColdWait {
         guard !refusals.isEmpty else { return failure }
         var extended = failure
         extended.message += "; asked to start it: " + refusals.joined(separator: "; ")
+        if refusals.allSatisfy({ $0.hasSuffix(Planner.budgetRefusalEnding) }) {
+            let untilTomorrow = Int(86_400 - Router.nowSeconds % 86_400)
+            extended.retryAfterSeconds = min(untilTomorrow, RoutingFailure.noneRunningRetrySeconds.upperBound)
+        }
         return extended
     }
 }
@@ -149,6 +154,8 @@ struct ColdWait {
 extension RoutingFailure {
     /// The `Retry-After` for a start without an estimate, in seconds.
     static let unknownStartRetrySeconds = 60
+    /// The shortest and the longest `Retry-After` for a model that runs nowhere, in seconds.
+    static let noneRunningRetrySeconds = 10...3600
 
     /// The failure for a model that will not be running before the client's wait limit.
     ///

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 
 /// What happens when no candidate is left. A request that was queued may hold routes that are minutes old: since then, a candidate that was down
@@ -35,7 +36,7 @@ extension Router {
     func noCandidateFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
         let needs = request.needs
         let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
-        let serving = zip(routes.candidates, exclusions).map(Self.explanation).joined(separator: "; ")
+        let serving = zip(routes.candidates, exclusions).map(explanation).joined(separator: "; ")
         if exclusions.allSatisfy({ if case .siteNotAllowed = $0 { true } else { false } }) {
             let sites = Set(routes.candidates.map(\.node.siteName)).sorted().joined(separator: ", ")
             return RoutingFailure(
@@ -55,12 +56,13 @@ extension Router {
         }
         let excluded = Array(zip(routes.candidates, exclusions))
         if excluded.contains(where: { $1.isTransient && mayServeLater($0, needs, exclusions) }) {
+            let retry = excluded.filter { $1.isTransient }.map { retrySeconds(for: $0.0) }.min()
             return RoutingFailure(
-                .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: 10)
+                .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: retry)
         }
         for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
         let mismatches = excluded.map { $1.isTransient ? choice.mismatch(of: $0, with: needs) ?? $1 : $1 }
-        let reasons = zip(routes.candidates, mismatches).map(Self.explanation).joined(separator: "; ")
+        let reasons = zip(routes.candidates, mismatches).map(explanation).joined(separator: "; ")
         if let longest = mismatches.compactMap({ if case .contextTooShort(let has, _) = $0 { has } else { nil } }).max() {
             return RoutingFailure(
                 .contextTooShort, status: 400,
@@ -70,11 +72,36 @@ extension Router {
         return RoutingFailure(.unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(reasons)")
     }
 
-    private static func explanation(_ candidate: Candidate, _ exclusion: Exclusion) -> String {
-        guard case .notRunning = exclusion, let reason = candidate.variant.stateReason else {
-            return "\(candidate.node.siteName): \(exclusion)"
+    private func explanation(_ candidate: Candidate, _ exclusion: Exclusion) -> String {
+        var details: [String] = []
+        if exclusion.isTransient, let end = endOfMaintenance(at: candidate) {
+            details.append("its maintenance ends at \(Timestamp.text(seconds: Int64(end)))")
+        } else if case .notRunning(let state) = exclusion {
+            if let reason = candidate.variant.stateReason { details.append(reason) }
+            if state == .stopped, let offer = candidate.variant.start, !ColdPlan.isFor(me.site, candidate, offer) {
+                details.append("it is not started for users of \(me.site)")
+            }
         }
-        return "\(candidate.node.siteName): \(exclusion) (\(reason))"
+        let detail = details.isEmpty ? "" : " (\(details.joined(separator: "; ")))"
+        return "\(candidate.node.siteName): \(exclusion)\(detail)"
+    }
+
+    /// In seconds since 1970; nil unless the candidate's node is in its announced maintenance.
+    private func endOfMaintenance(at candidate: Candidate) -> UInt64? {
+        guard let maintenance = view.mesh[candidate.node]?.identity?.maintenance, maintenance.contains(Self.nowSeconds)
+        else {
+            return nil
+        }
+        return maintenance.until.flatMap { $0 < Self.nowSeconds + Self.maxMaintenanceSeconds ? $0 : nil }
+    }
+
+    /// A peer may announce any end.
+    private static let maxMaintenanceSeconds: UInt64 = 366 * 86_400
+
+    private func retrySeconds(for candidate: Candidate) -> Int {
+        let range = RoutingFailure.noneRunningRetrySeconds
+        guard let end = endOfMaintenance(at: candidate) else { return range.lowerBound }
+        return min(max(Int(end) - Int(Self.nowSeconds), range.lowerBound), range.upperBound)
     }
 
     /// Whether waiting for a candidate that is down may help. If running ones cannot serve the request, it has to be known to do better.
