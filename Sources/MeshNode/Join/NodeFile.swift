@@ -108,19 +108,20 @@ struct NodeFile {
         out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
     }
 
-    private func renderJobEntry(_ scheduler: String, _ out: inout ConfigurationWriter) {
+    /// The lines of a comment.
+    private func jobEntry(_ scheduler: String) -> [String] {
         let options =
             scheduler == "PBS"
             ? #""-A", "PROJECT", "-q", "QUEUE", "-l", "select=1:ngpus=1""#
             : #""--account=ACCOUNT", "--partition=PARTITION", "--nodes=1", "--gpus=1""#
         let entry = """
-            \(scheduler) was found. With this entry in models, the node runs a model as its jobs (docs/jobs.md):
-            { id: "llama-8b", servers: { min: 0, max: 2 },
+            \(scheduler) was found. With this entry, the node runs a model as its jobs, also for other sites (docs/jobs.md):
+            { id: "llama-8b", servers: { min: 0, max: 2 }, start: { sites: ["*"], nodeHoursPerDay: 24 },
               backend: { kind: "job", scheduler: "\(scheduler.lowercased())", setup: "source /path/to/vllm/bin/activate",
                 command: ["vllm", "serve", "meta-llama/Llama-3.1-8B-Instruct", "--served-model-name", "llama-8b", "--uds", "{socket}"],
                 options: [\(options)], walltimeSeconds: 14400 } },
             """
-        for line in entry.split(separator: "\n") { out.comment(String(line)) }
+        return entry.split(separator: "\n").map(String.init)
     }
 
     private func renderModels(_ out: inout ConfigurationWriter) {
@@ -137,8 +138,7 @@ struct NodeFile {
             out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")
             out.comment("{ id: \"MODEL\", backend: { kind: \"openai\", url: \(Quoting.json(server.url)) } },")
         }
-        if let scheduler = detected.scheduler { renderJobEntry(scheduler, &out) }
-        out.list("models", offered) { out, model in
+        out.list("models", offered, endingWith: detected.scheduler.map(jobEntry) ?? []) { out, model in
             out.field("id", .text(model.id))
             out.object("backend") { out in
                 out.field("kind", .text("openai"))

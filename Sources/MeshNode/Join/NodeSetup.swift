@@ -37,7 +37,9 @@ struct NodeSetup {
     ///
     /// - Throws: exit code 1 if a file cannot be written, or exit code 2 with the validation errors.
     func finish(_ invocation: Invocation) throws(CommandFailure) {
-        let unit = SystemdUnit(federation: response.federation, site: response.site, node: response.node, folder: folder)
+        let unit = SystemdUnit(
+            federation: response.federation, site: response.site, node: response.node, folder: folder,
+            needsPrivileges: detected.scheduler == "PBS")
         try orFail {
             let digest = Digest.hex(Digest.sha256(Array(try folder.operatorToken().utf8)))
             let file = NodeFile(
@@ -140,6 +142,8 @@ struct SystemdUnit {
     let site: String
     let node: String
     let folder: JoinFolder
+    /// Whether the node runs a setuid program, as the commands of PBS do to authenticate.
+    var needsPrivileges = false
     let isSystemUnit = geteuid() == 0
 
     var name: String { "meshnode-\(site)-\(node).service" }
@@ -169,7 +173,7 @@ struct SystemdUnit {
         TimeoutStopSec=45
         WatchdogSec=60
         LimitNOFILE=65536
-        NoNewPrivileges=yes
+        NoNewPrivileges=\(needsPrivileges ? "no" : "yes")
         UMask=0077
 
         [Install]
