@@ -26,8 +26,12 @@ package enum SimulateCommand {
         var files: [SimulatedFile] = []
         for path in [invocation.positional(CommandSpecification.scenario) ?? ""] + invocation.more {
             var file = try orFail(exitCode: 2) { try SimulatedFile.load(path: path) }
-            let isScenario = if case .scenario = file { true } else { false }
-            try refuse(options.isTraced && !isScenario, "--trace requires a scenario, not a study")
+            let hasTrace =
+                switch file {
+                case .scenario, .badDays: true
+                case .study, .scaling: false
+                }
+            try refuse(options.isTraced && !hasTrace, "--trace requires a scenario, not a study")
             if case .scaling(var study) = file {
                 study.trace = recorded ?? []
                 file = .scaling(study)
@@ -46,6 +50,7 @@ package enum SimulateCommand {
                 case .scenario(let scenario): run(scenario, options)
                 case .study(let study): run(study, options)
                 case .scaling(let study): run(study, options)
+                case .badDays(let days): run(days, options)
                 }
             if let failure { failures.append(failure) }
         }
@@ -93,6 +98,13 @@ package enum SimulateCommand {
         let report = ScalingReport(study, options.range ?? SeedRange(first: first, last: options.seed ?? first + 3))
         Output.write(options.isJSON ? report.json : report.text)
         return report.failure.map { "\(study.name): \($0)" }
+    }
+
+    private static func run(_ days: BadDays, _ options: Options) -> String? {
+        let seed = options.seed ?? UInt64.random(in: 1...999_999)
+        let report = BadDaysReport(days, options.range ?? SeedRange(first: seed, last: seed), isTraced: options.isTraced)
+        Output.write(options.isJSON ? report.json : report.text)
+        return report.failure.map { "\(days.name): \($0)" }
     }
 
     private static func run(_ scenario: Scenario, seed: UInt64, isTraced: Bool) -> Outcome {

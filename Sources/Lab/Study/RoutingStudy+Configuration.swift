@@ -195,11 +195,13 @@ enum SimulatedFile: Sendable {
     case scenario(Scenario)
     case study(RoutingStudy)
     case scaling(ScalingStudy)
+    case badDays(BadDays)
 
-    /// Loads a file and infers its kind from its keys: a study has `study` or `scaling`.
+    /// Loads a file and infers its kind from its keys: a study has `study`, `scaling` or `badDays`.
     static func load(path: String) throws(ConfigurationErrors) -> SimulatedFile {
         try Decoding.decode(path: path, validatingFiles: false) { fields in
             if fields.holds("scaling") { return .scaling(ScalingStudy.decode(fields)) }
+            if fields.holds("badDays") { return .badDays(BadDays.decode(fields)) }
             return fields.holds("study") ? .study(RoutingStudy.decode(fields)) : .scenario(Scenario.decode(fields))
         }
     }
