@@ -74,6 +74,10 @@ have_need() {
     nginx) have nginx || [ -x /usr/sbin/nginx ] ;;
     ip | nft | rabbitmq-server) have "$1" || [ -x "/usr/sbin/$1" ] ;;
     # A job's login shell finds only the system's Python.
+    openpbs) ls /usr/lib/postgresql/*/bin/postgres /usr/lib/*/libhwloc.so.15 /usr/lib/*/libical.so.3 /usr/lib/*/libcjson.so.1 \
+        /usr/lib/*/libedit.so.2 /usr/lib/*/libpq.so /usr/lib/*/libpython3*.so /usr/bin/pgrep >/dev/null 2>&1 ;;
+    openpbs-build) ls /usr/bin/swig /usr/bin/libtoolize /usr/include/hwloc.h /usr/include/libical /usr/include/tk \
+        /usr/include/cjson /usr/include/editline >/dev/null 2>&1 ;;
     slurm) ls /usr/bin/sbatch /usr/sbin/slurmctld /usr/sbin/slurmd /usr/sbin/munged /usr/bin/python3 >/dev/null 2>&1 ;;
     tzdata) [ -e /usr/share/zoneinfo/America/Chicago ] ;;
     lemonldap-ng)
@@ -117,6 +121,9 @@ package_name() { # need packager
     prometheus:zypper) echo golang-github-prometheus-prometheus ;;
     softhsm2-util:apt) echo softhsm2 libengine-pkcs11-openssl ;;
     softhsm2-util:*) echo softhsm openssl-pkcs11 ;;
+    openpbs:apt) echo postgresql libpq-dev libhwloc15 libical3 libcjson1 libedit2 libpython3-dev procps ;;
+    openpbs-build:apt) echo g++ make autoconf automake libtool pkg-config swig python3-dev tcl-dev tk-dev zlib1g-dev libhwloc-dev \
+        libx11-dev libxt-dev libxext-dev libxft-dev libedit-dev libical-dev libncurses-dev libexpat1-dev libssl-dev libcjson-dev ;;
     slurm:apt) echo slurmctld slurmd slurm-client munge python3 ;;
     slurm:dnf) echo slurm slurm-slurmctld slurm-slurmd munge ;;
     slurm:zypper) echo slurm slurm-node munge ;;

@@ -1,4 +1,4 @@
-"""Real Slurm. scripts/check-slurm installs it and runs these tests. Each file gets a cluster of its own."""
+"""Real Slurm and OpenPBS. scripts/check-slurm and scripts/check-pbs run these tests. Each file gets a cluster of its own."""
 
 import os
 import pathlib
@@ -9,6 +9,10 @@ import pytest
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("Mesh", "Servers")]
 
 pytest_plugins = ["isolation"]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--openpbs", type=pathlib.Path, help="a built tree of OpenPBS, which then takes Slurm's place")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -23,10 +27,20 @@ def slurm():
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def cluster(request):
+    if built := request.config.getoption("--openpbs"):
+        from pbs import PBS
+        with PBS(built) as running:
+            yield running
+    else:
+        yield request.getfixturevalue("slurm")
+
+
 @pytest.fixture(autouse=True)
-def empty_queue(slurm):
+def empty_queue(cluster):
     yield
-    slurm.clear()
+    cluster.clear()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

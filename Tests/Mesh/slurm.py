@@ -8,6 +8,7 @@ import socket
 import stat
 import subprocess
 import tempfile
+from collections.abc import Iterator
 
 from processes import descendants, free_port, wait_for
 
@@ -35,6 +36,7 @@ MailProg=/bin/true
 SelectType=select/cons_tres
 SelectTypeParameters=CR_Core
 GresTypes=gpu
+Licenses=only:1
 # The nodes claim more cores than the machine has.
 SlurmdParameters=config_overrides
 SchedulerType=sched/backfill
@@ -51,6 +53,10 @@ PartitionName=urgent Nodes=ALL MaxTime=24:00:00 PriorityTier=2 PreemptMode=OFF
 
 
 class Slurm(contextlib.ExitStack):
+    name = "slurm"
+    #: The options of a job with two GPUs.
+    gpu_options = ("--gpus=2",)
+
     def __init__(self):
         super().__init__()
         self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="slurm-")))
@@ -59,6 +65,7 @@ class Slurm(contextlib.ExitStack):
         self.callback(lambda: [self.kill(name) for name in reversed(list(self.daemons))])
         #: What a program needs to use the cluster.
         self.environment = {"SLURM_CONF": str(self.folder / "slurm.conf"), "PATH": PATH}
+        self.login_environment = self.environment
         try:
             self.configure()
             self.start("munged", "munged", "--foreground", "--force", f"--socket={self.folder}/munge.socket",
@@ -126,7 +133,7 @@ class Slurm(contextlib.ExitStack):
         """Submits a job that the node does not own."""
         return self.run("sbatch", "--parsable", "--output=/dev/null", *options, "--wrap", "sleep 3600", **more)
 
-    def queue(self, states: str = "pending,running,completing") -> dict[str, str]:
+    def queue(self, states: str = "pending,running,suspended,completing") -> dict[str, str]:
         """The state of each job, by its id."""
         return dict(line.split() for line in self.run("squeue", "-h", "-t", states, "-o", "%i %T").splitlines())
 
@@ -150,3 +157,54 @@ class Slurm(contextlib.ExitStack):
                     os.kill(pid, signal.SIGKILL)
             self.run("scancel", job)
         wait_for("the queue is empty", lambda: not self.queue(), SECONDS)
+
+    # What test_bad_days.py does to either scheduler.
+
+    def hold(self, job: str) -> None:
+        self.run("scontrol", "hold", job)
+
+    def release(self, job: str) -> None:
+        self.run("scontrol", "release", job)
+
+    def suspend(self, job: str) -> None:
+        self.run("scontrol", "suspend", job)
+
+    def resume(self, job: str) -> None:
+        self.run("scontrol", "resume", job)
+
+    def duration(self, job: str, field: str) -> int:
+        clock = self.run("scontrol", "show", "job", job).partition(f"{field}=")[2].split()[0]
+        hours, minutes, seconds = map(int, clock.split(":"))
+        return (hours * 60 + minutes) * 60 + seconds
+
+    def used_seconds(self, job: str) -> int:
+        return self.duration(job, "RunTime")
+
+    def walltime_seconds(self, job: str) -> int:
+        return self.duration(job, "TimeLimit")
+
+    @contextlib.contextmanager
+    def stopped_queue(self) -> Iterator[None]:
+        self.run("scontrol", "update", "PartitionName=gpu", "State=DOWN")
+        try:
+            yield
+        finally:
+            self.run("scontrol", "update", "PartitionName=gpu", "State=UP")
+
+    @contextlib.contextmanager
+    def maintenance(self, begins_in_seconds: int) -> Iterator[None]:
+        self.run("scontrol", "create", "reservation", "ReservationName=work", f"StartTime=now+{begins_in_seconds}",
+                 "Duration=120", "Nodes=ALL", "Users=nobody", "Flags=MAINT")
+        try:
+            yield
+        finally:
+            self.run("scontrol", "delete", "ReservationName=work")
+
+    @contextlib.contextmanager
+    def limit_of_one_job(self) -> Iterator[list[str]]:
+        """Yields the options of the jobs that it applies to. A limit for each user would need an accounting database."""
+        yield ["--licenses=only"]
+
+    #: Commands of `sh` after which the scheduler's own list nothing, print an error, and exit with 0.
+    broken_client = 'folder=$(mktemp -d); echo "echo 31004" >$folder/id; chmod +x $folder/id; PATH=$folder:$PATH'
+    broken_client_error = "Invalid user: 31004"
