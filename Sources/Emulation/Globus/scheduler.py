@@ -51,7 +51,8 @@ def sbatch() -> None:
     if os.fork():
         return
     os.setsid()
-    process = subprocess.Popen(["bash", record.with_suffix(".sh")], start_new_session=True, stdout=subprocess.DEVNULL)
+    process = subprocess.Popen(["bash", record.with_suffix(".sh")], start_new_session=True, stdout=subprocess.DEVNULL,
+                               env={**os.environ, "SLURM_JOBID": str(job)})
     while process.poll() is None and record.exists() and time.time() < end and is_emulation_running():
         time.sleep(0.05)
     with contextlib.suppress(ProcessLookupError):
@@ -74,8 +75,9 @@ def squeue() -> None:
             name, start, end = json.loads(record.read_text())
             print(line(record.stem, name, "RUNNING", start, end))
     for record in JOBS.glob("*.ended"):
-        if time.time() - record.stat().st_mtime < HISTORY_SECONDS:
-            print(record.read_text())
+        fields = record.read_text().split("|")
+        if len(fields) > 4 and time.time() - int(fields[4]) < HISTORY_SECONDS:
+            print("|".join(fields))
 
 
 def scancel() -> None:

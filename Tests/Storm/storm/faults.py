@@ -59,7 +59,8 @@ class Faults:
             Kind.SERVER_DIES: self.kill_server, Kind.SERVER_HANGS: self.hang_server,
             Kind.ENGINE_HANGS: self.hang_server, Kind.SERVER_FAILS: self.fail_server, Kind.JOB_PAUSE: self.pause_job,
             Kind.GLOBUS_FAILS: self.fail_globus, Kind.FATAL_REQUEST: self.send_fatal_request,
-            Kind.FATAL_LINE: self.send_fatal_line}
+            Kind.FATAL_LINE: self.send_fatal_line, Kind.JOB_SUSPENSION: self.suspend_job,
+            Kind.EMPTY_LISTING: self.fail_scheduler, Kind.SCHEDULER_DOWN: self.fail_scheduler}
 
     async def run(self, steps: list[Step]) -> None:
         """Returns when the last fault has ended."""
@@ -212,6 +213,21 @@ class Faults:
             self.federation.cluster.signal_job(server, signal.SIGSTOP)
             await asyncio.sleep(step.seconds)
             self.federation.cluster.signal_job(server, signal.SIGCONT)
+
+    def has_old_release(self, site: str) -> bool:
+        """The last release ends the jobs that a listing lacks, and charges a suspended one twice."""
+        return self.nodes[site].program != self.program
+
+    async def suspend_job(self, step: Step, _: random.Random) -> None:
+        server = self.server_of(step)
+        if not self.has_old_release(step.site):
+            with self.recorded(step, server=server.name), self.federation.cluster.suspended(server):
+                await asyncio.sleep(step.seconds)
+
+    async def fail_scheduler(self, step: Step, _: random.Random) -> None:
+        if not self.has_old_release(step.site):
+            with self.recorded(step), self.federation.cluster.flag("down" if step.kind == Kind.SCHEDULER_DOWN else "empty"):
+                await asyncio.sleep(step.seconds)
 
     async def fail_globus(self, step: Step, chance: random.Random) -> None:
         name = chance.choice(list(GLOBUS_FAULTS))

@@ -37,6 +37,9 @@ class Kind(str, enum.Enum):
     ENGINE_HANGS = "server hangs but passes its health check"
     SERVER_FAILS = "server fails every request"
     JOB_PAUSE = "job pauses"
+    JOB_SUSPENSION = "job is suspended"
+    EMPTY_LISTING = "scheduler lists nothing"
+    SCHEDULER_DOWN = "scheduler is down"
     GLOBUS_FAILS = "Globus fails"
     FATAL_REQUEST = "fatal request"
     FATAL_LINE = "fatal line"
@@ -215,6 +218,20 @@ class Books:
 
 
 @dataclass
+class Job:
+    """A job after the storm, as its scheduler and its node see it."""
+
+    id: str
+    is_running: bool
+    #: How long it has run by the scheduler's count.
+    seconds: float
+    #: Empty if the node has no record of it.
+    state_at_node: str = ""
+    detail: str = ""
+    counted_seconds: float = 0
+
+
+@dataclass
 class Leak:
     """A prompt, an answer or a token in a file that must have none."""
 
@@ -237,6 +254,7 @@ class History:
     exits: list[Exit] = field(default_factory=list)
     recoveries: list[Recovery] = field(default_factory=list)
     books: list[Books] = field(default_factory=list)
+    jobs: list[Job] = field(default_factory=list)
     leaks: list[Leak] = field(default_factory=list)
 
     @property

@@ -13,7 +13,7 @@ import httpx
 from . import topology
 from .clients import Clients
 from .federation import Federation
-from .history import Books, Leak, Recorder, Recovery
+from .history import Books, Job, Leak, Recorder, Recovery
 from .monitor import open_read_only
 from .node import Node
 
@@ -87,6 +87,20 @@ async def read_books(federation: Federation) -> list[Books]:
                 if database.execute("PRAGMA integrity_check").fetchone() != ("ok",):
                     one.damaged_databases.append(path.name)
     return books
+
+
+async def read_jobs(federation: Federation) -> list[Job]:
+    """Waits until replacements have taken over, and returns the jobs even if that never happens."""
+    cluster = federation.cluster
+    jobs: list[Job] = []
+
+    async def unsettled() -> str:
+        jobs[:] = await cluster.read_jobs(federation.nodes[cluster.offer.site])
+        states = [job.state_at_node for job in jobs if job.is_running]
+        return "" if states == ["serving"] * cluster.offer.servers else "unsettled"
+
+    await repeat(federation.recorder, "the jobs", unsettled)
+    return jobs
 
 
 async def books_of(node: Node) -> Books:

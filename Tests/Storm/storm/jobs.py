@@ -10,17 +10,30 @@ import shlex
 import shutil
 import signal
 import sys
+from collections.abc import Iterator
 
 from processes import is_running
 
-from .history import Recorder
+from .history import NEVER, Job, Recorder
 from .inference import Server
+from .node import Node
 from .topology import Offer
 
 SCHEDULER = pathlib.Path(__file__).resolve().parents[3] / "Sources/Emulation/Globus/scheduler.py"
 POLL_SECONDS = 0.25
-#: Stands in for a server's process. It says where the storm is to listen, and which process attaches it.
-ANNOUNCE = 'echo "$PPID $1" >"$2/$$.new" && mv "$2/$$.new" "$2/$$.job" && exec sleep infinity'
+#: Stands in for a server's process. It says where the storm is to listen, which job it is in, and which
+#: process attaches it.
+ANNOUNCE = 'echo "$SLURM_JOBID $PPID $1" >"$2/$$.new" && mv "$2/$$.new" "$2/$$.job" && exec sleep infinity'
+#: Runs a command of the scheduler, with the faults whose files exist.
+WRAPPER = """#!/bin/sh
+cd {folder}
+[ ! -e down ] || {{ echo "{name}: error: Unable to contact slurm controller" >&2; exit 1; }}
+[ {name} = squeue ] || exec {command} "$@"
+[ -e empty ] || {command} "$@" | while IFS='|' read -r id name state rest; do
+    [ "$state" != RUNNING ] || [ ! -e "$id.suspended" ] || state=SUSPENDED
+    echo "$id|$name|$state|$rest"
+done
+"""
 
 
 class Cluster:
@@ -31,6 +44,7 @@ class Cluster:
         self.servers: list[Server] = []
         #: For each server, the process that stands in for it and the one that attaches it.
         self.pids: dict[Server, tuple[int, int]] = {}
+        self.job_ids: dict[Server, str] = {}
         self.commands = folder / "bin"
         self.commands.mkdir(parents=True)
         (self.commands / "python3").symlink_to(os.path.realpath(sys.executable))
@@ -38,7 +52,8 @@ class Cluster:
         for name in ("sbatch", "squeue", "scancel"):
             shutil.copy(SCHEDULER, folder / name)
             command = shlex.join(["env", *variables, "python3", str(folder / name)])
-            (self.commands / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+            (self.commands / name).write_text(
+                WRAPPER.format(folder=shlex.quote(str(folder)), name=name, command=command))
             (self.commands / name).chmod(0o755)
 
     @property
@@ -48,7 +63,7 @@ class Cluster:
     async def follow_jobs(self) -> None:
         while True:
             for path in self.folder.glob("*.job"):
-                attacher, socket = path.read_text().strip().split(" ", 1)
+                job, attacher, socket = path.read_text().strip().split(" ", 2)
                 path.unlink()
                 server = Server(self.recorder, self.offer.site, self.offer.model, f"job-{path.stem}", socket)
                 # Its job may have ended already.
@@ -56,6 +71,7 @@ class Cluster:
                     await server.listen()
                     self.servers.append(server)
                     self.pids[server] = (int(path.stem), int(attacher))
+                    self.job_ids[server] = job
             for server in [server for server in self.servers if not is_running(self.pids[server][0])]:
                 server.close(f"the end of {server.name}")
                 self.servers.remove(server)
@@ -65,6 +81,36 @@ class Cluster:
         if server in self.servers:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pids[server][1], number)
+
+    @contextlib.contextmanager
+    def flag(self, name: str) -> Iterator[None]:
+        (self.folder / name).touch()
+        yield
+        (self.folder / name).unlink(missing_ok=True)
+
+    @contextlib.contextmanager
+    def suspended(self, server: Server) -> Iterator[None]:
+        with self.flag(f"{self.job_ids[server]}.suspended"):
+            self.signal_job(server, signal.SIGSTOP)
+            yield
+            self.signal_job(server, signal.SIGCONT)
+
+    async def read_jobs(self, node: Node) -> list[Job]:
+        """The node is asked first, so that it cannot have counted a later moment than the scheduler."""
+        [model] = (await node.read("/mesh/jobs"))["models"]
+        records = {record["id"]: record for record in model["jobs"]}
+        squeue = await asyncio.create_subprocess_exec(self.commands / "squeue", stdout=asyncio.subprocess.PIPE)
+        jobs = {}
+        for line in (await squeue.communicate())[0].decode().splitlines():
+            name, _, state, _, _, seconds, *_ = line.split("|")
+            jobs[name] = Job(name, state == "RUNNING", float(seconds))
+        for name, record in records.items():
+            if name:
+                job = jobs.setdefault(name, Job(name, is_running=False, seconds=NEVER))
+                job.state_at_node = record["state"]
+                job.detail = record["detail"] or ""
+                job.counted_seconds = record["nodeHours"] * 3600
+        return list(jobs.values())
 
     async def cancel_jobs(self) -> None:
         """The scheduler kills a job whose record is gone, and then removes its script."""

@@ -15,11 +15,14 @@ DURATIONS = {
     Kind.FULL_DISK: (3, 15), Kind.SLOW_DISK: (5, 20), Kind.CLOCK_STEP: (2, 25), Kind.DAYS_PASS: (0, 0),
     Kind.SILENT_NAME_SERVER: (5, 40), Kind.RELOAD: (0, 0), Kind.SERVER_DIES: (1, 25), Kind.SERVER_HANGS: (25, 40),
     Kind.ENGINE_HANGS: (25, 40), Kind.SERVER_FAILS: (5, 30), Kind.JOB_PAUSE: (3, 30), Kind.GLOBUS_FAILS: (3, 15),
-    Kind.FATAL_REQUEST: (0, 0), Kind.FATAL_LINE: (0, 0),
+    Kind.FATAL_REQUEST: (0, 0), Kind.FATAL_LINE: (0, 0), Kind.JOB_SUSPENSION: (15, 40), Kind.EMPTY_LISTING: (12, 40),
+    Kind.SCHEDULER_DOWN: (5, 30),
 }
 #: Two faults of one of these groups do not overlap at one target, since the end of one would end the other.
 PROCESS_FAULTS = {Kind.KILL, Kind.RESTART, Kind.PAUSE, Kind.CPU_QUOTA, Kind.UPGRADE}
-SERVER_FAULTS = {Kind.SERVER_DIES, Kind.SERVER_HANGS, Kind.ENGINE_HANGS, Kind.SERVER_FAILS, Kind.JOB_PAUSE}
+SERVER_FAULTS = {Kind.SERVER_DIES, Kind.SERVER_HANGS, Kind.ENGINE_HANGS, Kind.SERVER_FAILS, Kind.JOB_PAUSE,
+                 Kind.JOB_SUSPENSION}
+SCHEDULER_FAULTS = {Kind.EMPTY_LISTING, Kind.SCHEDULER_DOWN}
 FATAL_PROMPTS = {Kind.FATAL_REQUEST, Kind.FATAL_LINE}
 
 #: A storm opens with reloads alone, so that nothing else explains a failure there.
@@ -107,6 +110,8 @@ def draw_step(chance: random.Random, kind: Kind, at: float, seconds: float, site
     if chance.random() < 0.5:
         servers = [(offer, index) for offer, index in servers if index == 0]
     offer, index = chance.choice(servers)
+    if kind in SCHEDULER_FAULTS:
+        index = 0
     # No node checks a server behind Globus, so the manual does not limit its deaths to two.
     if kind in FATAL_PROMPTS and offer.backend == "globusCompute":
         return None
@@ -115,7 +120,7 @@ def draw_step(chance: random.Random, kind: Kind, at: float, seconds: float, site
 
 def can_hit(kind: Kind, offer: Offer) -> bool:
     """Whether a kind of fault is aimed at the servers of an offer, and not at a node."""
-    if kind == Kind.JOB_PAUSE:
+    if kind in (Kind.JOB_PAUSE, Kind.JOB_SUSPENSION, *SCHEDULER_FAULTS):
         return offer.backend == "job"
     if kind == Kind.GLOBUS_FAILS:
         return offer.backend == "globusCompute"

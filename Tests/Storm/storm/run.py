@@ -39,6 +39,7 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
         await blow(federation, [step for step in steps if step.kind not in left_out], seed, seconds, program)
         if recorder.history.has_recovered:
             recorder.history.books = await inspection.read_books(federation)
+            recorder.history.jobs = await inspection.read_jobs(federation)
         recorder.history.leaks = inspection.find_leaks(federation)
     return recorder.history, left_out
 
