@@ -131,6 +131,21 @@ groups:
           summary: "{{ $labels.instance }} and another node disagree on the usage of requests"
           runbook: docs/monitoring.md#meshnodeaccountsdisputed
 
+      - alert: MeshNodeJobsNeedAttention
+        expr: meshnode_job_problems > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The jobs of {{ $labels.model }} at {{ $labels.instance }} need a person: {{ $labels.kind }}"
+          runbook: docs/monitoring.md#meshnodejobsneedattention
+
+      - alert: MeshNodeSchedulerDown
+        expr: min by (instance) (meshnode_scheduler_up) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach its scheduler, and starts no job"
+          runbook: docs/monitoring.md#meshnodeschedulerdown
+
       - alert: MeshNodeFilesRunOut
         expr: process_open_fds{job="meshnode"} / process_max_fds{job="meshnode"} > 0.8
         for: 5m

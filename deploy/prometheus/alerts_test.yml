@@ -29,6 +29,28 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: 'meshnode_job_problems{instance="a1",job="meshnode",model="m",kind="held"}', values: '1x30' }
+      - { series: 'meshnode_job_problems{instance="a1",job="meshnode",model="m",kind="stuck"}', values: '0x30' }
+      - { series: 'meshnode_scheduler_up{instance="a1",job="meshnode",model="m"}', values: '1 0x30' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: MeshNodeJobsNeedAttention
+        exp_alerts:
+          - exp_labels: { instance: a1, job: meshnode, model: m, kind: held, severity: warning }
+            exp_annotations:
+              summary: "The jobs of m at a1 need a person: held"
+              runbook: docs/monitoring.md#meshnodejobsneedattention
+      - { eval_time: 1m, alertname: MeshNodeSchedulerDown }
+      - eval_time: 2m
+        alertname: MeshNodeSchedulerDown
+        exp_alerts:
+          - exp_labels: { instance: a1, severity: warning }
+            exp_annotations:
+              summary: "a1 cannot reach its scheduler, and starts no job"
+              runbook: docs/monitoring.md#meshnodeschedulerdown
+
+  - interval: 1m
+    input_series:
       - { series: 'meshnode_revoked{instance="a1",job="meshnode"}', values: '1x30' }
     alert_rule_test:
       - eval_time: 1m
