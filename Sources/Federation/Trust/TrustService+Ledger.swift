@@ -204,8 +204,9 @@ extension Trust.Statement {
         switch body {
         case .bundle(let bundle): "the trust bundle \(serial) with \(bundle.roots.count) roots is active"
         case .admission(let admission):
-            "site \(admission.site) is admitted, for users of "
-                + (admission.domains.isEmpty ? "no domain" : admission.domains.joined(separator: ", "))
+            "site \(admission.site) is admitted, "
+                + (admission.domains.isEmpty
+                    ? "for its static tokens only" : "for users of \(admission.domains.joined(separator: ", "))")
         case .revocation(let revocation):
             "\(revocation.node.map { "node \(revocation.site)/\($0)" } ?? "site \(revocation.site)") is revoked: \(revocation.reason)"
         }

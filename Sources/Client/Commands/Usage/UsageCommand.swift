@@ -64,8 +64,10 @@ package enum UsageCommand {
         let scope = invocation.text(.usageScope).map { "&scope=\($0)" } ?? ""
         let (node, days) = (try NodeClient(invocation), "&since=\(month)-01&until=\(month.next)-01")
         let table = try UsageTable.fetch("/mesh/usage", by: [.institution, .project], days + scope, from: node)
-        try write(table, invocation) { table.withTotal.text }
-        if !invocation.flag(.csv), !invocation.flag(.json) { Output.write(try nodeHours(days, node)) }
+        let lent = invocation.flag(.csv) || invocation.flag(.json) ? "" : try nodeHours(days, node)
+        // A site that only lends has node-hours, and no usage of its own.
+        if lent.isEmpty || !table.rows.isEmpty { try write(table, invocation) { table.withTotal.text } }
+        Output.write(lent)
     }
 
     /// Renders the node-hours that the node's site has spent, by the site whose users they served.
