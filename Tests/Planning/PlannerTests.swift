@@ -76,6 +76,14 @@ struct PlannerTests {
         #expect(cluster.live.count == 1 && cluster.entries.count == 3)
     }
 
+    @Test func aQueueInsideTheServerCountsAlthoughTheNodesLimitIncludesIt() {
+        var cluster = warm(requests: 10)
+        cluster.estimatedSlots = 30
+        cluster.requests = 30
+        cluster.run(200)
+        #expect(cluster.serving == 3)
+    }
+
     @Test func aRushThatIsOverBeforeAServerCouldComeGetsNone() {
         var cluster = warm(requests: 5)
         for _ in 0..<10 {

@@ -22,6 +22,8 @@ struct VirtualCluster {
     var crashes = false
     var federation: FederationState?
     var maintenanceAt: Double?
+    /// What the node takes for a server's slots, if nobody has told it.
+    var estimatedSlots: Int?
     /// Whether the node dies after the next submission, before it hears the id.
     var diesAtSubmission = false
     private(set) var secondsWithoutServer = 0
@@ -51,6 +53,10 @@ struct VirtualCluster {
         if planner.nextListingAt <= now { list() }
         var situation = Planner.Situation()
         (situation.answering, situation.load.slotsPerServer) = (answering, 10)
+        if let estimatedSlots {
+            situation.load.slotsPerServer = estimatedSlots
+            situation.load.areSlotsEstimated = true
+        }
         situation.reporting = Set(live.filter { now >= $0.startsAt }.map(\.name))
         situation.federation = federation
         situation.maintenanceAt = maintenanceAt

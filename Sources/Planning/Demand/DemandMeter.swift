@@ -8,6 +8,8 @@ struct DemandMeter: Sendable {
     /// The integral of the number of requests since the queue began, and its duration.
     private var requestSeconds = 0.0
     private var measuredSeconds = 0.0
+    /// The most requests that a server has run since the queue began, if its slots are not known.
+    private var observedSlots = 0
     /// Seconds in which one server fewer would have been enough, less ten times those in which it would not.
     private var spareSeconds = 0.0
     /// The most requests during those seconds.
@@ -40,6 +42,9 @@ struct DemandMeter: Sendable {
         queueSeconds = max(queueSeconds + (load.waiting > 0 ? seconds : -seconds), 0)
         requestSeconds = queueSeconds > 0 ? requestSeconds + Double(requests) * seconds : 0
         measuredSeconds = queueSeconds > 0 ? measuredSeconds + seconds : 0
+        let isMeasuring = queueSeconds > 0 && load.areSlotsEstimated
+        if !isMeasuring { observedSlots = 0 }
+        if isMeasuring, load.waiting > 0 { observedSlots = max(observedSlots, load.running / max(servers, 1)) }
         let fits = requests <= (servers - 1) * load.slotsPerServer
         spareSeconds = fits ? spareSeconds + seconds : max(spareSeconds - Thresholds.needWeight * seconds, 0)
         sparePeak = spareSeconds > 0 ? max(sparePeak, fits ? requests : 0) : 0
@@ -50,7 +55,8 @@ struct DemandMeter: Sendable {
     /// - Parameter share: the part of the requests that may cause another server.
     mutating func takeShortage(after seconds: Double, share: Double, slots: Int) -> Int? {
         guard queueSeconds >= seconds, measuredSeconds > 0 else { return nil }
-        let servers = requestSeconds / measuredSeconds * share / Double(slots)
+        let servers =
+            requestSeconds / measuredSeconds * share / Double(observedSlots > 0 ? min(observedSlots, slots) : slots)
         queueSeconds = 0
         requestSeconds = 0
         measuredSeconds = 0

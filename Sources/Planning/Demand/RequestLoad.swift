@@ -19,6 +19,8 @@ package struct RequestLoad: Sendable, Equatable {
     package var arrivals = Arrivals()
     /// How many requests one server runs at once.
     package var slotsPerServer = 1
+    /// Whether that is only a limit that the node has found, which includes a queue at the server.
+    package var areSlotsEstimated = false
 
     package init() {}
 

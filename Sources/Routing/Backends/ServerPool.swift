@@ -61,7 +61,7 @@ package final class ServerPool: Sendable {
     private struct State {
         var members: [Member] = []
         var supplier: (any ServerSupplier)?
-        var consent = Starter.Settings()
+        var consent = StartSettings()
         var arrivals = Arrivals()
         /// The gate's count of requests that it could not even queue, at the last `takeLoad`.
         var turnedAway = 0
