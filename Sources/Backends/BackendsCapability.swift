@@ -75,6 +75,10 @@ package final class BackendsCapability: Capability {
             for (reason, ids) in self.offered.withLock({ $0.leftOut }).sorted(by: { $0.key < $1.key }) {
                 health.addUnofferedModels(ids, because: reason)
             }
+            for model in self.router.localModels {
+                guard let problem = model.singleServer?.problem else { continue }
+                health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
+            }
         }
         registry.readinessChecks.append {
             let remaining = self.unprobed.withLock { $0.count }
@@ -131,6 +135,7 @@ package final class BackendsCapability: Capability {
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
         let byID = backends.byID
+        for model in old.backends.models where byID[model.id] == nil { model.stopAfterRemoval() }
         for model in next.models {
             byID[model.id]?.offerAdapters(matching: model.adapters)
             byID[model.id]?.declare(model.variant(of: next))
@@ -252,7 +257,7 @@ extension BackendsCapability: ServerHost {
             guard let job = settings.job, let model = models[settings.id], let pool = model.pool else { return nil }
             return JobModelEntry(
                 model: model, pool: pool, backend: job, servers: settings.servers,
-                start: settings.start ?? Starter.Settings())
+                start: settings.start ?? StartSettings())
         }
     }
 
@@ -356,10 +361,12 @@ extension BackendsCapability {
             $0.pool?.slots(of: $1) ?? 0
         }
         page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
-            for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.starts) } }
+            for model in models { if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.starts) } }
         }
         page.family(.counter, "meshnode_releases_total", "Models stopped because they were idle.") {
-            for model in models { if let counts = model.starter?.counts { $0.add(["model": model.id], counts.releases) } }
+            for model in models {
+                if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.releases) }
+            }
         }
     }
 }

@@ -199,7 +199,7 @@ package struct ModelBackends: Sendable {
             }
         let created = LocalModel(
             declared: variant, upstreamModel: model.backend.upstreamModel ?? model.id, backend: backend, gate: gate,
-            declaredSlots: slots, starter: model.starter)
+            declaredSlots: slots, singleServer: model.singleServer)
         created.offerAdapters(matching: model.adapters)
         return created
     }

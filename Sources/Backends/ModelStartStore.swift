@@ -1,7 +1,7 @@
 import Base
 import FoundationEssentials
 import Host
-import Routing
+import Planning
 import Trust
 
 /// Persists the state of model starts in `starts.json`. It is written before a start begins, so that a crash does not submit a job twice or spend
@@ -14,16 +14,16 @@ final class ModelStartStore: Sendable {
 
     private let path: String
     private let log: Logger
-    private let states: Locked<[String: PersistedStartState]>
+    private let states: Locked<[String: StartRecord]>
 
     /// Loads the file. If it is unreadable, logs a warning and starts empty.
     init(directory: String, log: Logger) {
         path = "\(directory)/\(Self.name)"
         self.log = log
-        var known: [String: PersistedStartState] = [:]
+        var known: [String: StartRecord] = [:]
         if StateDirectory.isFile(path) {
             if let bytes = try? PublicFile.read(path, maximumBytes: Self.maximumFileBytes),
-                let found = JSONCoding.decode([String: PersistedStartState].self, bytes)
+                let found = JSONCoding.decode([String: StartRecord].self, bytes)
             {
                 known = found
             } else {
@@ -33,12 +33,12 @@ final class ModelStartStore: Sendable {
         states = Locked(known)
     }
 
-    func state(of model: String) -> PersistedStartState? { states.withLock { $0[model] } }
+    func state(of model: String) -> StartRecord? { states.withLock { $0[model] } }
 
-    func save(_ state: PersistedStartState, of model: String) {
+    func save(_ state: StartRecord, of model: String) {
         states.withLock { states in
             if let known = states[model], Self.isSame(known, state) { return }
-            if states[model] == nil, state == PersistedStartState() { return }
+            if states[model] == nil, state == StartRecord() { return }
             states[model] = state
             do {
                 try SecretFile.write(path, Array(JSONEncoder().encode(states)))
@@ -48,7 +48,7 @@ final class ModelStartStore: Sendable {
         }
     }
 
-    private static func isSame(_ one: PersistedStartState, _ other: PersistedStartState) -> Bool {
+    private static func isSame(_ one: StartRecord, _ other: StartRecord) -> Bool {
         func near(_ one: UInt64?, _ other: UInt64?) -> Bool {
             guard let one, let other else { return one == other }
             return max(one, other) - min(one, other) <= toleranceSeconds

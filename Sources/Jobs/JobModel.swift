@@ -110,7 +110,7 @@ final class JobModel: Sendable {
             if access != state.access { changeScheduler(to: access, &state) }
             state.planner.onSettings(Planner.Settings(entry, endpointRecipe: state.endpointRecipe))
         }
-        entry?.pool.setSupplier(self, consent: entry?.start ?? Starter.Settings())
+        entry?.pool.setSupplier(self, consent: entry?.start ?? StartSettings())
         entry?.model.poolDidChange()
         wake()
     }

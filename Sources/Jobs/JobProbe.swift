@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Glibc
 import Planning
+import Routing
 import Trust
 
 /// Runs a real job without a token. It runs `setup`, looks for the server's program, and tries to reach the mesh port. It loads no model.

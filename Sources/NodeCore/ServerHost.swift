@@ -9,9 +9,9 @@ package struct JobModelEntry: Sendable {
     package let pool: ServerPool
     package let backend: JobBackend
     package let servers: ServerCount
-    package let start: Starter.Settings
+    package let start: StartSettings
 
-    package init(model: LocalModel, pool: ServerPool, backend: JobBackend, servers: ServerCount, start: Starter.Settings) {
+    package init(model: LocalModel, pool: ServerPool, backend: JobBackend, servers: ServerCount, start: StartSettings) {
         (self.model, self.pool, self.backend, self.servers, self.start) = (model, pool, backend, servers, start)
     }
 }

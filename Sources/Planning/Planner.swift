@@ -21,6 +21,8 @@ package struct Planner: Sendable {
         package var recipe = ""
         /// The length of a job; nil if unknown.
         package var walltimeSeconds: Int?
+        /// Nil if the jobs are a scheduler's.
+        package var direct: DirectLaunch?
 
         package init() {}
     }
@@ -72,6 +74,7 @@ package struct Planner: Sendable {
     var situation = Situation()
     var meter = DemandMeter()
     var lending = Lending()
+    var direct = DirectState()
     /// Why `memory.demanded` last changed.
     var demandChange = DemandChange.rose("it is in use")
     /// When the latest listing, successful or not, began and ended.
@@ -137,12 +140,16 @@ package struct Planner: Sendable {
     package mutating func onRequest(by requester: Requester, now: Double) -> StartAnswer {
         let isServerComing = memory.jobs.contains { $0.isPlanned || $0.isServing }
         if !isServerComing, let refusal = refusal(of: requester, now: now) { return .refused(refusal) }
+        noteRequest(by: requester, now: now)
+        return .starting(seconds: status(now: now).etaSeconds)
+    }
+
+    mutating func noteRequest(by requester: Requester, now: Double) {
         var arrivals = Arrivals()
         arrivals.add(requester)
         noteUse(arrivals, now: now)
         if memory.demanded == 0 { setDemand(1, "it was requested") }
         lending.isHandingOver = false
-        return .starting(seconds: status(now: now).etaSeconds)
     }
 
     private func refusal(of requester: Requester, now: Double) -> String? {
@@ -160,6 +167,7 @@ package struct Planner: Sendable {
     /// Sets the operator's override of `isKept`. It also ends the pause after a failure.
     package mutating func onPin(_ isPinned: Bool) {
         memory.isPinned = isPinned
+        if settings.direct?.canStop == false { direct.abandonedAt = nil }
         memory.backoff.until = 0
     }
 
@@ -192,6 +200,9 @@ package struct Planner: Sendable {
     }
 
     func indices(where condition: (Job) -> Bool) -> [Int] { memory.jobs.indices.filter { condition(memory.jobs[$0]) } }
+
+    /// Updates `Situation.calendarOffsetSeconds` between two ticks.
+    package mutating func setCalendarOffset(seconds: Double) { situation.calendarOffsetSeconds = seconds }
 
     func calendarTime(_ now: Double) -> Double { now + situation.calendarOffsetSeconds }
 

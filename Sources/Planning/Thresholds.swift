@@ -103,6 +103,17 @@ package enum Thresholds {
     /// A job that outlasts its cancellation by this long is reported.
     static let stuckSeconds = 600.0
 
+    // MARK: Direct launches
+
+    /// A busy server may miss a poll, so it counts as gone only after this many in a row.
+    package static let stoppedPolls = 3
+    /// How long a server may take to stop. Schedulers give jobs time to end.
+    static let stopTimeoutSeconds = 300.0
+    static let stopRetrySeconds = 60.0
+    /// How long a job that nothing can stop is assumed to be waiting still.
+    static let abandonedJobSeconds = 86_400.0
+    static let maxTimeoutDoublings = 8
+
     // MARK: Nodes of one site
 
     /// A node waits this long for a model's owner to come back before it submits the model's jobs itself.

@@ -71,3 +71,12 @@ def test_doctor_accepts_a_stopped_model_and_check_finds_a_wrong_command(sites, c
     for command, said in (('"sbatchh"', "sbatchh"), ('"sbatch /srv/vllm.sh"', "sbatch /srv/vllm.sh")):
         sites.gpu.path.write_text(settings.replace('"command": ["sh"', f'"command": [{command}'))
         assert said in run("check", sites.gpu.path, environment={"VLLM_API_KEY": "key"}).stderr
+
+
+def test_a_server_that_the_node_has_started_is_stopped_when_its_model_is_removed(sites, calls):
+    open_site(sites, calls)
+    assert sites.gpu.command("pin", "m").returncode == 0
+    wait_for("the start", lambda: calls.read_text().split() == ["command"], SECONDS)
+    sites.gpu.reload(models=[])
+    wait_for("the stop", lambda: "m is removed, and its server is stopped" in sites.gpu.log, SECONDS)
+    assert calls.read_text().split() == ["command", "stop"]

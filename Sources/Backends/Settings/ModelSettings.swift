@@ -21,7 +21,7 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// Which data it accepts, and from whom.
     package var data = ModelDataConfiguration()
     /// How and for whom it is started on demand.
-    package var start: Starter.Settings?
+    package var start: StartSettings?
     /// How many jobs it has.
     package var servers = ServerCount()
     package var retirement: Retirement?
@@ -89,7 +89,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.section("admission", &admission)
         data.visit(table)
         let backend = backend
-        table.section("start", &start) { Starter.Settings.check($0, for: backend.kind) }
+        table.section("start", &start) { StartSettings.check($0, for: backend.kind) }
         table.section("servers", &servers)
         if let fields = table.reading { ServerCount.check(fields, for: backend.kind) }
         Retirement.visit(&retirement, table)
@@ -293,7 +293,7 @@ extension Gate.Settings {
 }
 
 /// A model's `start` section: how and for whom it is started on demand.
-extension Starter.Settings: ConfigurationSection {
+extension StartSettings: ConfigurationSection {
     package static var initial: Self { Self() }
 
     package mutating func visit(_ table: SettingsTable) {
@@ -346,9 +346,9 @@ extension Starter.Settings: ConfigurationSection {
 extension ModelConfiguration {
     /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
     /// server must be started externally, unless a command is given.
-    var starter: Starter? {
-        if backend.kind.startsOnDemand { return Starter(start ?? Starter.Settings(), isConfigured: start != nil) }
-        return start.flatMap { $0.command == nil ? nil : Starter($0) }
+    var singleServer: SingleServer? {
+        if backend.kind.startsOnDemand { return SingleServer(start ?? StartSettings(), isConfigured: start != nil) }
+        return start.flatMap { $0.command == nil ? nil : SingleServer($0) }
     }
 }
 

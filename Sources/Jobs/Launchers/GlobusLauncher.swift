@@ -4,6 +4,7 @@ import Configuration
 import Globus
 import NodeCore
 import Planning
+import Routing
 
 /// Jobs of Slurm or PBS, reached through short tasks at a Globus Compute endpoint on a login node.
 ///

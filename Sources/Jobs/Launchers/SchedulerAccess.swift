@@ -13,7 +13,7 @@ package struct SchedulerAccess: Codable, Hashable, Sendable {
     var environment: [String]
     var endpoint: JobEndpoint?
 
-    package init(_ backend: JobBackend, _ start: Starter.Settings) {
+    package init(_ backend: JobBackend, _ start: StartSettings) {
         scheduler = backend.endpoint == nil ? Kind(rawValue: backend.scheduler.rawValue) ?? .none : .globusCompute
         (prefix, environment, endpoint) = (backend.prefix, start.commandEnvironment, backend.endpoint)
     }

@@ -26,7 +26,7 @@ extension Doctor {
         for (model, backend) in models {
             add(Self.address(backend, of: model.id, configuration))
             // `globus check` tries the scheduler behind an endpoint.
-            guard let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher(client: nil) else {
+            guard let launcher = SchedulerAccess(backend, model.start ?? StartSettings()).launcher(client: nil) else {
                 continue
             }
             add([Self.submission(backend, of: model.id, launcher)] + (service?.findings(backend, of: model.id) ?? []))
@@ -43,7 +43,7 @@ extension Doctor {
     mutating func submitProbes() {
         for model in configuration.models {
             guard let backend = model.job,
-                let launcher = SchedulerAccess(backend, model.start ?? Starter.Settings()).launcher(client: nil)
+                let launcher = SchedulerAccess(backend, model.start ?? StartSettings()).launcher(client: nil)
             else { continue }
             add([Self.probe(backend, of: model.id, launcher, mesh: backend.nodeAddress ?? configuration.fixedMeshAddress)])
         }

@@ -226,7 +226,7 @@ extension Doctor {
                         context.pool, deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
-            if case .unreachable = probe, models.allSatisfy({ $0.starter?.settings.command != nil }) {
+            if case .unreachable = probe, models.allSatisfy({ $0.singleServer?.settings.command != nil }) {
                 add([.ok("backend", "\(models.map(\.id).listed) is stopped, and start.command starts it on demand")])
                 continue
             }

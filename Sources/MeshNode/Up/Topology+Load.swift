@@ -160,8 +160,8 @@ extension Topology.Model {
                 data: ModelDataConfiguration.decode(fields),
                 start: fields["start"].optional { cursor in
                     cursor.object { fields in
-                        let start = Starter.Settings.decode(fields)
-                        Starter.Settings.check(fields, for: backend.kind)
+                        let start = StartSettings.decode(fields)
+                        StartSettings.check(fields, for: backend.kind)
                         return start
                     }
                 },

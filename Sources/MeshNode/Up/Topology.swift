@@ -101,7 +101,7 @@ struct Topology: Equatable, Sendable {
         var admission = AdmissionConfiguration.initial
         /// The data settings, including the backend's path if it differs from its kind's default.
         var data = ModelDataConfiguration.initial
-        var start: Starter.Settings?
+        var start: StartSettings?
         var servers = ServerCount()
         var retirement: Retirement?
         var adapters: String?

@@ -105,7 +105,9 @@ extension Planner {
             guard var release = job.release, job.hasFailed || !situation.busy.contains(job.name),
                 now - (release.cancelledAt ?? -.infinity) >= Thresholds.cancelRetrySeconds
             else { continue }
-            if release.isConfirmed, job.run?.isEnding == true { continue }
+            let isInProgress =
+                settings.direct == nil ? release.isConfirmed && job.run?.isEnding == true : release.cancelledAt != nil
+            if isInProgress { continue }
             release.firstCancelledAt = release.firstCancelledAt ?? now
             release.cancelledAt = now
             memory.jobs[index].release = release
@@ -209,7 +211,7 @@ extension Planner {
         return min(missing, 2 * settings.servers.max - held)
     }
 
-    private mutating func submit(now: Double) -> Directive {
+    mutating func submit(now: Double) -> Directive {
         memory.serial += 1
         // With the time in it, a name is new even if the memory was lost.
         var job = Job(
@@ -224,6 +226,7 @@ extension Planner {
         job.nodes = memory.jobs.last?.nodes ?? 1
         job.gpus = memory.jobs.last?.gpus
         memory.jobs.append(job)
+        if settings.direct != nil { beginDirectRun(memory.jobs.count - 1, now: now) }
         return .submit(job)
     }
 

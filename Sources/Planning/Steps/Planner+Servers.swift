@@ -59,10 +59,16 @@ extension Planner {
             return run.silentSeconds >= settings.silenceSeconds
                 ? "has not answered for \(Int(settings.silenceSeconds)) s" : nil
         }
+        let seconds = run.clock.seconds(at: now)
+        guard run.silentSeconds >= Thresholds.reattachSeconds, seconds >= loadTimeout else { return nil }
+        guard settings.direct == nil else { return "it did not answer \(Int(seconds)) s after its start" }
+        return "did not answer within \(Int(loadTimeout)) s, three times start.expectedSeconds"
+    }
+
+    /// A direct launch may include a wait in some queue, so each one that times out doubles the next one's time.
+    var loadTimeout: Double {
         let expected = max(settings.expectedSeconds ?? Thresholds.defaultLoadSeconds, memory.loadSeconds.longest ?? 0)
-        let timeout = Thresholds.loadTimeout(expectedSeconds: expected)
-        guard run.silentSeconds >= Thresholds.reattachSeconds, run.clock.seconds(at: now) >= timeout else { return nil }
-        return "did not answer within \(Int(timeout)) s, three times start.expectedSeconds"
+        return Thresholds.loadTimeout(expectedSeconds: expected) * Double(1 << direct.timeouts)
     }
 
     /// Whether a server that has come since the last failure has answered for long.
@@ -143,6 +149,7 @@ extension Planner {
         memory.jobs[index].release = Job.Release(reason: "it \(cause)")
         memory.backoff.record(Backoff.Failure(stage: stage, cause: cause, at: now))
         if !memory.jobs.contains(where: \.isLive) { setDemand(0, "no request since its last job failed") }
+        if settings.direct != nil { abandon(index, at: stage, now: now) }
         return .report(.failed, memory.jobs[index], reason: "it \(cause)")
     }
 

@@ -164,7 +164,9 @@ extension Planner {
     private mutating func scaleToZeroIfIdle(now: Double) {
         let isServing = servingCount > 0
         let idleSeconds = isServing ? settings.idleSeconds : interestSeconds
-        guard memory.demanded > 0, now >= graceUntil, now - memory.usedAt >= idleSeconds else { return }
+        guard memory.demanded > 0, now >= max(graceUntil, direct.stopRetryAt), now - memory.usedAt >= idleSeconds else {
+            return
+        }
         let isLoading = memory.jobs.contains { $0.isPending && $0.run != nil }
         if isServing || !isLoading { setDemand(0, "no request for \(Int(idleSeconds)) s") }
     }

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Gossip
+import Planning
 import Transport
 
 /// What runs a model.
@@ -40,9 +41,9 @@ public final class LocalModel: Sendable {
     private let declaration: Locked<Variant>
     /// Slots set in the configuration: observation does not change them.
     public let declaredSlots: Int?
-    private let configuredStarter: Starter?
-    /// The starter for a server that loads the model on its first request.
-    let loader = Starter(.loadedByServer)
+    private let configuredServer: SingleServer?
+    /// The planner for a server that loads the model on its first request.
+    private let loader = SingleServer(.loadedByServer, launcher: .load)
     let refused = LearnedRefusals()
     private let lastObservation = Locked<Observation?>(nil)
     private let installedHooks = Locked<ModelHooks?>(nil)
@@ -54,15 +55,16 @@ public final class LocalModel: Sendable {
         let log: @Sendable (String) -> Void
         let mayStart: @Sendable () -> Bool
         let others: RemoteStartLimiter
-        let saveStartState: @Sendable (PersistedStartState) -> Void
+        let saveStartState: @Sendable (StartRecord) -> Void
     }
     private let current: Locked<ServedVariant>
     private let serverLoad = Locked<(running: Int, waiting: Int)>((0, 0))
 
     package init(
-        declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?, starter: Starter? = nil
+        declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?,
+        singleServer: SingleServer? = nil
     ) {
-        configuredStarter = starter
+        configuredServer = singleServer
         id = declared.id
         parent = declared.parent
         self.upstreamModel = upstreamModel
@@ -75,9 +77,16 @@ public final class LocalModel: Sendable {
         current = Locked(ServedVariant(declared))
     }
 
-    /// How the model is started when it is not running; nil if it cannot be.
-    public var starter: Starter? {
-        configuredStarter ?? (lastObservation.withLock { $0?.loadsOnRequest } == true ? loader : nil)
+    /// What starts the model unless it runs as jobs; nil if nothing can.
+    package var singleServer: SingleServer? {
+        configuredServer ?? (lastObservation.withLock { $0?.loadsOnRequest } == true ? loader : nil)
+    }
+
+    /// What starts the model; nil if nothing can.
+    var lifecycle: (any ServerLifecycle)? {
+        guard !isAdapter else { return nil }
+        if let singleServer { return singleServer }
+        return pool?.supplier
     }
 
     /// Whether requests keep running after their clients disconnect: Globus Compute cannot stop a function that does not stop itself.
@@ -125,7 +134,7 @@ public final class LocalModel: Sendable {
     package func observe(_ observation: Observation) -> Bool {
         let observation = observation.bounded
         lastObservation.withLock { $0 = observation }
-        let observed = starter?.adjust(observation, now: mesh_monotonic_ns()) ?? observation
+        let observed = singleServer?.adjust(observation) ?? observation
         let hasChanged = apply(observed)
         return updateAdapters(declared: declaration.withLock { $0 }, observed) || hasChanged
     }
@@ -137,12 +146,12 @@ public final class LocalModel: Sendable {
         gate.load.learn(
             walltimeEnds: Self.walltimeEnd(in: observed.walltimeRemainingSeconds),
             tokensPerSecond: gate.speed.tokensPerSecond)
-        let supplied = pool?.supplier?.offer
+        let offer = lifecycle?.offer
         return current.withLock { current in
             let variant = current.variant
             // Read under this lock, because `declare` may run concurrently.
             var next = declaration.withLock { $0 }
-            next.start = isAdapter ? nil : starter?.offer ?? supplied
+            next.start = offer
             next.state = observed.state
             next.etaSeconds = observed.etaSeconds
             next.stateReason = observed.reason
@@ -214,18 +223,15 @@ public final class LocalModel: Sendable {
     ///   - others: The models being started for other sites.
     ///   - remembered: The start state saved by a previous process, if any.
     ///   - saveStartState: Persists the start state.
-    public func installHooks(
+    package func installHooks(
         changed: @escaping @Sendable () -> Void,
         spawn: @escaping @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void,
         log: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
-        remembered: PersistedStartState?, saveStartState: @escaping @Sendable (PersistedStartState) -> Void
+        remembered: StartRecord?, saveStartState: @escaping @Sendable (StartRecord) -> Void
     ) {
         let hooks = ModelHooks(
             changed: changed, spawn: spawn, log: log, mayStart: mayStart, others: others, saveStartState: saveStartState)
-        if let remembered {
-            starter?.restore(
-                remembered, now: mesh_monotonic_ns(), wallSeconds: Router.nowSeconds)
-        }
+        if let remembered { singleServer?.restore(remembered) }
         installedHooks.withLock { $0 = hooks }
     }
 
@@ -259,6 +265,7 @@ public final class LocalModel: Sendable {
             $0.reason = nil
             properties.add(to: &$0)
         }
+        carryOutPlan()
     }
 
     /// Takes the model out right after a server has denied having it, until a poll finds it again.

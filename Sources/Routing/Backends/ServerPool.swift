@@ -4,15 +4,11 @@ import Gossip
 import Planning
 
 /// What starts and ends the servers of a pool.
-package protocol ServerSupplier: Sendable {
-    /// The start offer for the catalog; nil if this node does not start the model.
-    var offer: StartOffer? { get }
+package protocol ServerSupplier: ServerLifecycle {
     /// Its servers and plans for gossip; nil unless it starts them for other sites too.
     var report: ServerReport? { get }
     /// The state of the model while no server takes requests.
     var vacancy: Observation { get }
-    func requestStart(by requester: Requester) -> Planner.StartAnswer
-    func pin(_ isPinned: Bool)
 }
 
 /// The servers of one model, each with its own health, slots and end. The model's gate admits as many requests as they have slots together,
@@ -98,7 +94,7 @@ package final class ServerPool: Sendable {
     package var supplier: (any ServerSupplier)? { state.withLock { $0.supplier } }
 
     /// - Parameter consent: which other sites' users may cause jobs.
-    package func setSupplier(_ supplier: any ServerSupplier, consent: Starter.Settings) {
+    package func setSupplier(_ supplier: any ServerSupplier, consent: StartSettings) {
         state.withLock { ($0.supplier, $0.consent) = (supplier, consent) }
         gate.setLending(!consent.sites.isEmpty)
     }
@@ -360,6 +356,7 @@ package final class ServerPool: Sendable {
         return state.withLock { state in
             var load = RequestLoad()
             load.slotsPerServer = state.members.filter(\.isUsable).map(slots).min() ?? declaredSlots ?? 1
+            load.areSlotsEstimated = declaredSlots == nil
             // Clients that retry at once would otherwise look like many.
             let refused = min(turnedAway - state.turnedAway, load.slotsPerServer)
             load.running = max(admission.running - atServers, 0)

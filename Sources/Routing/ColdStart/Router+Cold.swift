@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Dialects
 import Gossip
+import Planning
 import Transport
 
 extension Router {

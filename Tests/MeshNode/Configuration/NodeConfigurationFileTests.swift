@@ -12,8 +12,8 @@ import Testing
 
 /// Loading from files: round trip, relative paths, referenced files.
 @Suite struct NodeConfigurationFileTests {
-    private static let start: Starter.Settings = {
-        var start = Starter.Settings()
+    private static let start: StartSettings = {
+        var start = StartSettings()
         start.command = ["sbatch", "a b"]
         start.sites = ["*"]
         start.expectedSeconds = 90
@@ -69,7 +69,7 @@ import Testing
                 policy: .local, start: start),
             ModelConfiguration(
                 id: "n", backend: .openAI(OpenAIBackend(url: "http://h/v1", keyEnvironment: "API_KEY")),
-                description: ModelDescription(capabilities: []), start: Starter.Settings()),
+                description: ModelDescription(capabilities: []), start: StartSettings()),
             ModelConfiguration(
                 id: "f",
                 backend: .first(

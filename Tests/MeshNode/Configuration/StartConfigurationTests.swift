@@ -9,7 +9,7 @@ import Testing
 /// A model's `start` settings.
 @Suite struct StartConfigurationTests {
     private func decode(_ start: String, backend: String = "kind: 'openai', url: 'http://h/v1'") throws(ConfigurationErrors)
-        -> Starter.Settings?
+        -> StartSettings?
     {
         let text = """
             {
