@@ -62,6 +62,20 @@ def test_a_bad_server_is_left_out_until_it_has_recovered(tmp_path, fault, fields
         wait_for("its slots are offered", lambda: sites.offered_slots() == 16, SECONDS)
 
 
+def test_a_request_leaves_a_hung_server_for_one_that_was_down_when_it_began(tmp_path):
+    with concurrent.futures.ThreadPoolExecutor(1) as threads, FixedSites(tmp_path, 2) as sites:
+        [node], (hung, late) = sites.serving, sites.servers
+        for _ in range(6):
+            ask(node, stream=True)
+        late.is_ready = False
+        wait_for("one server is left", lambda: metric(node, "meshnode_pool_server_up") == 1, SECONDS)
+        hung.script, before = hang, len(hung.generated)
+        asked = threads.submit(ask, node, stream=True)
+        wait_for("the request hangs", lambda: len(hung.generated) > before, SECONDS)
+        late.is_ready = True
+        asked.result()
+
+
 def test_a_pool_never_shuts_out_all_its_servers(tmp_path):
     with FixedSites(tmp_path, 2) as sites:
         first, second = sites.servers

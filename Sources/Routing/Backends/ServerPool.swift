@@ -243,6 +243,10 @@ package final class ServerPool: Sendable {
         }
     }
 
+    func hasTrustedServer(besides excluded: [InferenceServer]) -> Bool {
+        members.contains { member in member.isTrusted && !excluded.contains { $0 === member.server } }
+    }
+
     /// Call this before the request's slot is released, so that the next request finds the room.
     func leave(_ server: InferenceServer) {
         state.withLock { state in

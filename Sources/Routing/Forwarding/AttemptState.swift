@@ -64,6 +64,8 @@ struct AttemptState {
     var model: LocalModel?
     /// Whether another server of its pool is available if this one hangs.
     var hasOtherServer = false
+    /// Set if none was available at first, but the request may still move to one that comes up: the servers that have failed it.
+    var failedServers: [InferenceServer]?
     /// When the request was sent to the current server, in monotonic nanoseconds. Nil once a failure there has been reviewed.
     var sentAt: UInt64?
     /// Whether this node has stopped waiting for that server.

@@ -49,8 +49,9 @@ extension Router {
             switch pool.take(for: key, seconds: seconds, excluding: visit.failed + visit.occupied, now: request.loop.now) {
             case .server(let server, let hasOther):
                 request.inFlight.setServer(server, of: pool)
-                request.attempt.hasOtherServer =
-                    hasOther && request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
+                let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
+                request.attempt.hasOtherServer = mayMove && hasOther
+                request.attempt.failedServers = mayMove && !hasOther ? visit.failed : nil
                 let startedAt = request.loop.now
                 let attempt = await call(server, of: model, request, fields: fields)
                 request.inFlight.leaveServer()

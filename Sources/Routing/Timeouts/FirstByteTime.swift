@@ -211,7 +211,7 @@ extension Router {
         let tokens = request.needs.promptTokens
         var deadline = finalDeadline
         var patientDeadline = request.deadline
-        if request.attempt.hasAlternative || request.attempt.hasOtherServer {
+        if request.attempt.hasAlternative || request.attempt.hasOtherServer || request.attempt.failedServers != nil {
             deadline = min(
                 now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
             patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
@@ -282,6 +282,11 @@ extension Router {
         let now = request.loop.now
         guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true else { throw error }
         let mayRetry = retries.hasRetry(now: now)
+        if let failed = request.attempt.failedServers, let server = request.inFlight.server,
+            request.attempt.model?.pool?.hasTrustedServer(besides: failed + [server]) == true
+        {
+            request.attempt.hasOtherServer = true
+        }
         if request.attempt.hasOtherServer, request.inFlight.waitsAtHungServer(wait, now: now), mayRetry { throw error }
         guard
             let deadline = wait.extended(
