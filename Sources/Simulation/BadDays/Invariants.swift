@@ -10,12 +10,16 @@ struct Invariants {
     private static let longestStartSeconds =
         DayScript.queueSeconds.upperBound + DayScript.setupSeconds.upperBound + DayScript.loadSeconds.upperBound
         + 3 * SimulatedSite.longStepSeconds
+    /// What the manual allows after a failed job, and after a rejected submission.
+    private static let longestPauseSeconds = 3600.0
+    private static let rejectionPauseSeconds = 300.0
 
     /// Since when listings have been honest, and all nodes up and in touch.
     private var calmSince = 0.0
-    /// When a job last failed, and a submission other than for a limit.
+    /// When a job last failed, a submission was last rejected, and one was last rejected for a limit.
     private var failedAt = -Double.infinity
     private var rejectedAt = -Double.infinity
+    private var limitedAt = -Double.infinity
     /// Whether a node could not follow a start, and so may have measured it wrongly.
     private var hasMissedStart = false
     /// Since when each condition has held that must not last.
@@ -47,6 +51,8 @@ struct Invariants {
             failedAt = site.now
         } else if record.detail?.hasSuffix("limit") != true {
             rejectedAt = site.now
+        } else {
+            limitedAt = site.now
         }
     }
 
@@ -149,7 +155,10 @@ struct Invariants {
         let isAtLimit = site.scheduler.has(.submitLimit, now: site.now) && site.scheduler.jobs.contains { !$0.hasEnded }
         let isPaused = site.nodes.indices.contains { site.nodes[$0].planner?.memory.backoff.until ?? 0 > site.time(at: $0) }
         let isFull = site.scheduler.jobs.count(where: \.isSuspended) >= 2 * site.script.settings.servers.max
-        return isAtLimit || isFull || isPaused && (site.now - failedAt <= 3600 || site.now - rejectedAt <= 300)
+        // Nothing shows a node that an administrator has lifted a limit.
+        let refusedAt = site.scheduler.has(.submitLimit, now: site.now) ? rejectedAt : max(rejectedAt, limitedAt)
+        let hasCause = site.now - failedAt <= Self.longestPauseSeconds || site.now - refusedAt <= Self.rejectionPauseSeconds
+        return isAtLimit || isFull || isPaused && hasCause
     }
 
     /// No hour counts twice, and those of a job whose end was listed are the scheduler's.
