@@ -246,7 +246,9 @@ private let second: UInt64 = 1_000_000_000
         let other = try #require(nextLine(of: run, now: second))
         #expect(run.finishAttempt(other, answer(to: other), wasQueued: false, now: 2 * second))
         _ = run.finishAttempt(suspect, .init(outcome: .outage, didCrashServer: true), wasQueued: false, now: 2 * second)
+        for _ in 1...2 { run.end() }
         #expect(nextLine(of: run, now: 20 * second)?.position == suspect.position)
+        run.end()
         #expect(nextLine(of: run, now: 60 * second) == nil)
     }
 
