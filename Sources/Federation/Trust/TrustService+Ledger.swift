@@ -206,7 +206,7 @@ extension Trust.Statement {
         case .admission(let admission):
             "site \(admission.site) is admitted, "
                 + (admission.domains.isEmpty
-                    ? "for its static tokens only" : "for users of \(admission.domains.joined(separator: ", "))")
+                    ? "but may vouch for no domain" : "for users of \(admission.domains.joined(separator: ", "))")
         case .revocation(let revocation):
             "\(revocation.node.map { "node \(revocation.site)/\($0)" } ?? "site \(revocation.site)") is revoked: \(revocation.reason)"
         }
