@@ -25,7 +25,7 @@ extension Planner {
     /// Releases the jobs that must not go on, even if the scheduler is silent. A job learns that with its next report.
     mutating func releaseUnfunded(now: Double) -> [Directive] {
         if let reason = situation.withdrawalReason, schedulerError != nil {
-            return indices(where: \.isLive).map { release($0, reason) }
+            return indices { $0.isLive && $0.run != nil }.map { release($0, reason) }
         }
         // A job also takes hours while it drains. Several can use up a budget that still pays for one, which then stays.
         guard guestSecondsLeft <= Thresholds.budgetDrainSeconds else { return [] }
