@@ -1,4 +1,4 @@
-"""Real Slurm and OpenPBS. scripts/check-slurm and scripts/check-pbs run these tests. Each file gets a cluster of its own."""
+"""Real Slurm and OpenPBS. scripts/check-slurm and scripts/check-pbs run these tests. Each file gets its own cluster."""
 
 import os
 import pathlib

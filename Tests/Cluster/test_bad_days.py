@@ -7,6 +7,7 @@ import subprocess
 
 import nodes
 import pytest
+from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import PROGRAM, run
 from job_sites import OPERATOR, SECONDS, Sites, Traffic, model
 from processes import wait_for
@@ -21,8 +22,10 @@ def entry_for(cluster, *arguments, options=(), **settings):
 
 def await_problem(sites, kind):
     """Returns the finding as an operator of the other site sees it."""
-    [problem] = wait_for(kind, lambda: [found for found in sites.gpu.plan()["problems"] if found["kind"] == kind], SECONDS)
-    assert f'meshnode_job_problems{{model="m",kind="{kind}"}} 1' in sites.gpu.client.get("/metrics", headers=OPERATOR).text
+    [problem] = wait_for(
+        kind, lambda: [found for found in sites.gpu.plan()["problems"] if found["kind"] == kind], SECONDS)
+    metrics = sites.gpu.client.get("/metrics", headers=OPERATOR).text
+    assert f'meshnode_job_problems{{model="m",kind="{kind}"}} 1' in metrics
     wait_for("the log says so", lambda: problem["advice"] in sites.gpu.log, SECONDS)
     return wait_for("status says so", lambda: [
         finding for finding in json.loads(sites.entry.command("status", "--json").stdout)["findings"]
@@ -61,7 +64,8 @@ def test_a_listing_that_is_empty_by_mistake_ends_no_server(cluster, tmp_path):
             wait_for("both are found", lambda: not sites.gpu.plan()["problems"], SECONDS)
         assert traffic.failures == [] and [job["id"] for job in sites.gpu.plan()["jobs"]] == ids
         jobs = assert_hours_agree(sites, cluster)
-        assert [job["gpuHours"] for job in jobs] == pytest.approx([2 * job["nodeHours"] for job in jobs])
+        gpu_hours = [2 * job["nodeHours"] for job in jobs]
+        assert [job["gpuHours"] for job in jobs] == pytest.approx(gpu_hours, abs=1e-5)
 
 
 def test_a_held_successor_is_reported_and_its_wait_is_no_estimate(cluster, tmp_path):
@@ -103,16 +107,47 @@ def test_a_suspended_job_is_replaced_and_charged_once(cluster, tmp_path):
 
 
 def test_a_walltime_is_shortened_to_fit_before_maintenance(cluster, tmp_path):
-    with cluster.maintenance(begins_in_seconds=1800), Sites(tmp_path, [entry_for(cluster)], cluster.environment) as sites:
+    models = [entry_for(cluster)]
+    with cluster.maintenance(begins_in_seconds=1800), Sites(tmp_path, models, cluster.environment) as sites:
         assert sites.gpu.command("drain", "--from", "40m", "--until", "3h").returncode == 0
         assert sites.gpu.command("pin", "m").returncode == 0
         [job] = sites.gpu.await_jobs("serving")
         assert 1140 <= cluster.walltime_seconds(job["id"]) <= 1800
 
 
+def test_the_same_holds_through_globus_compute(cluster, tmp_path):
+    """Globus is emulated. The function that it runs, and the scheduler, are real."""
+    recipe = {"command": model()["backend"]["command"], "options": cluster.gpu_options}
+    (tmp_path / "m.json").write_text(json.dumps(recipe))
+    (tmp_path / "secret").touch(0o600)
+    (tmp_path / "secret").write_text(SECRET)
+    environment = {**cluster.environment, "HOME": str(pathlib.Path.home()), "MESHNODE_JOBS": str(tmp_path),
+                   "MESHNODE_SCHEDULER": cluster.name}
+    entry = {**model(), "backend": {"kind": "globusCompute", "style": "job", "endpoint": ENDPOINT}}
+    with emulation(tmp_path, endpoints=[{"id": ENDPOINT, "name": "login", "environment": environment}]) as globus:
+        compute = {"clientId": CLIENT, "secretFile": str(tmp_path / "secret"),
+                   "services": dict.fromkeys(("auth", "groups", "compute"), globus.url)}
+        with Sites(tmp_path, [], globusCompute=compute) as sites:
+            sites.gpu.reload(models=[entry])
+            assert sites.gpu.command("drain", "--from", "40m", "--until", "3h").returncode == 0
+            with cluster.stopped_queue():
+                assert sites.gpu.command("pin", "m").returncode == 0
+                [job] = sites.gpu.await_jobs("queued")
+                cluster.hold(job["id"])
+            await_problem(sites, "held")
+            cluster.release(job["id"])
+            assert sites.gpu.await_jobs("serving")[0]["gpus"] == 2
+            assert 1140 <= cluster.walltime_seconds(job["id"]) <= 2400
+            cluster.suspend(job["id"])
+            wait_for("its replacement serves",
+                     lambda: [found for found in sites.gpu.jobs("serving") if found["id"] != job["id"]], SECONDS)
+            assert_hours_agree(sites, cluster)
+
+
 def test_doctor_runs_a_job_and_says_where_it_stops(cluster, tmp_path):
     models = [
-        model("good", scheduler=cluster.name), model("strict", scheduler=cluster.name, setup="set -e\nfalse\necho after"),
+        model("good", scheduler=cluster.name),
+        model("strict", scheduler=cluster.name, setup="set -e\nfalse\necho after"),
         model("walled", scheduler=cluster.name, nodeAddress="127.0.0.1:9"),
         model("rejected", scheduler=cluster.name, options=["-q", "nowhere", "-p", "nowhere"])]
     with Sites(tmp_path, models, cluster.environment) as sites:

@@ -55,7 +55,7 @@ def test_scancel_fails_no_request(slurm, tmp_path):
         slurm.run("scancel", job)
         wait_for("another job answers", lambda: len(traffic.served) == 2, SECONDS)
         assert traffic.failures == []
-        wait_for("its end is known", lambda: f"job ended: it was cancelled; model=m job={job}" in sites.gpu.log, SECONDS)
+        wait_for("its end", lambda: f"job ended: it was cancelled; model=m job={job}" in sites.gpu.log, SECONDS)
         assert len(slurm.queue()) == 1
 
 

@@ -202,7 +202,7 @@ class Slurm(contextlib.ExitStack):
 
     @contextlib.contextmanager
     def limit_of_one_job(self) -> Iterator[list[str]]:
-        """Yields the options of the jobs that it applies to. A limit for each user would need an accounting database."""
+        """Yields the options of the jobs that it applies to. A limit for each user would need an accounting daemon."""
         yield ["--licenses=only"]
 
     #: Commands of `sh` after which the scheduler's own list nothing, print an error, and exit with 0.

@@ -225,8 +225,9 @@ class Faults:
                 await asyncio.sleep(step.seconds)
 
     async def fail_scheduler(self, step: Step, _: random.Random) -> None:
+        flag = "down" if step.kind == Kind.SCHEDULER_DOWN else "empty"
         if not self.has_old_release(step.site):
-            with self.recorded(step), self.federation.cluster.flag("down" if step.kind == Kind.SCHEDULER_DOWN else "empty"):
+            with self.recorded(step), self.federation.cluster.flag(flag):
                 await asyncio.sleep(step.seconds)
 
     async def fail_globus(self, step: Step, chance: random.Random) -> None:
