@@ -129,8 +129,6 @@ package enum Thresholds {
     static let batchFactor = 8.0 / 7
     /// A queue overstates the demand, so servers are planned for at most this multiple of the slots that answer.
     static let maxFederationScaleUpRate = 5.0
-    /// A single server is joined by one more.
-    static let maxSingleServerScaleUpRate = 2.0
     /// The slots by which demand may exceed the servers.
     static let slotTolerance = 0.25
     /// The time that a chosen site has to show its new server in gossip, before the next one adds it.

@@ -123,8 +123,7 @@ package struct FederationPlan: Sendable {
         for flow in flows where isIncluded(flow) {
             mean += flow.demand.mean
             backlog += flow.demand.backlog
-            // A step in the demand would otherwise pass for lasting noise.
-            variance += min(flow.demand.variance, 2 * flow.demand.mean)
+            variance += flow.demand.variance
         }
         let withHeadroom = mean + Thresholds.headroomDeviations * variance.squareRoot()
         let withBatches = backlog > 0 ? (mean + backlog) * Thresholds.batchFactor : 0
@@ -160,9 +159,7 @@ package struct FederationPlan: Sendable {
         let planned = slots(at: staying(in: group), servers: servers)
         if planned == 0, group.needsHandover { return true }
         // Without a server this is zero: the first one is started by the request that finds none.
-        let serving = group.members.indices.reduce(0) { $0 + members[$1].servers.serving }
-        let rate = serving == 1 ? Thresholds.maxSingleServerScaleUpRate : Thresholds.maxFederationScaleUpRate
-        let afterGrowth = rate * servingSlots(at: group.members)
+        let afterGrowth = Thresholds.maxFederationScaleUpRate * servingSlots(at: group.members)
         // Lost servers are replaced all at once, with room for the queue that forms meanwhile.
         let afterLoss = 2 * group.meanBeforeLoss
         return planned < min(group.neededSlots, max(afterGrowth, afterLoss)) - Thresholds.slotTolerance
@@ -247,9 +244,9 @@ package struct FederationPlan: Sendable {
         return !others.isEmpty && flows.allSatisfy { !$0.startsAt.contains(member: index) || $0.startsAt.intersects(others) }
     }
 
-    /// The members that could release a server if the others promised to stay. The first is the one to do so.
+    /// The members that could release a server if the others promised to stay.
     var releasers: [Int] {
-        let able = members.indices.filter { index in
+        members.indices.filter { index in
             // A server that does not answer yet may go in reliance on others that do not either.
             let isPending = members[index].servers.planned > members[index].servers.serving
             return canRelease(at: index) { other in
@@ -257,13 +254,6 @@ package struct FederationPlan: Sendable {
                 return isPending ? members[other].servers.planned : members[other].servers.serving
             }
         }
-        return able.sorted { releaseOrder($0) > releaseOrder($1) }
-    }
-
-    /// A server that has not answered yet goes first, then one that its site's own users need least.
-    private func releaseOrder(_ index: Int) -> (Int, Int, UInt64) {
-        let servers = members[index].servers
-        return (servers.planned > servers.serving ? 1 : 0, servers.planned - ownServers(at: index), members[index].tiebreak)
     }
 }
 

@@ -61,12 +61,8 @@ extension Planner {
         }
         let canRelease = plan.canRelease(at: position.me) { reliableServers(of: plan.members[$0], own: own) }
         let releasers = plan.releasers
-        countSpareTime(isSpare: canRelease || !releasers.isEmpty, seconds: seconds, members: plan.members.count)
-
-        // Those behind the first wait longer, and so act only if it does not.
-        guard let rank = releasers.firstIndex(of: position.me) ?? (canRelease ? 0 : nil),
-            lending.spareSeconds >= federationScaleDownDelay + Double(rank) * Thresholds.releaseSpacingSeconds
-        else {
+        countSpareTime(isSpare: canRelease || !releasers.isEmpty, seconds: seconds)
+        guard canRelease || releasers.contains(position.me), lending.spareSeconds >= federationScaleDownDelay else {
             lending.asksUntil = nil
             return
         }
@@ -92,10 +88,10 @@ extension Planner {
         return min(other.servers.promised, isPending ? other.servers.planned : other.servers.serving)
     }
 
-    private mutating func countSpareTime(isSpare: Bool, seconds: Double, members: Int) {
-        let longestWait = federationScaleDownDelay + Double(members) * Thresholds.releaseSpacingSeconds
+    private mutating func countSpareTime(isSpare: Bool, seconds: Double) {
+        let longestCount = federationScaleDownDelay + Thresholds.releaseSpacingSeconds
         let change = isSpare ? seconds : -Thresholds.needWeight * seconds
-        lending.spareSeconds = min(max(lending.spareSeconds + change, 0), longestWait)
+        lending.spareSeconds = min(max(lending.spareSeconds + change, 0), longestCount)
     }
 
     private mutating func releaseOneServer(_ position: PlanPosition) {
