@@ -35,7 +35,8 @@ struct FederationPlanTests {
     @Test func theSoonestSiteAddsOneServerInWhateverOrderTheMembersAreKnown() {
         let members = [full, member("b", startSeconds: 900), member("c")]
         #expect(adders(members, demand(9)).isEmpty)
-        #expect(adders(members, demand(50)) == ["c"] && adders(members.reversed(), demand(50)) == ["c"])
+        #expect(adders(members, demand(15)) == ["c"] && adders(members.reversed(), demand(15)) == ["c"])
+        #expect(adders(members, demand(50)) == ["b", "c"])
         let tied = [full, member("b", startSeconds: 310), member("c")]
         #expect(adders(tied, demand(15)) == ["b"] && adders(tied.reversed(), demand(15)) == ["b"])
     }
