@@ -7,7 +7,7 @@ import signal
 import threading
 
 import pytest
-from fixed_sites import Batch, FixedSites, metric, prompt_of
+from fixed_sites import Batch, FixedSites, fixed_model, metric, prompt_of
 from job_sites import SECONDS, SERVER, Sites, model
 from nodes import TOKENS
 from pair import CHAT, DIALECTS, events_of, question
@@ -117,6 +117,24 @@ def test_the_requests_that_ran_beside_it_are_answered(tmp_path, servers):
         wait_for("they run", lambda: sum(len(server.generated) for server in sites.servers) == len(others), SECONDS)
         assert sites.entry.ask(FATAL).status_code == 422
         assert [other.result().status_code for other in others] == [200] * len(others)
+        assert deaths(sites) == 2
+
+
+def test_deaths_count_although_the_model_was_reloaded_under_the_request(tmp_path):
+    reloaded = threading.Event()
+
+    def wait_for_the_reload(handler, body):
+        reloaded.wait(SECONDS)
+        dying(report_the_crash)(handler, body)
+
+    rare_polls = {"intervalSeconds": 60}
+    with FixedSites(tmp_path, 4, health=rare_polls) as sites, concurrent.futures.ThreadPoolExecutor(1) as threads:
+        sites.script(wait_for_the_reload)
+        asked = threads.submit(sites.entry.ask, FATAL)
+        wait_for("it runs", lambda: sites.runs(FATAL), SECONDS)
+        sites.serving[0].reload(models=[{**fixed_model(sites.servers, 8), "admission": {"queueSeconds": 77}}])
+        reloaded.set()
+        assert asked.result().status_code == 422
         assert deaths(sites) == 2
 
 

@@ -95,6 +95,7 @@ final class HealthPoller: Sendable {
             let isAnswering = server.takeSignOfLife()
             latePolls = isLate && !isAnswering ? latePolls + 1 : 0
             if !isLate || isFirst || latePolls >= Self.maxLatePolls {
+                server.checks.hasFailed = !report.isUp
                 if !report.isUp {
                     // Another server may take its place.
                     server.forget()
@@ -110,10 +111,10 @@ final class HealthPoller: Sendable {
             if let stoppedAt {
                 for worker in workers { worker.spawn { self.server.endSilentRequests(on: $0, stoppedAt: stoppedAt) } }
             }
-            let wakeUp = server.checks.nextRequest()
+            let wakeUp = OneShotWaiter()
             context.pool.onceIdleCloses(server.upstream) { wakeUp.grant() }
             let pause = stoppedAt == nil ? interval : min(interval, Self.stoppedInterval)
-            _ = await wakeUp.wait(for: RequestCancellation(loop: context.loop), deadline: context.loop.now &+ pause)
+            await server.checks.awaitRequest(wakeUp, on: context.loop, deadline: context.loop.now &+ pause)
         }
     }
 

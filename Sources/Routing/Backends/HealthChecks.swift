@@ -3,11 +3,14 @@ import Gossip
 import Transport
 
 /// Lets requests ask for a server's next health check to be made now. All that ask at about the same time share one.
+///
+/// After a reload, a server has a poller for each generation of its models, and any of them may make the check.
 package final class HealthChecks: Sendable {
     private struct State {
         var isPolled = false
         var waiters: [OneShotWaiter] = []
-        var poller: OneShotWaiter?
+        var pollers: [OneShotWaiter] = []
+        var hasFailed = false
     }
 
     private let state = Locked(State())
@@ -18,7 +21,7 @@ package final class HealthChecks: Sendable {
             guard state.isPolled else { return nil }
             let waiter = OneShotWaiter()
             state.waiters.append(waiter)
-            state.poller.take()?.grant()
+            for poller in state.pollers { poller.grant() }
             return waiter
         }
     }
@@ -32,11 +35,17 @@ package final class HealthChecks: Sendable {
         }
     }
 
-    /// A wait for the poller, which ends with the next request for a check.
-    package func nextRequest() -> OneShotWaiter {
-        let waiter = OneShotWaiter()
-        state.withLock { if $0.waiters.isEmpty { $0.poller = waiter } else { waiter.grant() } }
-        return waiter
+    /// Whether the latest check has found no model at the server.
+    package var hasFailed: Bool {
+        get { state.withLock { $0.hasFailed } }
+        set { state.withLock { $0.hasFailed = newValue } }
+    }
+
+    /// Lets a poller wait until a check is asked for, `wakeUp` is granted otherwise, or the deadline has come.
+    package func awaitRequest(_ wakeUp: OneShotWaiter, on loop: Loop, deadline: UInt64) async {
+        state.withLock { if $0.waiters.isEmpty { $0.pollers.append(wakeUp) } else { wakeUp.grant() } }
+        _ = await wakeUp.wait(for: RequestCancellation(loop: loop), deadline: deadline)
+        state.withLock { $0.pollers.removeAll { $0 === wakeUp } }
     }
 }
 
@@ -55,7 +64,7 @@ extension InferenceServer {
 
     /// Whether the model is known not to run at this server.
     func isDown(for model: LocalModel) -> Bool {
-        if hasExited { return true }
+        if hasExited || checks.hasFailed { return true }
         if let pool = model.pool { return pool.state(of: self) != .running }
         return model.lastState.map { $0 != .running } ?? false
     }
