@@ -159,6 +159,7 @@ BROKEN = [
     ("quotas_hold", [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.PARTITION, "alpha", peer="beta")]),
     ("accounts_agree", [DIFFERENT_BOOKS]),
     ("accounts_agree", [DIFFERENT_BOOKS, edit("books", disputes=["beta"])]),
+    ("accounts_agree", [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", detail="-10 s")]),
     ("answers_are_accounted", [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 200, 201)]),
     ("nodes_keep_running", [add("exits", Exit(300, "beta", 1))]),
     ("nodes_keep_running", [add("exits", Exit(300, "beta", -4)), fault(Kind.FULL_DISK, "beta", 290, 310)]),
@@ -198,7 +199,9 @@ ALLOWED = {
     "the node of a hung server is paused": [*hang(30), fault(Kind.PAUSE, "beta", 205, 225)],
     "a busy machine leaves a hung server late": [*hang(30), stall(15, 225)],
     "a quota is used up": [limited(REQUESTS_PER_MINUTE), request(user=LIMITED_USER), failure(429, "rate_limit")],
-    "a clock that is set renews a quota": [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.CLOCK_STEP, "beta", 70, 75)],
+    "a clock that is set renews a quota": [
+        limited(REQUESTS_PER_MINUTE + 1), fault(Kind.CLOCK_STEP, "beta", 70, 75, detail="+120 s")],
+    "a request is older than the accounts": [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", detail="-120 s")],
     "both sites list a dispute": [DIFFERENT_BOOKS, edit("books", disputes=["beta"]),
                                   edit("books", 1, disputes=["alpha"])],
     "a kill loses the last record": [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 101.01, 105)],

@@ -45,12 +45,19 @@ def quotas_hold(evidence: Evidence) -> Iterator[Violation]:
                             began, began + 60)
 
 
+def predates_the_accounts(evidence: Evidence, sites: list[str]) -> bool:
+    """Whether a clock was set back to before the nodes first ran. Requests with such a date are not compared."""
+    return any(step.began + float(step.detail.removesuffix(" s")) < 0
+               for step in evidence.history.faults if step.kind == Kind.CLOCK_STEP and step.site in sites)
+
+
 def accounts_agree(evidence: Evidence) -> Iterator[Violation]:
     for entry in evidence.history.books:
         for server in evidence.history.books:
             entered, served = entry.entered.get(server.site), server.served.get(entry.site)
             is_disputed = entry.site in server.disputes and server.site in entry.disputes
-            if entry is not server and entered != served and not is_disputed:
+            is_excused = is_disputed or predates_the_accounts(evidence, [entry.site, server.site])
+            if entry is not server and entered != served and not is_excused:
                 yield Violation(f"{entry.site} counts {entered} at {server.site}, which counts {served} (requests, "
                                 "failures, input and output tokens), and they do not both list a dispute")
 
