@@ -10,7 +10,8 @@ echo "$call" >>"$STAND_INS/calls"
 case $call in *"${SKIP:-nothing}"*) echo "SKIPPED [2] test_x.py:7: there is no chromium" ;; esac
 case $call in *"${FAIL:-nothing}"*) echo "FAILED test_x.py::test_y" && exit 1 ;; esac
 """
-CHECKS = ["check-clients", "check-globus", "check-openid", "check-slurm", "check-tarball", "check-vllm"]
+CHECKS = ["check-clients", "check-globus", "check-openid", "check-pbs", "check-slurm", "check-tarball",
+          "check-vllm"]
 SCRIPTS = [*CHECKS, "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate", "storm"]
 
 
@@ -50,9 +51,9 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
                "simulate --program", "storm --seed",
                "check-vllm \n", "check-clients \n", "check-openid \n", "check-tarball \n"]),
     ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
-                "check-vllm --all", "--all --long"])])
+                "check-pbs", "check-vllm --all", "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
-    project.run("scripts/test", level)
+    project.run("scripts/test", level, OPENPBS="openpbs")
     assert [call for call in expected if call not in calls(project)] == []
 
 
