@@ -89,6 +89,8 @@ package enum Thresholds {
 
     /// A walltime that has grown by more than this was extended by an administrator.
     static let extensionSeconds = 60.0
+    /// PBS updates a job's used walltime at this interval.
+    static let maxCounterLagSeconds = 120.0
     /// Schedulers count walltimes in minutes.
     static let minWalltimeSeconds = 60.0
 

@@ -36,6 +36,9 @@ struct RunClock: Codable, Sendable, Equatable {
         counter = next
         listedAt = now
     }
+
+    /// Keeps the estimate within this many seconds of the counter.
+    mutating func limitLead(to lead: Double) { seconds = min(seconds, counter + lead) }
 }
 
 /// The hours that jobs for other sites' users may take on one day (UTC).

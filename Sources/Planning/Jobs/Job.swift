@@ -16,6 +16,8 @@ package struct Job: Codable, Sendable, Equatable {
         var cause = JobReport.WaitCause.ordinary
         /// The scheduler's estimate.
         package var startsAt: Double?
+        /// Whether the scheduler is ending the job, although no listing has shown it running.
+        var isEnding = false
     }
 
     /// One run of a job on its hosts. A job that is requeued begins another.
@@ -114,6 +116,8 @@ package struct Job: Codable, Sendable, Equatable {
     package var wait: Wait? { if case .queued(let wait) = phase { wait } else { nil } }
     package var hasEnded: Bool { if case .ended = phase { true } else { false } }
 
+    var isEnding: Bool { run?.isEnding ?? wait?.isEnding ?? false }
+
     /// Whether the latest listing lacks it.
     package var isUnlisted: Bool { absence != nil }
 
@@ -130,7 +134,8 @@ package struct Job: Codable, Sendable, Equatable {
 
     /// Whether the scheduler has taken its server away, or is about to.
     var isInterrupted: Bool {
-        guard isLive, let run else { return false }
+        guard isLive else { return false }
+        guard let run else { return isEnding }
         let hasVanished = run.readyAt != nil && absence?.silentSeconds ?? 0 >= Thresholds.listingIntervalSeconds
         return run.isEnding || run.isSuspended || hasVanished
     }
@@ -149,6 +154,7 @@ package struct Job: Codable, Sendable, Equatable {
         case .ended: return .ended
         case _ where release != nil: return .draining
         case .submitting: return .submitting
+        case .queued(let wait) where wait.isEnding: return .ending
         case .queued(let wait) where wait.cause == .held: return .held
         case .queued(let wait) where wait.cause == .unrunnable: return .unrunnable
         case .queued: return .queued

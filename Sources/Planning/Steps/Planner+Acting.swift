@@ -11,7 +11,8 @@ extension Planner {
             if rank < own || isWantedByGuests { memory.jobs[index].isForGuests = rank >= own }
         }
         // Until its successor answers, a job does that one's work.
-        for (rank, index) in indices(where: { $0.isLive && !$0.isPlanned }).enumerated() {
+        let leaving = indices { $0.isServing && !$0.isPlanned } + indices { $0.isLive && !$0.isServing && !$0.isPlanned }
+        for (rank, index) in leaving.enumerated() {
             if serving.count + rank < own {
                 memory.jobs[index].isForGuests = false
             } else if isWantedByGuests, !memory.jobs[index].isSurplus {
@@ -207,7 +208,7 @@ extension Planner {
         // After a failure, one job shows whether the next works.
         if memory.backoff.count > 0 { missing = min(missing, memory.jobs.contains(where: \.isPending) ? 0 : 1) }
         // Even with successors and draining jobs, the model never has more than twice its maximum.
-        let held = memory.jobs.count { !$0.hasEnded && $0.release?.cancelledAt == nil && $0.run?.isEnding != true }
+        let held = memory.jobs.count { !$0.hasEnded && $0.release?.cancelledAt == nil && !$0.isEnding }
         return min(missing, 2 * settings.servers.max - held)
     }
 
@@ -243,7 +244,7 @@ extension Planner {
     }
 
     private func reasonToReplace(_ job: Job) -> String {
-        if job.run?.isEnding == true { return "is being ended" }
+        if job.isEnding { return "is being ended" }
         if job.run?.isSuspended == true { return "is suspended" }
         if job.isInterrupted { return "is neither listed nor heard from" }
         return job.recipe == settings.recipe && !job.isAtFormerScheduler ? "nears its end" : "has outdated settings"

@@ -95,6 +95,11 @@ extension Planner {
         case .ending:
             if hasTimesOfEndingRun(report, before) { directives += followRun(index, report, .ending, now: now) }
             memory.jobs[index].run?.activity = .ending
+            if var wait = memory.jobs[index].wait {
+                wait.isEnding = true
+                wait.ordinarySince = listing.beganAt
+                memory.jobs[index].phase = .queued(wait)
+            }
         case .ended(let ending):
             if let run = report.run { chargeLastRun(index, run) }
             directives += end(index, ending, hosts: report.hosts, now: now)
@@ -118,6 +123,7 @@ extension Planner {
         var wait = job.wait ?? Job.Wait(since: since, ordinarySince: since)
         if cause != .ordinary || wait.cause != .ordinary { wait.ordinarySince = listing.beganAt }
         wait.cause = cause
+        wait.isEnding = false
         wait.startsAt = seconds.map { listing.beganAt + $0 }
         memory.jobs[index].phase = .queued(wait)
         memory.jobs[index].isSurplus = false
@@ -146,7 +152,10 @@ extension Planner {
         if let known = memory.jobs[index].run, known.number == listed.number {
             run = known
             let hasRun = run.activity != .suspended && activity == .running
+            let spansRestart = run.clock.listedAt < createdAt
             run.clock.observe(counter: listed.usedSeconds, listedAt: listedAt, hasRun: hasRun)
+            // The machine's clock may have been set while the node was down.
+            if spansRestart { run.clock.limitLead(to: Thresholds.maxCounterLagSeconds) }
         } else {
             let clock = RunClock(counter: listed.usedSeconds, listedAt: listedAt)
             run = Job.Run(number: listed.number, startedAt: listedAt - listed.usedSeconds, hosts: report.hosts, clock: clock)

@@ -161,10 +161,10 @@ extension Planner {
     mutating func countHours(seconds: Double, now: Double) {
         beginDay(now: now)
         for (index, job) in memory.jobs.enumerated() {
-            guard let run = job.run, run.activity != .suspended else { continue }
+            guard let run = job.run else { continue }
             if run.isReporting {
                 charge(index, run: run.number, seconds: run.clock.seconds(at: now))
-            } else if schedulerError != nil || job.isUnlisted {
+            } else if run.isSuspended || schedulerError != nil || job.isUnlisted {
                 // It may be suspended. If it is not, the scheduler's counter will say so.
                 memory.jobs[index].run?.clock.listedAt += seconds
             }

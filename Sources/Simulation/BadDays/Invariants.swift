@@ -80,7 +80,7 @@ struct Invariants {
     /// No job is submitted beside enough others that are good for a long time yet.
     private func doubling(at node: Int, in site: SimulatedSite) -> String? {
         guard let planner = site.nodes[node].planner else { return nil }
-        let isInTouch = site.now - calmSince > Self.reactionSeconds
+        let isInTouch = site.now - calmSince > Self.reactionSeconds && !site.scheduler.has(.partition, now: site.now)
         let good = site.scheduler.jobs.filter { job in
             let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime && !hasMissedStart
             guard job.isUsable, isYoung, job.node == node || isInTouch else { return false }
