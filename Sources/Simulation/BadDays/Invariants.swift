@@ -80,7 +80,7 @@ struct Invariants {
     /// No job is submitted beside enough others that are good for a long time yet.
     private func doubling(at node: Int, in site: SimulatedSite) -> String? {
         guard let planner = site.nodes[node].planner else { return nil }
-        let isInTouch = site.now - calmSince > Self.reactionSeconds && !site.scheduler.has(.partition, now: site.now)
+        let isInTouch = isCalm(site) && site.now - calmSince > Self.reactionSeconds
         let good = site.scheduler.jobs.filter { job in
             let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime && !hasMissedStart
             guard job.isUsable, isYoung, job.node == node || isInTouch else { return false }
@@ -100,10 +100,13 @@ struct Invariants {
 
     // MARK: States
 
-    mutating func afterStep(of seconds: Double, in site: SimulatedSite) -> String? {
-        let isCalm =
-            site.scheduler.isHonest(now: site.now) && site.nodes.allSatisfy { $0.planner != nil }
+    private func isCalm(_ site: SimulatedSite) -> Bool {
+        site.scheduler.isHonest(now: site.now) && site.nodes.allSatisfy { $0.planner != nil }
             && !site.scheduler.has(.partition, now: site.now)
+    }
+
+    mutating func afterStep(of seconds: Double, in site: SimulatedSite) -> String? {
+        let isCalm = isCalm(site)
         if !isCalm {
             calmSince = site.now
             if site.scheduler.jobs.contains(where: { !$0.hasEnded && !$0.hasServed }) { hasMissedStart = true }
