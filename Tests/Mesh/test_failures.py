@@ -165,7 +165,8 @@ def test_a_node_that_reached_no_other_does_not_say_what_the_mesh_lacks(tmp_path:
     with serving(configuration), httpx.Client(base_url=api, headers={"Authorization": f"Bearer {TOKENS['user']}"}) as client:
         wait_for("the node answers", lambda: answers(client, "/healthz"), NOTICED_SECONDS)
         assert "no other node has answered" in client.get("/readyz").json()["reason"]
-        answer = client.post("/v1/chat/completions", json={"model": "elsewhere", "messages": []})
+        answer = client.post("/v1/chat/completions", json={"model": "elsewhere", "messages": []},
+                             timeout=NOTICED_SECONDS)
         assert answer.status_code == 503 and answer.json()["error"]["code"] == "model_not_running", answer.text
         assert answer.headers["retry-after"] == "1"
         wait_for("it serves alone", lambda: client.get("/readyz").status_code == 200, NOTICED_SECONDS)
