@@ -164,7 +164,8 @@ SETTINGS = [
     ("models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
     ("models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
     ("models", "retires", "models: [EXAMPLE]"),
-    ("jobs", "walltimeSeconds", "models: [EXAMPLE]"),
+    ("jobs", '"slurm"', "models: [EXAMPLE]"),
+    ("jobs", '"pbs"', "models: [EXAMPLE]"),
     ("jobs", "schedule:", 'models: [{ id: "m", backend: { kind: "job", scheduler: "none" }, EXAMPLE }]'),
     ("routing", "pinned", "EXAMPLE"),
 ]

@@ -246,6 +246,8 @@ def test_prometheus_reads_every_node_and_finds_all_that_is_asked_for(observed: M
     wait_for("all nodes are asked", is_up, SCRAPED_SECONDS)
     # Only a mesh in trouble has this one: test_findings.py.
     names = {"meshnode_finding", *prometheus.ask("label/__name__/values")}
+    # This mesh has no jobs. The reference is generated from the program.
+    names.update(re.findall(r"`(meshnode_(?:job|scheduler)\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     for query in QUERIES + [alert["expr"] for alert in ALERTS]:
         query = query.replace("$__rate_interval", "1m").replace("$instance", ".*").replace("$model", ".*")
         prometheus.ask("query", query=query)

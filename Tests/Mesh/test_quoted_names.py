@@ -36,6 +36,7 @@ FOREIGN = {
     "docs/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
     "docs/globus.md": ["URL KEY_VARIABLE, URL"],
     "docs/internals/trust.md": ["certificate_revoked"],
+    "docs/jobs.md": ["HF_TOKEN", "conda activate", "job_history_enable"],
     "docs/models.md": ["--enable-metrics", "HF_TOKEN", "OLLAMA_CONTEXT_LENGTH", "SLURM_JWT"],
     "docs/monitoring.md": ["node S/N is suspect"],
     "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
