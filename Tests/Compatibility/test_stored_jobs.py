@@ -110,7 +110,9 @@ def test_node_hours_of_a_running_job(node: Restored):
     found = plan(node, "guest-job")
     submitted_at = datetime.datetime.fromisoformat(stored["submitted"].replace("Z", "+00:00")).timestamp()
     seconds_since_submission = node.clock_seconds() - submitted_at
-    assert found["jobs"][0]["nodeHours"] <= JOB_NODES * seconds_since_submission / 3600
+    # The count is ahead by as much as a listing takes. One that began again would be ahead by all that was stored.
+    excess = found["jobs"][0]["nodeHours"] - JOB_NODES * seconds_since_submission / 3600
+    assert excess < stored["nodeHours"] / 2
     assert found["otherSitesNodeHours"] == pytest.approx(found["jobs"][0]["nodeHours"], abs=1e-4)
 
 
