@@ -83,8 +83,11 @@ extension Planner {
         memory.jobs[index].absence = nil
         memory.jobs[index].isAtFormerScheduler = false
         if let run = report.run, run.number < before.charge?.run ?? 0 { return [] }
-        memory.jobs[index].nodes = max(report.nodes, 1)
-        memory.jobs[index].gpus = report.gpus ?? before.gpus
+        // While Slurm ends a job, it counts only the nodes that have yet to finish.
+        if report.state != .ending || report.nodes > before.nodes {
+            memory.jobs[index].nodes = max(report.nodes, 1)
+            memory.jobs[index].gpus = report.gpus ?? before.gpus
+        }
 
         var directives: [Directive] = []
         if before.id == nil { directives.append(.report(.submitted, memory.jobs[index], reason: before.reason)) }

@@ -20,9 +20,9 @@ struct ListingPrinter {
             let times = hasRun ? "\(time(job.startedAt))|\(time(now + job.walltime - job.runSeconds))" : "N/A|N/A"
             let used = SchedulerText.clock(hasRun ? Int(job.runSeconds) : 0)
             let reason = job.state == .queued ? Self.slurmReason(job.cause) : "None"
-            text +=
-                "\(job.id)|\(job.name)|\(Self.slurmState(job.state))|\(times)|\(used)|\(nodes)|\(hasRun ? job.host : "")|"
-            text += "\(reason)|node=\(nodes)|N/A|gres:gpu:\(Self.gpusPerNode)|\n"
+            let nodesLeft = job.isEnding ? 1 : nodes
+            text += "\(job.id)|\(job.name)|\(Self.slurmState(job.state))|\(times)|\(used)|\(nodesLeft)|"
+            text += "\(hasRun ? job.host : "")|\(reason)|node=\(nodes)|N/A|gres:gpu:\(Self.gpusPerNode)|\n"
         }
         return hasError ? text + "! squeue: error: Invalid user: 31004\n" : text
     }
