@@ -82,6 +82,7 @@ extension Router {
             failure.isUnreached = true
             return .failed(failure)
         }
+        server.suspects.withLock { $0.didSend(fingerprint) }
         let attempt = await callAndReview(server, of: model, request, fields: fields)
         if case .answered = attempt { clearSuspicion(of: request) }
         return attempt

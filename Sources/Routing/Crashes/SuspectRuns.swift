@@ -6,6 +6,8 @@ struct SuspectRuns: Sendable {
     private struct Run {
         let request: RequestFingerprint
         let criticalUntil: UInt64
+        /// Until it is sent, it cannot cause a crash.
+        var isSent = false
     }
 
     private struct Crash {
@@ -47,6 +49,10 @@ struct SuspectRuns: Sendable {
         return true
     }
 
+    mutating func didSend(_ request: RequestFingerprint) {
+        if let index = runs.firstIndex(where: { $0.request == request && !$0.isSent }) { runs[index].isSent = true }
+    }
+
     mutating func remove(_ request: RequestFingerprint) {
         if let index = runs.firstIndex(where: { $0.request == request }) { runs.remove(at: index) }
         if runs.isEmpty { delaysBatchesUntil = 0 }
@@ -57,8 +63,9 @@ struct SuspectRuns: Sendable {
     /// - Parameter sentAt: when the request that asks was sent to the server.
     mutating func accused(ofCrashAfter sentAt: UInt64, now: UInt64) -> Set<RequestFingerprint> {
         if let lastCrash, lastCrash.at >= sentAt { return lastCrash.accused }
-        let critical = runs.filter { $0.criticalUntil > now }
-        let accused = Set((critical.isEmpty ? runs : critical).map(\.request))
+        let sent = runs.filter(\.isSent)
+        let critical = sent.filter { $0.criticalUntil > now }
+        let accused = Set((critical.isEmpty ? sent : critical).map(\.request))
         lastCrash = Crash(at: now, accused: accused)
         return accused
     }

@@ -59,11 +59,19 @@ private func request(_ body: String, user: String = "ada", isForm: Bool = false)
             runs.admit(request(name), once, patience: patience, now: UInt64(seconds) * second)
         }
         #expect(admitted == [true, false, true])
+        for name in ["first", "second"] { runs.didSend(request(name)) }
         let accused = runs.accused(ofCrashAfter: 0, now: 5 * second)
         #expect(accused == [request("second")])
         runs.remove(request("second"))
         let accusedLater = runs.accused(ofCrashAfter: 0, now: 6 * second)
         #expect(accusedLater == accused)
+    }
+
+    @Test func aSuspectThatStillAwaitsItsHealthCheckExplainsNoCrash() {
+        var runs = SuspectRuns()
+        _ = runs.admit(request("waiting"), once, patience: patience, now: 0)
+        let accused = runs.accused(ofCrashAfter: 0, now: second)
+        #expect(accused.isEmpty)
     }
 
     @Test(arguments: [(1, true), (2, false)])
