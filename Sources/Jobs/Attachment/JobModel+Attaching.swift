@@ -11,7 +11,7 @@ extension JobModel {
     private static let maxNewKeys = 1024
     /// After a listing in which a job does not run, its next try waits this long for another.
     private static let relistSeconds = 2.0
-    /// About how long a job takes to end once it is told to.
+    /// The approximate time from a stop order to the job's exit.
     private static let exitSeconds = 1.0
 
     // MARK: Tokens
@@ -20,7 +20,8 @@ extension JobModel {
     func issueToken(for name: String, manual: Attachment.Manual? = nil) -> String {
         let token = Random.token()
         state.withLock {
-            ($0.attachments[name], $0.hasChanged) = (Attachment(tokenDigest: Attachment.digest(token), manual: manual), true)
+            $0.attachments[name] = Attachment(tokenDigest: Attachment.digest(token), manual: manual)
+            $0.hasChanged = true
         }
         if manual != nil { wake() }
         return token
@@ -123,7 +124,8 @@ extension JobModel {
     private static func reasonToStop(_ name: String, _ state: inout State) -> String? {
         guard !state.isBusy(name) else { return nil }
         if state.attachments[name]?.manual?.isReleased == true {
-            (state.attachments[name], state.hasChanged) = (nil, true)
+            state.attachments[name] = nil
+            state.hasChanged = true
             detach(name, &state)
             return "it is released"
         }

@@ -62,7 +62,7 @@ enum JobScript {
         \(String(cString: job_attach_program))END_OF_PROGRAM
         }
         [ $# -eq 0 ] || meshnode_attach finished 0 "$@"
-        # A setup that ends the shell, as under `set -e`, ends the job, and the node is told why.
+        # If setup exits the shell, as under `set -e`, report its exit code to the node.
         trap 'meshnode_status=$?; set +eux; meshnode_attach aborted $meshnode_status >/dev/null' EXIT
         trap 'trap - EXIT; exit 143' TERM
         eval \(shellQuoted(setup ?? ":")) </dev/null >>"$meshnode_log" 2>&1

@@ -2,8 +2,8 @@ import Gossip
 
 /// How a site releases a server in reliance on others.
 ///
-/// That takes a handshake through gossip: the site asks the others to stay until a certain time, and goes once those that have promised it are
-/// enough. A site that has promised releases nothing of that, so two sites never leave in reliance on each other.
+/// The site asks the others, through gossip, to keep their servers until a certain time. It releases its server once the promised ones cover the
+/// demand. A site that has promised releases nothing of that, so two sites never leave in reliance on each other.
 extension Planner {
     func currentPromise(now: Double) -> Promise? {
         memory.promise.flatMap { Promise.isCurrent(until: $0.until, calendarTime: calendarTime(now)) ? $0 : nil }

@@ -2,7 +2,7 @@ import Gossip
 
 /// Decides which of a site's nodes submits a model's jobs. Each node decides by itself, from gossip.
 ///
-/// Of two that would, the one whose jobs are further along does, and else the first by name. The other then offers no start, so ownership stays
+/// The owner is the node whose jobs are further along; the name breaks a tie. The other then offers no start, so ownership stays
 /// where it is.
 package struct Ownership: Sendable {
     /// How far along a node's jobs are.

@@ -29,7 +29,7 @@ package struct Backoff: Codable, Sendable, Equatable {
     var failure: Failure?
     package internal(set) var until = 0.0
 
-    /// The last failure, as users are told.
+    /// The last failure, in the words that users see.
     var reason: String? { failure.map { "its last job \($0.cause)" } }
 
     mutating func record(_ failure: Failure) {

@@ -85,7 +85,7 @@ extension Planner {
         }
     }
 
-    /// Of the servers that answer, those stay that have the longest future. The others get no new requests, and go after their last.
+    /// Keeps the answering servers with the most walltime left. The others are drained, and then released.
     private mutating func releaseSurplusServers(wanted: Int, reason: String) -> [Directive] {
         func future(_ job: Job) -> (Int, Double) { (job.isPlanned ? 1 : 0, job.run?.endsAt ?? .infinity) }
         let serving = indices(where: \.isServing).sorted { future(memory.jobs[$0]) > future(memory.jobs[$1]) }

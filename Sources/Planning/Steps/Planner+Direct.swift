@@ -203,7 +203,7 @@ extension Planner {
         direct.runsSince = nil
     }
 
-    /// A server is released when it is idle, whoever has started it.
+    /// An idle server is released even if this node did not start it.
     private mutating func adoptServer(now: Double) {
         addDirectJob(reason: "it was found running", startedAt: now)
         memory.jobs[0].run?.readyAt = now

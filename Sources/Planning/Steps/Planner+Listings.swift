@@ -62,7 +62,7 @@ extension Planner {
         listedJobs = count
     }
 
-    /// Of several reports of one job, that of its latest run counts, and then one in which it lives.
+    /// If a listing has a job several times, the latest run counts. Within a run, a report that has not ended is preferred.
     private static func report(of job: Job, in reports: [JobReport]) -> JobReport? {
         func matches(_ report: JobReport) -> Bool {
             guard let id = job.id else { return report.name == job.name }

@@ -11,7 +11,7 @@ package struct AttemptHistory: Sendable, Equatable {
     /// Whether a server's death uses up all attempts. A batch retries its lines itself, and must know of a death before it sends a line twice.
     package var stopsAtCrash = false
 
-    /// That of a request that has cost nothing yet.
+    /// The history of a request without any attempt.
     package static let initial = AttemptHistory()
 
     /// Whether a server has died under the request.
