@@ -42,12 +42,12 @@ def threads(sites):
             site.server.release.set()
 
 
-def was_left_in_time(sites, answer):
-    """Whether the receipt says that the first site was left because its link was silent, and for no slower reason."""
+def assert_left_in_time(sites, answer):
+    """The receipt must say that the first site was left because its link was silent, and for no slower reason."""
     [found] = [receipt["id"] for receipt in sites.entry.operate("GET", "/mesh/receipts").json()["receipts"]
                if receipt["requestId"] == answer.headers["X-Request-Id"]]
-    receipt = sites.entry.operate("GET", f"/mesh/receipts/{found}").text
-    return "has not acknowledged" in receipt or "timed out" in receipt
+    ended = sites.entry.operate("GET", f"/mesh/receipts/{found}").json()["decision"]["steps"][0]["ended"]
+    assert "has not acknowledged" in ended or "timed out" in ended
 
 
 def sent(sites, body, headers=None):
@@ -146,7 +146,7 @@ def test_a_site_vanishes(sites, threads, still_hears):
     with sites.network.without(sites.far.host, still_hears):
         answer = sites.ask(chat("twin", stream=False, user=""))
         assert answer.headers["X-Mesh-Site"] == "other"
-        assert was_left_in_time(sites, answer)
+        assert_left_in_time(sites, answer)
         sites.other.server.release.set()
         assert "upstream_lost" in stream.result().text and "[DONE]" not in stream.result().text
         assert whole.result().headers["X-Mesh-Site"] == "other"
@@ -169,7 +169,8 @@ def test_a_node_that_hangs_is_left_although_its_host_acknowledges(sites):
         answer = sites.ask(chat("twin", stream=False))
     finally:
         sites.far.process.send_signal(signal.SIGCONT)
-    assert answer.headers["X-Mesh-Site"] == "other" and was_left_in_time(sites, answer)
+    assert answer.headers["X-Mesh-Site"] == "other"
+    assert_left_in_time(sites, answer)
 
 
 def test_a_slow_server_and_short_breaks_cost_nothing(sites, threads):

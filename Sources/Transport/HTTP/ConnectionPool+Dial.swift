@@ -41,8 +41,7 @@ extension ConnectionPool {
     }
 
     private func timeoutError(of waiter: ConnectionWaiter, at upstream: Upstream) -> TransportError {
-        let suppliedAt = upstream.link.suppliedAt
-        guard waiter.isRequest, suppliedAt > waiter.since, loop.now < suppliedAt &+ upstream.settings.connectTimeout else {
+        guard waiter.isRequest, upstream.keptSupplying(since: waiter.since, now: loop.now) else {
             return TransportError(.timedOut, "connecting to \(upstream.target) timed out")
         }
         return TransportError(.congested, "too many requests wait for a connection to \(upstream.target)")
@@ -89,6 +88,17 @@ extension ConnectionPool {
         }
         if let index = entry.dialStarts.firstIndex(of: startedAt) { entry.dialStarts.remove(at: index) }
         startDials(entry)
+    }
+}
+
+extension Upstream {
+    /// Whether other callers still got connections towards the end of a wait: in its second half, and within the connect timeout.
+    ///
+    /// The first half proves nothing. An upstream that has just vanished still completes the handshakes whose last packets were on their way.
+    func keptSupplying(since start: UInt64, now: UInt64) -> Bool {
+        let suppliedAt = link.suppliedAt
+        let middle = start + (now - start) / 2
+        return suppliedAt > middle && now < suppliedAt &+ settings.connectTimeout
     }
 }
 

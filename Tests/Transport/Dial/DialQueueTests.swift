@@ -171,6 +171,20 @@ private func withCallers(takesBack: Bool = false, _ body: @escaping @Sendable (C
     }
 
     @Test(arguments: [
+        // How long a caller waited, and when in that time another last got a connection, in milliseconds.
+        (2_000, 50, false), (2_000, 1_900, true), (30_000, 20_000, false), (30_000, 26_000, true),
+    ])
+    func anUpstreamThatFellSilentDuringAWaitIsNotFull(waited: UInt64, suppliedAfter: UInt64, isFull: Bool) {
+        let millisecond: UInt64 = 1_000_000
+        let start = 60_000 * millisecond
+        var settings = Upstream.Settings()
+        settings.connectTimeout = 5_000 * millisecond
+        let upstream = Upstream(target: HostPort(host: "far", port: 80), tls: nil, settings: settings)
+        upstream.link.recordSupply(now: start + suppliedAfter * millisecond)
+        #expect(upstream.keptSupplying(since: start, now: start + waited * millisecond) == isFull)
+    }
+
+    @Test(arguments: [
         // The duration of each dial after a first of 1 s, in milliseconds; whether callers wait for the window; its size after 200 dials.
         (1_000, true, DialWindow.sizes.upperBound), (1_000, false, DialWindow.initialSize),
         (1_600, true, DialWindow.sizes.lowerBound),
