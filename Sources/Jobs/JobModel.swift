@@ -159,7 +159,7 @@ final class JobModel: Sendable {
                 name: name, server: old.server, connections: old.connections, of: entry, host: host)
         }
         state.supersededAt = JobClock.now
-        Self.applyToPool(&state)
+        for name in state.servers.keys { Self.applyToPool(name, state) }
     }
 
     /// - Parameter launcher: the one that made the listing. Models at one scheduler share it from then on, and with it what it has learnt.
@@ -205,7 +205,7 @@ final class JobModel: Sendable {
             if state.launcher == nil { state.directives += state.planner.onListing([], beganAt: now, now: now) }
             state.directives += state.planner.onTick(situation, now: now)
             Self.expire(&state, now: now)
-            Self.applyToPool(&state)
+            for name in state.servers.keys { Self.applyToPool(name, state) }
             return state.entry?.model
         }
         model?.poolDidChange()
@@ -261,20 +261,18 @@ final class JobModel: Sendable {
         state.superseded[name] = nil
     }
 
-    static func applyToPool(_ state: inout State) {
-        for name in state.servers.keys {
-            let job = state.job(name)
-            let isWanted = job?.acceptsRequests ?? (state.attachments[name]?.manual?.isReleased == false)
-            let end = job?.run.flatMap { run in
-                run.endsAt.map {
-                    ServerPool.End(at: JobClock.monotonicNanoseconds(at: $0), walltimeSeconds: $0 - run.startedAt)
-                }
+    static func applyToPool(_ name: String, _ state: State) {
+        let job = state.job(name)
+        let isWanted = job?.acceptsRequests ?? (state.attachments[name]?.manual?.isReleased == false)
+        let end = job?.run.flatMap { run in
+            run.endsAt.map {
+                ServerPool.End(at: JobClock.monotonicNanoseconds(at: $0), walltimeSeconds: $0 - run.startedAt)
             }
-            let isEnding = job?.run.map { $0.isEnding || $0.endsAt ?? .infinity < JobClock.now + endingSeconds } ?? false
-            for server in state.members(name) {
-                server.pool.set(server.server, isOpen: isWanted && !server.connections.isSilent, end: end)
-                if isEnding { server.server.expectsEnd = true }
-            }
+        }
+        let isEnding = job?.run.map { $0.isEnding || $0.endsAt ?? .infinity < JobClock.now + endingSeconds } ?? false
+        for server in state.members(name) {
+            server.pool.set(server.server, isOpen: isWanted && !server.connections.isSilent, end: end)
+            if isEnding { server.server.expectsEnd = true }
         }
     }
 }

@@ -85,7 +85,7 @@ struct AttachedServer {
         stopWatching = host.watch(server, of: entry.model)
     }
 
-    var member: ServerPool.Member? { pool.members.first { $0.server === server } }
+    var member: ServerPool.Member? { pool.member(server) }
 
     /// Whether it has requests, or may still be given one.
     var isBusy: Bool { member.map { $0.isOpen || $0.running > 0 } ?? false }

@@ -114,7 +114,7 @@ extension JobModel {
             if report.state == .ending || report.state == .exited || state.entry == nil {
                 state.attachments[name]?.manual?.isReleased = true
             }
-            Self.applyToPool(&state)
+            Self.applyToPool(name, state)
             let reason = Self.reasonToStop(name, &state)
             if reason != nil { state.planner.requireListing(since: now + Self.exitSeconds) }
             return reason

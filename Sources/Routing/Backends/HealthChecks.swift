@@ -65,7 +65,7 @@ extension InferenceServer {
     /// Whether the model is known not to run at this server.
     func isDown(for model: LocalModel) -> Bool {
         if hasExited || checks.hasFailed { return true }
-        if let pool = model.pool { return pool.state(of: self) != .running }
+        if let pool = model.pool { return pool.member(self)?.state != .running }
         return model.lastState.map { $0 != .running } ?? false
     }
 }

@@ -113,7 +113,9 @@ public final class LocalModel: Sendable {
             serverLoad.withLock { $0 = load }
             return observe(observation)
         }
-        pool.observe(observation, load: load, of: server)
+        let isNews = pool.observe(observation, load: load, of: server)
+        // A supplier publishes the pool at each of its ticks.
+        guard isNews || pool.supplier == nil else { return false }
         return observePool()
     }
 

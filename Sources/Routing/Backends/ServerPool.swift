@@ -56,6 +56,8 @@ package final class ServerPool: Sendable {
 
     private struct State {
         var members: [Member] = []
+        /// The index of each server in `members`.
+        private var indices: [ObjectIdentifier: Int] = [:]
         var supplier: (any ServerSupplier)?
         var consent = StartSettings()
         var arrivals = Arrivals()
@@ -63,6 +65,13 @@ package final class ServerPool: Sendable {
         var turnedAway = 0
         /// When a server last answered, and how long that took, in monotonic nanoseconds.
         var lastAnswer: (at: UInt64, nanoseconds: UInt64) = (0, 0)
+
+        func index(of server: InferenceServer) -> Int? { indices[ObjectIdentifier(server)] }
+
+        mutating func replaceMembers(with next: [Member]) {
+            members = next
+            indices = Dictionary(uniqueKeysWithValues: next.indices.map { (ObjectIdentifier(next[$0].server), $0) })
+        }
     }
 
     package let gate: Gate
@@ -91,6 +100,12 @@ package final class ServerPool: Sendable {
     // MARK: Membership
 
     package var members: [Member] { state.withLock { $0.members } }
+
+    /// Nil if the server has left the pool.
+    package func member(_ server: InferenceServer) -> Member? {
+        state.withLock { state in state.index(of: server).map { state.members[$0] } }
+    }
+
     package var supplier: (any ServerSupplier)? { state.withLock { $0.supplier } }
 
     /// - Parameter consent: which other sites' users may cause jobs.
@@ -101,8 +116,9 @@ package final class ServerPool: Sendable {
 
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
         state.withLock { state in
-            guard !state.members.contains(where: { $0.server === server }) else { return }
-            state.members.append(Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name)))
+            guard state.index(of: server) == nil else { return }
+            let member = Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name))
+            state.replaceMembers(with: state.members + [member])
         }
     }
 
@@ -111,14 +127,14 @@ package final class ServerPool: Sendable {
         var inherited = old.members.filter(\.isOpen)
         for index in inherited.indices { inherited[index].running = 0 }
         state.withLock { state in
-            state.members = inherited
+            state.replaceMembers(with: inherited)
             resize(inherited)
         }
     }
 
     package func remove(_ server: InferenceServer) {
         state.withLock { state in
-            state.members.removeAll { $0.server === server }
+            state.replaceMembers(with: state.members.filter { $0.server !== server })
             resize(state.members)
         }
     }
@@ -127,18 +143,19 @@ package final class ServerPool: Sendable {
         change(server) { ($0.isOpen, $0.end) = (isOpen, end) }
     }
 
-    func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) {
+    /// - Returns: whether the poll differs from the server's last one.
+    @discardableResult
+    func observe(_ observation: Observation, load: (running: Int, waiting: Int), of server: InferenceServer) -> Bool {
+        let observation = observation.bounded
+        var hasChanged = false
         change(server) { member in
+            hasChanged = member.observation != observation || member.reported != load
             // It has been restarted.
             if member.state != .running, observation.state == .running { member.ejection = Ejection() }
-            member.observation = observation.bounded
+            member.observation = observation
             member.reported = load
         }
-    }
-
-    /// Nil if the server has left the pool.
-    func state(of server: InferenceServer) -> ModelState? {
-        state.withLock { $0.members.first { $0.server === server }?.state }
+        return hasChanged
     }
 
     /// Changes what the last poll of a server showed.
@@ -146,9 +163,11 @@ package final class ServerPool: Sendable {
 
     private func change(_ server: InferenceServer, _ body: (inout Member) -> Void) {
         state.withLock { state in
-            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return }
+            guard let index = state.index(of: server) else { return }
+            let before = offeredSlots(of: state.members[index])
             body(&state.members[index])
-            resize(state.members)
+            // Most changes are polls that show nothing new, and must not cost time for each of the other servers.
+            if offeredSlots(of: state.members[index]) != before { resize(state.members) }
         }
     }
 
@@ -160,6 +179,11 @@ package final class ServerPool: Sendable {
             return known ?? settings.assumedSlots
         }
         return min(known ?? settings.mostSlots, member.measuredSlots ?? .max)
+    }
+
+    /// All of a member that the gate's size depends on, but its requests.
+    private func offeredSlots(of member: Member) -> (count: Int, isUsable: Bool, isTrusted: Bool) {
+        (slots(of: member), member.isUsable, member.isTrusted)
     }
 
     /// A server that takes no more requests counts with those that it still runs, which hold slots of the gate.
@@ -177,7 +201,8 @@ package final class ServerPool: Sendable {
     func demand(at server: InferenceServer) -> Gate.Demand {
         let queued = gate.counts.waiting
         return state.withLock { state in
-            guard let member = state.members.first(where: { $0.server === server }) else { return Gate.Demand() }
+            guard let index = state.index(of: server) else { return Gate.Demand() }
+            let member = state.members[index]
             let isFull = member.running >= slots(of: member)
             return Gate.Demand(running: member.running, queued: isFull ? queued / state.members.count : 0, wasFull: isFull)
         }
@@ -250,7 +275,7 @@ package final class ServerPool: Sendable {
     /// Call this before the request's slot is released, so that the next request finds the room.
     func leave(_ server: InferenceServer) {
         state.withLock { state in
-            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return }
+            guard let index = state.index(of: server) else { return }
             state.members[index].running -= 1
             if !state.members[index].isTrusted { resize(state.members) }
         }
@@ -273,8 +298,8 @@ package final class ServerPool: Sendable {
     func hangs(_ server: InferenceServer, during wait: FirstByteWait, now: UInt64) -> Bool {
         let silence = now - min(max(server.progressAt, wait.startedAt), now)
         guard silence >= wait.deadline - min(wait.startedAt, wait.deadline) else { return false }
-        let (member, lastAnswer) = state.withLock { ($0.members.first { $0.server === server }, $0.lastAnswer) }
-        guard let member, member.state == .running else { return true }
+        guard let member = member(server), member.state == .running else { return true }
+        let lastAnswer = state.withLock { $0.lastAnswer }
         var hangs = member.ejection.hungAt.map { $0 > server.progressAt } ?? false
         // Without a count of its tokens, a server is given the time that the whole response could take.
         let allowance = server.countsTokens ? wait.readingDeadline : wait.patientDeadline
@@ -289,7 +314,7 @@ package final class ServerPool: Sendable {
 
     private func judge(_ server: InferenceServer, _ event: (inout Ejection) -> Void) {
         let isEjected: Bool? = state.withLock { state in
-            guard let index = state.members.firstIndex(where: { $0.server === server }) else { return nil }
+            guard let index = state.index(of: server) else { return nil }
             let wasEjected = state.members[index].isEjected
             event(&state.members[index].ejection)
             guard state.members[index].isEjected != wasEjected else { return nil }
