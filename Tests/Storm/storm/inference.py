@@ -8,7 +8,7 @@ import re
 from typing import Any, cast
 
 from .history import FATAL_CAUSE, Execution, Fault, Kind, Nature, Outcome, Recorder
-from .topology import PROMPT_MARK, answer_word
+from .topology import PROMPT_MARK, PROMPT_TOKENS, answer_word
 
 TOKEN_SECONDS = 0.25
 #: How long a server is away after a fatal prompt.
@@ -192,4 +192,4 @@ class Connection(asyncio.Protocol):
 
 
 def usage(tokens: int) -> dict[str, int]:
-    return {"prompt_tokens": 10, "completion_tokens": tokens, "total_tokens": 10 + tokens}
+    return {"prompt_tokens": PROMPT_TOKENS, "completion_tokens": tokens, "total_tokens": PROMPT_TOKENS + tokens}

@@ -35,6 +35,8 @@ BATCH_USER = "bulk"
 #: Has a quota that all sites share.
 LIMITED_USER = "limited"
 REQUESTS_PER_MINUTE = 8
+#: What the servers count for any prompt.
+PROMPT_TOKENS = 10
 #: May send data only to some sites.
 RESIDENT_USER = "resident"
 RESIDENCY = ("alpha", "beta", "gamma")

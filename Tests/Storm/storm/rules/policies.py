@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import collections
+import itertools
 from collections.abc import Iterator
 
 from ..history import Kind
-from ..topology import LIMITED_USER, REQUESTS_PER_MINUTE, SITES, USERS
+from ..topology import LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
 from .evidence import DOWN, Evidence, Violation
 
 #: A clock that was set uses up other minutes than the present one: at most this far away.
 CLOCK_REACH_SECONDS = 180
 #: A kill loses the records of about 20 ms. This allows for a busy machine.
 UNWRITTEN_SECONDS = 2
+NO_USAGE = [0, 0, 0, 0]
 
 
 def data_stays_at_allowed_sites(evidence: Evidence) -> Iterator[Violation]:
@@ -45,21 +47,33 @@ def quotas_hold(evidence: Evidence) -> Iterator[Violation]:
                             began, began + 60)
 
 
-def predates_the_accounts(evidence: Evidence, sites: list[str]) -> bool:
-    """Whether a clock was set back to before the nodes first ran. Requests with such a date are not compared."""
-    return any(step.began + float(step.detail.removesuffix(" s")) < 0
-               for step in evidence.history.faults if step.kind == Kind.CLOCK_STEP and step.site in sites)
+def backdated_usage(evidence: Evidence, entry: str, server: str) -> list[int]:
+    """The most requests, failures, input and output tokens on which two sites may differ without a dispute. A request
+    is not compared if a clock that was set back has dated it before the nodes first ran."""
+    spans = [(step.began, min(step.ended, -float(step.detail.removesuffix(" s"))))
+             for step in evidence.history.faults if step.kind == Kind.CLOCK_STEP and step.site in (entry, server)]
+
+    def is_backdated(began: float, ended: float) -> bool:
+        return any(first < last and began < last and first < ended for first, last in spans)
+
+    lengths = [request.tokens for request in evidence.history.requests
+               if request.entry == entry and server in request.allowed_sites
+               and is_backdated(request.began, request.ended)]
+    lengths += [batch.tokens for batch in evidence.history.batches if batch.entry == entry
+                for prompt in batch.lines for execution in evidence.executions[prompt]
+                if execution.site == server and is_backdated(execution.began, execution.ended)]
+    return [len(lengths), len(lengths), len(lengths) * PROMPT_TOKENS, sum(lengths)]
 
 
 def accounts_agree(evidence: Evidence) -> Iterator[Violation]:
-    for entry in evidence.history.books:
-        for server in evidence.history.books:
-            entered, served = entry.entered.get(server.site), server.served.get(entry.site)
-            is_disputed = entry.site in server.disputes and server.site in entry.disputes
-            is_excused = is_disputed or predates_the_accounts(evidence, [entry.site, server.site])
-            if entry is not server and entered != served and not is_excused:
-                yield Violation(f"{entry.site} counts {entered} at {server.site}, which counts {served} (requests, "
-                                "failures, input and output tokens), and they do not both list a dispute")
+    for entry, server in itertools.permutations(evidence.history.books, 2):
+        entered, served = entry.entered.get(server.site, NO_USAGE), server.served.get(entry.site, NO_USAGE)
+        margins = backdated_usage(evidence, entry.site, server.site)
+        differs = any(abs(one - other) > margin for one, other, margin in zip(entered, served, margins))
+        is_disputed = entry.site in server.disputes and server.site in entry.disputes
+        if differs and not is_disputed:
+            yield Violation(f"{entry.site} counts {entered} at {server.site}, which counts {served} (requests, "
+                            "failures, input and output tokens), and they do not both list a dispute")
 
 
 def answers_are_accounted(evidence: Evidence) -> Iterator[Violation]:
