@@ -3,6 +3,7 @@
 import datetime
 import zoneinfo
 
+import pytest
 from job_sites import SECONDS, Sites, Traffic, model
 from processes import wait_for
 
@@ -32,8 +33,9 @@ def test_jobs_for_other_sites_spend_real_node_hours(slurm, tmp_path):
         assert sites.entry.ask().status_code == 200
         [job] = sites.gpu.await_jobs("ended")
         assert job["forOtherSites"] and job["detail"] == "the node-hours per day for other sites are spent"
+        assert job["nodes"] == 2 and job["nodeHours"] * 3600 == pytest.approx(2 * slurm.used_seconds(job["id"]))
         # The last quarter is left for draining, and Slurm's final count of whole seconds may be below the node's.
-        assert job["nodes"] == 2 and job["nodeHours"] >= 24 / 3600
+        assert job["nodeHours"] >= 24 / 3600
         sites.entry.await_state("stopped")
         assert "node-hours per day allowed for other sites are spent" in sites.entry.ask().json()["error"]["message"]
         assert sites.gpu.ask().status_code == 200

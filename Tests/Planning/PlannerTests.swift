@@ -150,6 +150,19 @@ struct PlannerTests {
         #expect((1.96...2).contains(cluster.planner.memory.guestHours.gpus))
     }
 
+    @Test func aSmallBudgetKeepsOnlyItsLastQuarterForDraining() {
+        var cluster = VirtualCluster {
+            $0.guestBudget.nodeHours = 40.0 / 3600
+            $0.expectedSeconds = 5
+        }
+        cluster.loadSeconds = 5
+        cluster.requester = .guest
+        cluster.requests = 1
+        cluster.run(200)
+        let seconds = cluster.planner.memory.guestHours.nodes * 3600
+        #expect(cluster.entries.count == 1 && cluster.live.isEmpty && (29.9...32).contains(seconds), "\(seconds)")
+    }
+
     @Test func aBudgetBelowAnUnknownLoadTimeIsNotSpentBeforeTheFirstJob() {
         var cluster = VirtualCluster {
             $0.guestBudget.nodeHours = 0.1
