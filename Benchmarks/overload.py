@@ -46,13 +46,23 @@ class Result:
     way: str
     #: In requests a second.
     capacity: float
-    #: Requests a second, at each of `LOADS`.
-    completed: list[float]
+    #: For each round: the requests completed a second at each of `LOADS`.
+    rounds: list[list[float]]
     #: At `RECOVERY_LOAD`, from `RECOVERY_SECONDS` after the highest load: the share completed, and the median time.
     recovered_share: float
     recovered_milliseconds: float | None
     #: The share of the time in which the other node did not take this one for alive.
     suspected_share: float
+
+    @property
+    def completed(self) -> list[float]:
+        """The mean of the rounds, at each load."""
+        return [statistics.mean(rates) for rates in zip(*self.rounds)]
+
+    @property
+    def shares_of_rounds(self) -> list[float]:
+        """For each round: what was completed at the highest load, as a share of what was at its best."""
+        return [rates[-1] / max(*rates, 1) for rates in self.rounds]
 
     @property
     def shares(self) -> list[float]:
@@ -147,7 +157,7 @@ def watching(sites: Sites) -> Iterator[list[bool]]:
         thread.join()
 
 
-def measure(way: str, sites: Sites, seconds: float) -> Result:
+def measure(way: str, sites: Sites, seconds: float, round_count: int) -> Result:
     with contextlib.closing(make_client(way, sites)) as client, watching(sites) as samples:
         def completed(rate: float, connections: int = MAX_CONNECTIONS) -> float:
             client.run(rate, SETTLE_SECONDS, connections)
@@ -156,23 +166,25 @@ def measure(way: str, sites: Sites, seconds: float) -> Result:
         # A node under a quota pauses for most of each 100 ms, in which a fixed number of connections wait.
         closed_loop = completed(UNLIMITED_RATE, CAPACITY_CONNECTIONS[way])
         capacity = max(closed_loop, completed(2 * closed_loop))
-        rates = [completed(capacity * load) for load in LOADS]
+        # The loads alternate, so that a slow minute of the machine weighs on all of them.
+        rounds = [[completed(capacity * load) for load in LOADS] for _ in range(round_count)]
         client.run(capacity * RECOVERY_LOAD, RECOVERY_SECONDS, MAX_CONNECTIONS)
         after = client.run(capacity * RECOVERY_LOAD, seconds, MAX_CONNECTIONS)
     return Result(
-        way, capacity, rates, recovered_share=min(len(after.latencies) / max(after.offered, 1), 1),
+        way, capacity, rounds, recovered_share=min(len(after.latencies) / max(after.offered, 1), 1),
         recovered_milliseconds=statistics.median(after.latencies) * 1000 if after.latencies else None,
         suspected_share=samples.count(False) / len(samples))
 
 
 def table(results: list[Result]) -> str:
     head = ["Clients", "Capacity", *(f"{load:g}x" for load in LOADS), f"{LOADS[-1]:g}x, of the best",
-            f"{RECOVERY_SECONDS} s later", "Suspected"]
+            "In single rounds", f"{RECOVERY_SECONDS} s later", "Suspected"]
     lines = ["| " + " | ".join(head) + " |", "|---" * len(head) + "|"]
     for result in results:
         median = "" if result.recovered_milliseconds is None else f" in {result.recovered_milliseconds:.0f} ms"
+        spread = f"{min(result.shares_of_rounds) * 100:.0f} to {max(result.shares_of_rounds) * 100:.0f} %"
         cells = [WAYS[result.way], *(f"{rate:.0f}" for rate in (result.capacity, *result.completed)),
-                 f"{result.shares[-1] * 100:.0f} %", f"{result.recovered_share * 100:.0f} %{median}",
+                 f"{result.shares[-1] * 100:.0f} %", spread, f"{result.recovered_share * 100:.0f} %{median}",
                  f"{result.suspected_share * 100:.0f} %"]
         lines.append("| " + " | ".join(cells) + " |")
     return "\n".join(lines)
@@ -212,6 +224,7 @@ def main() -> None:
     parser.add_argument("--way", choices=list(WAYS), action="append", help="may be given again (default: all)")
     parser.add_argument("--share", type=float, default=0.1, help="the node's share of a core (default 0.1)")
     parser.add_argument("--seconds", type=float, default=6, help="length of each measurement (default 6)")
+    parser.add_argument("--rounds", type=int, default=5, help="measurements of each load (default 5)")
     parser.add_argument("--plot", type=pathlib.Path, help="write the plot to this SVG file")
     options = parser.parse_args()
     if options.program:
@@ -223,7 +236,7 @@ def main() -> None:
         for way in options.way or WAYS:
             with running_sites(server_port) as sites, cpu_quota(sites.serving_pid, options.share) as method:
                 print(f"{way}: {options.share:g} of a core, by {method}", file=sys.stderr)
-                results.append(measure(way, sites, options.seconds))
+                results.append(measure(way, sites, options.seconds, options.rounds))
     print(table(results))
     if options.plot:
         options.plot.write_text(plot(results))
