@@ -39,6 +39,8 @@ TIMEOUT_SECONDS = 10.0
 #: How many spare connections are kept, and how many are opened at once, outside a burst.
 SPARE_CONNECTIONS = 16
 DIALS = 4
+#: Each spare connection is renewed with a handshake about once a minute, so a job without requests keeps only these.
+IDLE_SPARE_CONNECTIONS = 4
 #: A burst raises both by up to this much. The node keeps at most 64 spare connections.
 MAX_SURGE = 44
 #: The node closes a spare connection well before this age, unless the network has lost it.
@@ -333,13 +335,14 @@ class SpareDialer:
     def __init__(self, node: Node, deliver: Callable[[ssl.SSLSocket], None]) -> None:
         self.node, self.deliver = node, deliver
         self.lock = threading.Lock()
+        self.wanted = SPARE_CONNECTIONS
         self.surge = 0
         self.dials = 0
         self.spares = 0
 
     def start_dials(self) -> None:
         with self.lock:
-            while self.dials < min(DIALS + self.surge, SPARE_CONNECTIONS + self.surge - self.spares):
+            while self.dials < min(DIALS + self.surge, self.wanted + self.surge - self.spares):
                 try:
                     threading.Thread(target=self.dial, daemon=True).start()
                 except RuntimeError:
@@ -364,12 +367,15 @@ class SpareDialer:
 
     def on_used(self) -> None:
         with self.lock:
-            if self.spares < SPARE_CONNECTIONS:
+            if self.spares < self.wanted:
                 self.surge = min(self.surge + 1, MAX_SURGE)
+            self.wanted = min(2 * self.wanted, SPARE_CONNECTIONS)
             self.spares -= 1
 
     def on_closed_unused(self) -> None:
         with self.lock:
+            if self.surge == 0:
+                self.wanted = max(self.wanted - 1, IDLE_SPARE_CONNECTIONS)
             self.surge = max(self.surge - 1, 0)
             self.spares -= 1
 
