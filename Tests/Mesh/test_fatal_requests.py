@@ -120,6 +120,28 @@ def test_the_requests_that_ran_beside_it_are_answered(tmp_path, servers):
         assert deaths(sites) == 2
 
 
+def test_a_death_counts_although_a_harmless_suspect_ran_there(tmp_path):
+    crashed = threading.Event()
+
+    def script(handler, body):
+        if prompt_of(body) == FATAL or handler.owner is sites.servers[0]:
+            report_the_crash(handler)
+        else:
+            crashed.wait(SECONDS)
+            handler.answer(500, CRASH)
+        if prompt_of(body) == FATAL:
+            crashed.set()
+
+    with FixedSites(tmp_path, 1, 1, 3) as sites, concurrent.futures.ThreadPoolExecutor() as threads:
+        sites.script(script)
+        assert not sites.entry.ask("Harmless.", headers={"Mesh-Site": "a"}).is_success
+        threads.submit(sites.entry.ask, "Harmless.", headers={"Mesh-Site": "b"})
+        wait_for("the suspect runs", lambda: sites.runs("Harmless.") == 2, SECONDS)
+        assert not sites.entry.ask(FATAL, headers={"Mesh-Site": "b"}).is_success
+        assert sites.entry.ask(FATAL).status_code == 422
+        assert sites.runs(FATAL) == 2
+
+
 def test_deaths_count_although_the_model_was_reloaded_under_the_request(tmp_path):
     reloaded = threading.Event()
 

@@ -82,7 +82,7 @@ extension Router {
             failure.isUnreached = true
             return .failed(failure)
         }
-        server.suspects.withLock { $0.didSend(fingerprint) }
+        server.suspects.withLock { $0.didSend(fingerprint, now: request.loop.now) }
         let attempt = await callAndReview(server, of: model, request, fields: fields)
         if case .answered = attempt { clearSuspicion(of: request) }
         return attempt
@@ -153,12 +153,13 @@ extension Router {
         // This comes before the wait, during which a suspect's turn may end.
         let now = request.loop.now
         let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }
+        let isNewcomer = !request.history.crashes.isSuspect && sentAt > server.suspects.withLock { $0.lastSentAt }
         if model.pool?.supplier != nil { await awaitReportOfJob(of: server, request) }
         if server.expectsEnd { return true }
         let fingerprint = await fingerprint(of: request)
         let isAccused = accused.contains(fingerprint)
-        // Another request has explained this crash.
-        if accused.count == 1, !isAccused { return true }
+        // Another request has explained this crash. But that one may be harmless, and one that came after it the cause.
+        if accused.count == 1, !isAccused, !isNewcomer { return true }
         request.history.crashes.add(afterRunning: runNanoseconds, isOnlySuspect: isAccused && accused.count == 1)
         if request.history.stopsAtCrash { request.history.attemptsLeft = 0 }
         await rememberCrashes(of: request)

@@ -25,6 +25,8 @@ struct SuspectRuns: Sendable {
     private var runs: [Run] = []
     private var lastCrash: Crash?
     private var lastArrival: UInt64 = 0
+    /// When a suspect was last sent to the server.
+    private(set) var lastSentAt: UInt64 = 0
     /// Since when suspects have had to wait for each other.
     private var congestedSince: UInt64?
     private(set) var delaysBatchesUntil: UInt64 = 0
@@ -49,7 +51,8 @@ struct SuspectRuns: Sendable {
         return true
     }
 
-    mutating func didSend(_ request: RequestFingerprint) {
+    mutating func didSend(_ request: RequestFingerprint, now: UInt64) {
+        lastSentAt = now
         if let index = runs.firstIndex(where: { $0.request == request && !$0.isSent }) { runs[index].isSent = true }
     }
 

@@ -59,7 +59,7 @@ private func request(_ body: String, user: String = "ada", isForm: Bool = false)
             runs.admit(request(name), once, patience: patience, now: UInt64(seconds) * second)
         }
         #expect(admitted == [true, false, true])
-        for name in ["first", "second"] { runs.didSend(request(name)) }
+        for name in ["first", "second"] { runs.didSend(request(name), now: 0) }
         let accused = runs.accused(ofCrashAfter: 0, now: 5 * second)
         #expect(accused == [request("second")])
         runs.remove(request("second"))
