@@ -1,5 +1,7 @@
 """A site with a thousand models: the LoRA adapters of one server, offered by a pattern."""
 
+import re
+
 import pytest
 from harness import run
 from pair import CHAT, OPERATOR, OTHER, SECONDS, TOKENS, Pair, question
@@ -53,6 +55,16 @@ def test_a_quota_of_the_parent_counts_its_adapters(tmp_path, peers):
         # Each takes 44 tokens.
         assert [pair.ask(CHAT, model=name).status_code for name in ("lora-a", "lora-b", "m")] == [200, 200, 429]
         assert pair.entry.post(CHAT, json=question(CHAT, model="lora-a"), headers=OTHER).is_success
+
+
+def test_slots_that_adapters_share_count_once(pair):
+    def total():
+        output = run("status", "--node", pair.entry.base_url, token=TOKENS["operator"]).stdout
+        return int(re.search(r"of (\d+) slots busy", output)[1])
+
+    topology = pair.entry.get("/mesh/topology", headers=OPERATOR).json()
+    [slots] = [model["slots"] for site in topology["sites"] for model in site["models"] if model["id"] == "m"]
+    wait_for("status has the parent's slots alone", lambda: total() == slots, SECONDS)
 
 
 def test_status_names_what_cannot_be_offered(pair):

@@ -25,6 +25,8 @@ package struct TopologyResponse: Decodable {
         package var id: String
         package var state: String
         package var backend: String
+        /// For an adapter, the model whose slots it shares.
+        package var parent: String?
         package var slots: Int?
         package var running: Int?
         package var waiting: Int?

@@ -107,14 +107,15 @@ package enum StatusCommand {
 /// Formats a count with its noun: `3 sites`, `1 site`.
 package func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
 
-/// Total slots and running and queued requests across running models.
+/// Total slots and running and queued requests across running models. An adapter shares those of its parent.
 struct ModelLoads: Equatable {
     var slots = 0
     var running = 0
     var waiting = 0
 
     init(_ models: [TopologyResponse.Model]) {
-        for model in models where model.state == "running" {
+        let ids = Set(models.map(\.id))
+        for model in models where model.state == "running" && model.parent.map(ids.contains) != true {
             slots += model.slots ?? 0
             running += model.running ?? 0
             waiting += model.waiting ?? 0

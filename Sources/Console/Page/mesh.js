@@ -26,9 +26,10 @@ export function linkTo(mesh, site) {
     };
 }
 
-/** Total slots, running requests and queued requests of the running models. */
+/** Total slots, running requests and queued requests of the running models. An adapter shares those of its parent. */
 export function load(models) {
-    const running = models.filter(model => model.state === "running");
+    const ids = new Set(models.map(model => model.id));
+    const running = models.filter(model => model.state === "running" && !ids.has(model.parent));
     const sum = name => running.reduce((total, model) => total + (model[name] ?? 0), 0);
     return { slots: sum("slots"), running: sum("running"), waiting: sum("waiting") };
 }

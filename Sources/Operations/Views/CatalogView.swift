@@ -113,6 +113,7 @@ extension OperationsCapability {
             writer.object {
                 $0.field("id", id)
                 $0.field("state", candidate.state.rawValue)
+                $0.field("parent", candidate.variant.parent)
                 $0.field("slots", sample.slots)
                 $0.field("running", sample.running)
                 $0.field("waiting", sample.waiting)
@@ -156,7 +157,7 @@ extension Schema {
                         "id": .text, "state": .text, "slots": .integer, "running": .integer, "waiting": .integer,
                         "tokensPerSecond": .maybe(.number), "queueSeconds": .maybe(.number),
                         "timeToFirstTokenSeconds": .maybe(.number), "walltimeRemainingSeconds": .maybe(.number),
-                        "lentNodeHours": .maybe(.number),
+                        "lentNodeHours": .maybe(.number), "parent": .maybe(.text),
                     ]
                 ],
             ]

@@ -77,6 +77,7 @@ extension OperationsCapability {
                 $0.field("id", id)
                 $0.field("state", best.state.rawValue)
                 $0.field("backend", best.variant.backend)
+                $0.field("parent", best.variant.parent)
                 if let retirement = candidates.retirement { $0.fields(of: retirement) }
                 $0.field("slots", sum(\.slots))
                 $0.field("running", sum(\.running))
@@ -135,7 +136,7 @@ extension Schema {
                     [
                         "id": .text, "state": modelState, "backend": .text, "slots": .maybe(.integer),
                         "running": .maybe(.integer), "waiting": .maybe(.integer), "etaSeconds": .maybe(.number),
-                        "walltimeRemainingSeconds": .maybe(.number),
+                        "walltimeRemainingSeconds": .maybe(.number), "parent": .maybe(.text),
                     ]
                 ],
             ]

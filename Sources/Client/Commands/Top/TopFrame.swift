@@ -2,6 +2,8 @@ struct LoadResponse: Decodable, Sendable {
     struct Model: Decodable, Sendable {
         var id: String
         var state: String?
+        /// For an adapter, the model whose slots it shares.
+        var parent: String?
         var slots: Int
         var running: Int
         var waiting: Int
@@ -58,6 +60,10 @@ struct TopFrame: Encodable, Equatable, Sendable {
     /// The rows: failing ones first, then the busiest.
     var rows: [Row]
     var findings: [Finding] = []
+    /// The models whose slots are another's.
+    private var adapters: Set<String> = []
+
+    private enum CodingKeys: CodingKey { case rows, findings }
 
     /// - Parameter before: an earlier sample of the same node.
     init(_ before: TopSample, _ now: TopSample) {
@@ -76,6 +82,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
         for site in now.load.sites {
             for model in site.models where model.state ?? "running" == "running" {
                 let key = TopSample.ModelSite(model: model.id, site: site.site)
+                if model.parent != nil { adapters.insert(model.id) }
                 // Nodes of the same site share one row.
                 var sum = rows[key] ?? row(key)
                 sum.running += model.running
@@ -99,7 +106,8 @@ struct TopFrame: Encodable, Equatable, Sendable {
 
     func lines(node: String, palette: Palette) -> [String] {
         func sum(_ number: (Row) -> Double) -> Double { rows.reduce(0) { $0 + number($1) } }
-        let (running, slots) = (rows.reduce(0) { $0 + $1.running }, rows.reduce(0) { $0 + $1.slots })
+        let servers = rows.filter { !adapters.contains($0.model) }
+        let (running, slots) = (servers.reduce(0) { $0 + $1.running }, servers.reduce(0) { $0 + $1.slots })
         let head =
             "\(node): \(short(sum(\.requestsPerSecond))) requests/s, \(short(sum(\.tokensPerSecond))) tokens/s of its users; "
             + "\(running) of \(slots) slots busy in the mesh"
