@@ -2,6 +2,7 @@
 package struct JobProblem: Sendable, Equatable {
     package enum Kind: String, CaseIterable, Sendable {
         case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget
+        case gpus, crowded, swapping
 
         package var advice: String {
             switch self {
@@ -15,6 +16,9 @@ package struct JobProblem: Sendable, Equatable {
             case .unlisted: "check the scheduler's commands as the node's user; its server keeps answering"
             case .stuck: "ask the cluster's administrator to remove the job"
             case .budget: "correct start.nodeHoursPerDay or start.gpuHoursPerDay"
+            case .gpus: "make the shared job's options ask for as many GPUs as its gpus says"
+            case .crowded: "raise the shared job's max, or unpin a model"
+            case .swapping: "raise the shared job's max or gpus, or move a model elsewhere"
             }
         }
     }
@@ -55,7 +59,8 @@ extension Planner {
         if let cancelledAt = job.release?.firstCancelledAt, now - cancelledAt >= Thresholds.stuckSeconds {
             return problem(.stuck, "was cancelled \(Self.minutes(now - cancelledAt)) ago, and is still there")
         }
-        guard job.isLive else { return nil }
+        // The other problems of a server are those of its shared job.
+        guard job.isLive, job.sharedJob == nil else { return nil }
         if let absence = job.absence, now - absence.since >= Thresholds.unlistedWarningSeconds, !job.isAtFormerScheduler {
             return problem(.unlisted, "is missing from the scheduler's listings")
         }

@@ -22,6 +22,7 @@ extension Planner {
         // A job without an estimate may start at any moment, but one that runs is ahead of it.
         let soonest = jobs.filter { !$0.isInterrupted }.map { status(of: $0, now: now) }
             .min { ($0.state, $0.etaSeconds ?? 0) < ($1.state, $1.etaSeconds ?? 0) }
+        if let obstacle = outlook.obstacle, soonest?.state != .starting { return obstacle }
         if let soonest { return soonest }
         if schedulerError != nil { return Status(state: .offline, reason: Self.schedulerIsDown) }
         if now < memory.backoff.until { return Status(state: .failed, reason: memory.backoff.reason) }
@@ -48,8 +49,8 @@ extension Planner {
         case .queued(let wait) where wait.cause == .unrunnable:
             return Status(state: .failed, reason: "its job can never start\(detail)")
         case .queued(let wait):
-            return Status(
-                state: .queued, etaSeconds: secondsToAnswer(after: wait, now: now), reason: "its job is queued\(detail)")
+            let reason = job.sharedJob == nil ? "its job is queued\(detail)" : job.detail
+            return Status(state: .queued, etaSeconds: secondsToAnswer(after: wait, now: now), reason: reason)
         case .submitting, .ended: return Status(state: .queued, etaSeconds: startSeconds)
         }
     }

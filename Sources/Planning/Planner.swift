@@ -23,6 +23,10 @@ package struct Planner: Sendable {
         package var walltimeSeconds: Int?
         /// Nil if the jobs are a scheduler's.
         package var direct: DirectLaunch?
+        /// Set if the jobs are servers in a shared job.
+        package var tenancy: Tenancy?
+        /// Whether two jobs would get the same GPUs, so that one must end before the next is submitted.
+        package var isExclusive = false
 
         package init() {}
     }
@@ -52,6 +56,8 @@ package struct Planner: Sendable {
         package var maintenanceAt: Double?
         /// Nil unless the site starts the model for other sites too.
         package var federation: FederationState?
+        /// Set if the jobs are shared. It takes the place of `load`.
+        var jobDemand: JobDemand?
 
         package init() {}
     }
@@ -75,6 +81,8 @@ package struct Planner: Sendable {
     var meter = DemandMeter()
     var lending = Lending()
     var direct = DirectState()
+    var usage: ModelUsage
+    var outlook = GPUOutlook()
     /// Why `memory.demanded` last changed.
     var demandChange = DemandChange.rose("it is in use")
     /// When the latest listing, successful or not, began and ended.
@@ -92,6 +100,7 @@ package struct Planner: Sendable {
         self.settings = settings
         // The clock may have been set back while the node was down.
         self.memory = memory.shifted(by: min(now - memory.latestTime, 0))
+        usage = ModelUsage(self.memory)
         // An operator who restarts the node has probably corrected something.
         self.memory.backoff.until = 0
         createdAt = now
@@ -117,8 +126,13 @@ package struct Planner: Sendable {
         var directives = observeServers(seconds: seconds, now: now)
         countHours(seconds: elapsed, now: now)
 
-        followFederation(seconds: seconds, now: now)
-        followLoad(seconds: seconds, now: now)
+        if let demand = situation.jobDemand {
+            follow(demand)
+        } else {
+            usage.observe(situation.load, seconds: seconds, now: now)
+            followFederation(seconds: seconds, now: now)
+            followLoad(seconds: seconds, now: now)
+        }
 
         assignCosts(now: now)
         directives += releaseUnfunded(now: now)
@@ -148,6 +162,7 @@ package struct Planner: Sendable {
         var arrivals = Arrivals()
         arrivals.add(requester)
         noteUse(arrivals, now: now)
+        usage.noteAsk(by: requester, now: now)
         if memory.demanded == 0 { setDemand(1, "it was requested") }
         lending.isHandingOver = false
     }
@@ -157,7 +172,8 @@ package struct Planner: Sendable {
         if settings.servers.max == 0 { return "no server is attached" }
         if schedulerError != nil { return Self.schedulerIsDown }
         if now < memory.backoff.until { return memory.backoff.reason }
-        guard requester != .own, !hasGuestBudget else { return nil }
+        if let reason = outlook.obstacle?.reason ?? (requester == .own ? nil : outlook.refusalOfGuests) { return reason }
+        guard !requester.isOfThisSite, !hasGuestBudget else { return nil }
         return "the \(settings.guestBudget.text) \(Self.budgetRefusalEnding)"
     }
 
@@ -178,6 +194,7 @@ package struct Planner: Sendable {
             memory.backoff = Backoff()
             memory.avoidedHosts = AvoidedHosts()
         }
+        if next.tenancy == nil { outlook = GPUOutlook() }
         settings = next
     }
 
@@ -214,8 +231,12 @@ package struct Planner: Sendable {
     // MARK: Estimates
 
     /// The expected time from a job's start to its first answer; nil if it is neither measured nor configured.
-    var loadSeconds: Double? { memory.loadSeconds.typical ?? settings.expectedSeconds }
-    var queueSeconds: Double { memory.queueSeconds.typical ?? 0 }
+    var loadSeconds: Double? {
+        memory.loadSeconds.typical ?? settings.expectedSeconds
+            ?? settings.tenancy.map { _ in Thresholds.defaultTenantLoadSeconds }
+    }
+
+    var queueSeconds: Double { settings.tenancy == nil ? memory.queueSeconds.typical ?? 0 : outlook.waitSeconds }
 
     /// The expected time from a submission to the first answer.
     package var startSeconds: Double? { loadSeconds.map { queueSeconds + $0 } }

@@ -40,6 +40,12 @@ package struct ServerCount: Sendable, Equatable {
         return schedule.filter { $0.contains(day: day, minute: minutes % 1440) }.map(\.min).max() ?? min
     }
 
+    /// The moments of one week at which any of these minimums may change, and its beginning.
+    package static func changes(of counts: [ServerCount]) -> [Double] {
+        let minutes = Set(counts.flatMap(\.schedule).flatMap { [$0.from, $0.to] }).sorted()
+        return [0] + (0..<7).flatMap { day in minutes.map { Double(day * 86_400 + $0 * 60) } }
+    }
+
     /// The highest minimum between two moments. It changes only where a period begins or ends, and repeats after a week.
     func highestMinimum(from start: Double, to end: Double) -> Int {
         let firstDay = Int(start / 86_400)

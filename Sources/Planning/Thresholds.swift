@@ -116,6 +116,48 @@ package enum Thresholds {
     static let abandonedJobSeconds = 86_400.0
     static let maxTimeoutDoublings = 8
 
+    // MARK: Turns
+
+    /// A model counts as in use for this long after a request, and as asked for after one that found no server.
+    static let inUseSeconds = 300.0
+    /// Requests within this time count once towards a model's popularity, which fades over the second time.
+    static let visitSeconds = 60.0
+    static let popularitySeconds = 7200.0
+    static let minTurnSeconds = 5.0
+    /// The requests that have waited for a model get at least this long to arrive, also from other sites.
+    static let firstTurnRequestSeconds = 10.0
+    /// The time to load that is assumed in a shared job, if it is neither configured nor measured. Requests wait on this estimate.
+    static let defaultTenantLoadSeconds = 20.0
+    /// What it is assumed to take to stop an idle server, and to drain a busy one, when one is chosen to make room.
+    static let assumedStopSeconds = 1.0
+    static let assumedDrainSeconds = 30.0
+    /// A server that takes longer than this to go is no longer expected at any moment.
+    static let usualStopSeconds = 10.0
+    /// The wait for a turn is offered to other nodes in these steps.
+    static let offerStepSeconds = 30.0
+
+    /// How long a busy model keeps its place: twice its time to load, so that it answers for two thirds of the time.
+    static func turnSeconds(loadSeconds: Double) -> Double { max(2 * loadSeconds, minTurnSeconds) }
+
+    /// How long a model may idle within its turn.
+    static func pauseSeconds(loadSeconds: Double) -> Double { min(max(loadSeconds / 2, 1), 30) }
+
+    // MARK: Shared jobs
+
+    /// A load counts as a cost of swapping if the model had to make room within this time. So a model that was used within it is a reason to
+    /// keep a job.
+    static let regretSeconds = 3600.0
+    /// For this share of the time a model may wait because GPUs are short, and no job is added.
+    static let toleratedSwapShare = 0.1
+    /// A job is released once it has been spare for this long.
+    static let emptyJobSeconds = 60.0
+    /// Swapping is a problem if so many models in this time are loaded again while they are still in use.
+    static let swappingReloads = 10
+    static let swappingWindowSeconds = 3600.0
+
+    /// The seconds of waiting after which another job is cheaper: what its own start takes, and at least a minute.
+    static func jobPrice(startSeconds: Double) -> Double { max(startSeconds, 60) }
+
     // MARK: Nodes of one site
 
     /// A node waits this long for a model's owner to come back before it submits the model's jobs itself.

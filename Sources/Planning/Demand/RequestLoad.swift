@@ -2,10 +2,14 @@
 package enum Requester: Sendable {
     /// A user of this site.
     case own
+    /// A batch of such a user.
+    case batch
     /// A user of another site who may start the model.
     case guest
     /// A user of another site who may only use what runs anyway.
     case bystander
+
+    var isOfThisSite: Bool { self == .own || self == .batch }
 }
 
 /// The requests of a model at one moment.
@@ -29,6 +33,8 @@ package struct RequestLoad: Sendable, Equatable {
 
 package struct Arrivals: Sendable, Equatable {
     package var own = 0.0
+    /// Those of them that are a batch's.
+    package var batches = 0.0
     package var guests = 0.0
     package var bystanders = 0.0
 
@@ -39,6 +45,9 @@ package struct Arrivals: Sendable, Equatable {
     package mutating func add(_ requester: Requester) {
         switch requester {
         case .own: own += 1
+        case .batch:
+            own += 1
+            batches += 1
         case .guest: guests += 1
         case .bystander: bystanders += 1
         }

@@ -162,6 +162,7 @@ extension Planner {
     /// Why a job is kept now; nil if it is not.
     package func purpose(of job: Job, now: Double) -> String? {
         guard job.isLive, !job.isSurplus else { return nil }
+        if let demand = situation.jobDemand { return demand.held[job.name] == nil ? "it is empty" : "it has models" }
         guard let rank = memory.jobs.filter(\.isPlanned).firstIndex(of: job) else {
             return "its successor does not answer yet"
         }

@@ -5,8 +5,8 @@ package struct Hours: Codable, Sendable, Equatable {
 
     /// - Parameter seconds: negative to correct an estimate.
     mutating func add(seconds: Double, of job: Job) {
-        nodes = max(nodes + seconds / 3600 * Double(job.nodes), 0)
-        gpus = max(gpus + seconds / 3600 * Double(job.gpus ?? 0), 0)
+        nodes = max(nodes + seconds / 3600 * job.cost.nodes, 0)
+        gpus = max(gpus + seconds / 3600 * job.cost.gpus, 0)
     }
 }
 
@@ -49,10 +49,10 @@ package struct GuestBudget: Sendable, Equatable {
     package init() {}
 
     /// For how long these nodes and GPUs can run until the first of the limits is reached.
-    func secondsLeft(after spent: Hours, nodes: Int, gpus: Int) -> Double {
-        func seconds(limit: Double?, spent: Double, count: Int) -> Double {
+    func secondsLeft(after spent: Hours, nodes: Double, gpus: Double) -> Double {
+        func seconds(limit: Double?, spent: Double, count: Double) -> Double {
             guard let limit, count > 0 || limit == 0 else { return .infinity }
-            return (limit - spent) * 3600 / Double(max(count, 1))
+            return (limit - spent) * 3600 / (count > 0 ? count : 1)
         }
         return min(
             seconds(limit: nodeHours, spent: spent.nodes, count: nodes),

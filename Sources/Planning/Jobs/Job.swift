@@ -1,4 +1,4 @@
-/// One scheduler job that runs, or is to run, a server of a model. Times are the planner's.
+/// One scheduler job, or one server in a shared job. Times are the planner's.
 package struct Job: Codable, Sendable, Equatable {
     package enum Phase: Codable, Sendable, Equatable {
         /// The job is recorded, and the scheduler has not confirmed it.
@@ -102,6 +102,11 @@ package struct Job: Codable, Sendable, Equatable {
     /// A listing that began before this time may lack the job although it exists.
     var visibleAt: Double
     var absence: Absence?
+    /// For a server in a shared job: the name of that in the settings, and where the server runs or has run.
+    package var sharedJob: String?
+    package var assignment: GPUAssignment?
+    /// For such a server: its part of the hours of its job's nodes and GPUs.
+    var costShare: Double?
 
     struct Charge: Codable, Sendable, Equatable {
         var run: UInt64
@@ -114,7 +119,14 @@ package struct Job: Codable, Sendable, Equatable {
     }
 
     package var wait: Wait? { if case .queued(let wait) = phase { wait } else { nil } }
-    package var hasEnded: Bool { if case .ended = phase { true } else { false } }
+    package var hasEnded: Bool { endedAt != nil }
+    package var endedAt: Double? { if case .ended(let at) = phase { at } else { nil } }
+
+    /// The nodes and GPUs that it pays for now.
+    package var cost: (nodes: Double, gpus: Double) {
+        let share = costShare ?? 1
+        return (Double(nodes) * share, Double(gpus ?? 0) * share)
+    }
 
     var isEnding: Bool { run?.isEnding ?? wait?.isEnding ?? false }
 

@@ -30,6 +30,12 @@ package struct Ownership: Sendable {
             progress = Progress(state)
         }
 
+        /// The models of a shared job count as the one that is furthest along.
+        package init(node: String, states: [ModelState]) {
+            self.node = node
+            progress = states.map(Progress.init).max() ?? .none
+        }
+
         func outranks(_ other: Claim) -> Bool { progress == other.progress ? node < other.node : progress > other.progress }
     }
 

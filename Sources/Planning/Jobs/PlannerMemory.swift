@@ -55,6 +55,7 @@ extension Job {
         submittedAt += offset
         visibleAt += offset
         absence?.since += offset
+        assignment?.since += offset
         release?.firstCancelledAt? += offset
         release?.cancelledAt? += offset
         switch phase {

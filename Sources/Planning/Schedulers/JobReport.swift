@@ -70,6 +70,9 @@ package struct JobReport: Sendable, Equatable {
     package var hosts = ""
     /// Why it waits, in the scheduler's words.
     package var reason: String?
+    /// For a server in a shared job: its GPUs, and its part of the job's hours.
+    var assignment: GPUAssignment?
+    var costShare: Double?
 
     package init(id: String, name: String, state: State, run: Run? = nil) {
         self.id = id

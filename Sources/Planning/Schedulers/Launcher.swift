@@ -38,6 +38,8 @@ package struct JobRecipe: Codable, Equatable, Sendable {
     package var setup: String?
     /// The server's program and arguments, with `{socket}` or `{port}`.
     package var command: [String] = []
+    /// A shared job has these instead, by model.
+    package var commands: [String: [String]]?
     /// Arguments of `sbatch` or `qsub`.
     package var options: [String] = []
     package var walltimeSeconds = 14_400

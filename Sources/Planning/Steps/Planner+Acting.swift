@@ -85,9 +85,11 @@ extension Planner {
         }
     }
 
-    /// Keeps the answering servers with the most walltime left. The others are drained, and then released.
+    /// Keeps the answering servers with the most walltime left, or the fullest shared jobs. The others are drained, and then released.
     private mutating func releaseSurplusServers(wanted: Int, reason: String) -> [Directive] {
-        func future(_ job: Job) -> (Int, Double) { (job.isPlanned ? 1 : 0, job.run?.endsAt ?? .infinity) }
+        func future(_ job: Job) -> (Int, Int, Double) {
+            (job.isPlanned ? 1 : 0, situation.jobDemand?.held[job.name] ?? 0, job.run?.endsAt ?? .infinity)
+        }
         let serving = indices(where: \.isServing).sorted { future(memory.jobs[$0]) > future(memory.jobs[$1]) }
         var directives: [Directive] = []
         for (rank, index) in serving.enumerated() {
@@ -122,6 +124,7 @@ extension Planner {
     private func needsSuccessor(_ job: Job, now: Double) -> Bool {
         guard job.isPlanned, let run = job.run, run.readyAt != nil else { return false }
         guard job.recipe == settings.recipe else { return true }
+        guard job.sharedJob == nil else { return outlook.moving.contains(job.name) }
         guard let endsAt = run.endsAt, endsAt - now <= successorLead(walltimeSeconds: endsAt - run.startedAt) else {
             return false
         }
@@ -134,14 +137,18 @@ extension Planner {
     /// otherwise replace each job as soon as it answers.
     private func successorLead(walltimeSeconds walltime: Double) -> Double {
         let load = loadSeconds ?? Thresholds.defaultLoadSeconds
-        let longest = (memory.queueSeconds.longest ?? 0) + (memory.loadSeconds.longest ?? load)
-        let usual = (memory.queueSeconds.values.count > 1 ? queueSeconds : 0) + load
+        let models = situation.jobDemand?.loadSeconds ?? 0
+        let longest = (memory.queueSeconds.longest ?? 0) + (memory.loadSeconds.longest ?? load) + models
+        let usual = (memory.queueSeconds.values.count > 1 ? queueSeconds : 0) + load + models
         let limit = max(Thresholds.successorLead(startSeconds: usual, walltimeSeconds: walltime), walltime / 2)
         return min(Thresholds.successorLead(startSeconds: longest, walltimeSeconds: walltime), limit)
     }
 
     /// Why a job whose server has not answered yet makes way for another, if it does.
     private func reasonToResubmit(_ job: Job, now: Double) -> String? {
+        if settings.isExclusive, job.run?.needsSuccessor == true, !situation.busy.contains(job.name) {
+            return "its settings have changed"
+        }
         guard job.isPending else { return nil }
         guard job.recipe == settings.recipe else { return "its settings have changed" }
         guard let wait = job.wait, wait.cause != .ordinary else { return nil }
@@ -190,7 +197,7 @@ extension Planner {
     mutating func submitMissing(now: Double) -> [Directive] {
         let missing = missingJobs(now: now)
         guard missing > 0, maySubmit(now: now) else { return [] }
-        guard now - listing.endedAt <= Thresholds.maxListingAgeSeconds else {
+        guard settings.tenancy != nil || now - listing.endedAt <= Thresholds.maxListingAgeSeconds else {
             requireListing(since: now - 1)
             return []
         }
@@ -207,6 +214,7 @@ extension Planner {
         var missing = needed - situation.otherServers - memory.jobs.count(where: \.isPlanned)
         // After a failure, one job shows whether the next works.
         if memory.backoff.count > 0 { missing = min(missing, memory.jobs.contains(where: \.isPending) ? 0 : 1) }
+        if settings.isExclusive, memory.jobs.contains(where: { !$0.hasEnded }) { return 0 }
         // Even with successors and draining jobs, the model never has more than twice its maximum.
         let held = memory.jobs.count { !$0.hasEnded && $0.release?.cancelledAt == nil && !$0.isEnding }
         return min(missing, 2 * settings.servers.max - held)
@@ -226,6 +234,8 @@ extension Planner {
         job.constraints.avoidedHosts = memory.avoidedHosts.current(now: now)
         job.nodes = memory.jobs.last?.nodes ?? 1
         job.gpus = memory.jobs.last?.gpus
+        job.sharedJob = settings.tenancy?.sharedJob
+        if job.sharedJob != nil { job.costShare = memory.jobs.last?.costShare }
         memory.jobs.append(job)
         if settings.direct != nil { beginDirectRun(memory.jobs.count - 1, now: now) }
         return .submit(job)
@@ -247,6 +257,7 @@ extension Planner {
         if job.isEnding { return "is being ended" }
         if job.run?.isSuspended == true { return "is suspended" }
         if job.isInterrupted { return "is neither listed nor heard from" }
-        return job.recipe == settings.recipe && !job.isAtFormerScheduler ? "nears its end" : "has outdated settings"
+        guard job.recipe == settings.recipe, !job.isAtFormerScheduler else { return "has outdated settings" }
+        return job.sharedJob == nil ? "nears its end" : "moves to another job"
     }
 }

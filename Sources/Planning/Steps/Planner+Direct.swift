@@ -147,7 +147,7 @@ extension Planner {
             let cause = memory.backoff.failure?.cause ?? "its job may still be waiting"
             return (.refused("its last start failed: \(cause)"), [])
         }
-        if requester != .own, let refusal = chargeStart(now: now) { return (.refused(refusal), []) }
+        if !requester.isOfThisSite, let refusal = chargeStart(now: now) { return (.refused(refusal), []) }
         noteRequest(by: requester, now: now)
         return (.starting(seconds: startSeconds), currentIndex == nil ? [submit(now: now)] : [])
     }
@@ -161,6 +161,13 @@ extension Planner {
         }
         memory.guestHours.nodes += launch.nodeHoursPerStart
         return nil
+    }
+
+    /// The launch has waited for its turn until now, which is no part of its time to load.
+    package mutating func onLaunchDelayed(_ name: String, now: Double) {
+        for index in indices(where: { $0.name == name && $0.isPending }) {
+            memory.jobs[index].run?.clock = RunClock(counter: 0, listedAt: now)
+        }
     }
 
     /// The command has failed, or the server has refused the request.

@@ -68,7 +68,9 @@ extension Planner {
             guard let id = job.id else { return report.name == job.name }
             // Someone may have renamed the job. But a scheduler that has lost its state gives an id to another.
             let mayBeRenamed = job.run?.isReporting == true && !job.isAtFormerScheduler
-            return report.id == id && (report.name == job.name || mayBeRenamed)
+            // An end without a name is the answer to a question for this id.
+            let isAnswer = report.hasEnded && report.name.isEmpty && !job.isAtFormerScheduler
+            return report.id == id && (report.name == job.name || mayBeRenamed || isAnswer)
         }
         func rank(_ report: JobReport) -> (UInt64, Int) { (report.run?.number ?? 0, report.hasEnded ? 0 : 1) }
         return reports.lazy.filter(matches).max { rank($0) < rank($1) }
@@ -83,8 +85,13 @@ extension Planner {
         memory.jobs[index].absence = nil
         memory.jobs[index].isAtFormerScheduler = false
         if let run = report.run, run.number < before.charge?.run ?? 0 { return [] }
+        if let assignment = report.assignment {
+            memory.jobs[index].assignment = assignment
+            memory.jobs[index].costShare = report.costShare
+        }
         // While Slurm ends a job, it counts only the nodes that have yet to finish.
-        if report.state != .ending || report.nodes > before.nodes {
+        let namesNodes = before.sharedJob == nil ? report.state != .ending : report.assignment != nil
+        if namesNodes || report.nodes > before.nodes {
             memory.jobs[index].nodes = max(report.nodes, 1)
             memory.jobs[index].gpus = report.gpus ?? before.gpus
         }

@@ -58,6 +58,8 @@ extension Planner {
 
     /// How many of the wanted servers the site needs for itself.
     func ownServers(now: Double) -> Int {
+        // A shared job's models answer for their guests.
+        guard situation.jobDemand == nil else { return memory.demanded }
         let minimum = minimumServers(now: now)
         guard now - memory.ownUseAt < interestSeconds else { return minimum }
         let byPlan = lending.position == nil ? 0 : lending.ownPeak.servers
@@ -82,8 +84,8 @@ extension Planner {
 
     /// For how long the guests' budget pays for a job like the last one.
     func secondsOfOneJob(after spent: Hours) -> Double {
-        let last = memory.jobs.last
-        return settings.guestBudget.secondsLeft(after: spent, nodes: last?.nodes ?? 1, gpus: last?.gpus ?? 0)
+        let cost = memory.jobs.last?.cost
+        return settings.guestBudget.secondsLeft(after: spent, nodes: cost?.nodes ?? 1, gpus: cost?.gpus ?? 0)
     }
 
     /// For how long the jobs that run for guests can go on.
@@ -91,8 +93,8 @@ extension Planner {
         guard settings.guestBudget != GuestBudget() else { return .infinity }
         let jobs = memory.jobs.filter { $0.isForGuests && ($0.isLive || $0.run?.isReporting == true) }
         guard !jobs.isEmpty else { return .infinity }
-        let nodes = jobs.reduce(0) { $0 + $1.nodes }
-        let gpus = jobs.reduce(0) { $0 + ($1.gpus ?? 0) }
+        let nodes = jobs.reduce(0) { $0 + $1.cost.nodes }
+        let gpus = jobs.reduce(0) { $0 + $1.cost.gpus }
         return settings.guestBudget.secondsLeft(after: memory.guestHours, nodes: nodes, gpus: gpus)
     }
 

@@ -1,0 +1,189 @@
+/// A server that holds GPUs of a shared job.
+struct Tenant {
+    let name: String
+    let model: String
+    let gpus: [Int]
+    let share: Int
+    var isPinned = false
+    /// Whether it is on its way out, or an earlier waiter has chosen it to make room.
+    var isLeaving = false
+    var isBusy = false
+    var usage = ModelUsage()
+    /// How long it is until it may be evicted. For one that is leaving, until it is expected to be gone.
+    var turnSeconds = 0.0
+    /// What it is likely to cost to load it again, as a rank.
+    var value = 0.0
+
+    /// Among tenants whose turns end equally soon, an idle one makes room first.
+    var delaySeconds: Double {
+        guard !isLeaving else { return turnSeconds }
+        return turnSeconds + (isBusy ? Thresholds.assumedDrainSeconds : Thresholds.assumedStopSeconds)
+    }
+}
+
+/// A server that has no GPUs yet.
+struct Waiter {
+    enum Priority: Comparable {
+        /// A minimum or a pin calls for it.
+        case pinned
+        /// A user of this site waits for it.
+        case own
+        /// A guest or a batch does.
+        case guest
+        /// No request depends on it: it is one more server of a model, or its users have left.
+        case spare
+    }
+
+    let model: String
+    let need: GPUNeed
+    let priority: Priority
+    var isInUse = true
+
+    func mayEvict(_ tenant: Tenant, now: Double) -> Bool {
+        guard !tenant.isPinned, tenant.model != model else { return false }
+        switch priority {
+        case .pinned, .own: return true
+        case .guest: return !tenant.usage.isUsedByOwners(now: now)
+        case .spare: return isInUse && !tenant.usage.isInUse(now: now)
+        }
+    }
+}
+
+/// A way to give a waiter its GPUs.
+struct Vacancy {
+    var gpus: [Int] = []
+    /// The indices of the tenants that must go.
+    var victims: [Int] = []
+    /// Whether the GPUs can be given at once.
+    var isFree = true
+    /// The time until the last turn is over.
+    var turnSeconds = 0.0
+    var delaySeconds = 0.0
+    var value = 0.0
+
+    /// The best has the lowest.
+    var rank: (Int, Double, Double) { (isFree ? 0 : 1, delaySeconds, value) }
+}
+
+/// The GPUs of one running shared job, while servers are placed.
+struct Allocation {
+    let job: Job
+    let run: Job.Run
+    /// Nil unless the job reports.
+    let inventory: JobInventory?
+    let gpuCount: Int
+    var tenants: [Tenant] = []
+    /// The share of each GPU that is kept for earlier waiters, so that small servers never starve a large one.
+    private var reserved: [Int]
+
+    init(_ job: Job, _ run: Job.Run, inventory: JobInventory?, declaredGPUs: Int) {
+        self.job = job
+        self.run = run
+        self.inventory = inventory
+        gpuCount = max(min(inventory?.gpus ?? declaredGPUs, declaredGPUs), 0)
+        reserved = Array(repeating: 0, count: gpuCount)
+    }
+
+    var label: String { job.id ?? job.name }
+    var held: Int { tenants.reduce(0) { $0 + $1.gpus.count * $1.share } }
+    /// Whether it takes new servers.
+    var isOpen: Bool { inventory != nil && job.acceptsRequests }
+
+    func canStart(_ claim: GPUClaim, now: Double) -> Bool {
+        guard isOpen, let command = inventory?.commands[claim.model], command == claim.command ?? command else {
+            return false
+        }
+        return (run.endsAt ?? .infinity) - now > claim.loadSeconds + Thresholds.minTurnSeconds
+    }
+
+    /// Whether a server would fit if only the pinned ones were there.
+    func fitsBesidePinned(_ need: GPUNeed) -> Bool {
+        (0..<gpuCount).count { share(of: $0, where: \.isPinned) + need.share <= GPUNeed.whole } >= need.count
+    }
+
+    /// Whether a waiter could have its GPUs once all earlier ones have had their turns.
+    func hasRoomInTime(for waiter: Waiter, now: Double) -> Bool {
+        func stays(_ tenant: Tenant) -> Bool { !waiter.mayEvict(tenant, now: now) && tenant.model != waiter.model }
+        return (0..<gpuCount).count { share(of: $0, where: stays) + waiter.need.share <= GPUNeed.whole } >= waiter.need.count
+    }
+
+    private func share(of gpu: Int, where counts: (Tenant) -> Bool) -> Int {
+        tenants.reduce(0) { $0 + (counts($1) && $1.gpus.contains(gpu) ? $1.share : 0) }
+    }
+
+    // MARK: Finding room
+
+    /// The GPUs that are free soonest, and whose tenants are missed least. Nil if the waiter may not have enough.
+    func vacancy(for waiter: Waiter, now: Double) -> Vacancy? {
+        var vacancy = Vacancy()
+        let candidates = candidates(for: waiter)
+        for _ in 0..<waiter.need.count {
+            let extended = candidates.filter { !vacancy.gpus.contains($0) }
+                .compactMap { extend(vacancy, by: $0, for: waiter, now: now) }
+            guard let best = extended.min(by: { $0.rank < $1.rank }) else { return nil }
+            vacancy = best
+        }
+        vacancy.gpus.sort()
+        return vacancy
+    }
+
+    /// The fullest GPUs come first, which keeps others whole. Pinned shares stay together for the same reason, whoever has to make room.
+    private func candidates(for waiter: Waiter) -> [Int] {
+        let gpus = (0..<gpuCount).map { (gpu: $0, held: share(of: $0) { _ in true }) }
+            .sorted { ($1.held, $0.gpu) < ($0.held, $1.gpu) }.map(\.gpu)
+        guard waiter.priority == .pinned else { return gpus }
+        let room = GPUNeed.whole - waiter.need.share
+        let besidePinned = gpus.filter {
+            let pinned = share(of: $0, where: \.isPinned)
+            return pinned > 0 && pinned + reserved[$0] <= room
+        }
+        return besidePinned.isEmpty ? gpus : besidePinned
+    }
+
+    private func extend(_ vacancy: Vacancy, by gpu: Int, for waiter: Waiter, now: Double) -> Vacancy? {
+        var extended = vacancy
+        extended.gpus.append(gpu)
+        let present = tenants.indices.filter { tenants[$0].gpus.contains(gpu) }
+        func shares(_ indices: [Int]) -> Int { indices.reduce(0) { $0 + tenants[$1].share } }
+        let room = GPUNeed.whole - reserved[gpu] - waiter.need.share
+        guard shares(present) > room else { return extended }
+
+        let staying = present.filter { !tenants[$0].isLeaving && !vacancy.victims.contains($0) }
+        let evictable = staying.filter { waiter.mayEvict(tenants[$0], now: now) }
+        guard let victims = choose(from: evictable, toFree: shares(staying) - room) else { return nil }
+        extended.isFree = false
+        extended.victims += victims
+        extended.value += victims.reduce(0) { $0 + tenants[$1].value }
+        for index in victims + present.filter({ tenants[$0].isLeaving }) {
+            extended.turnSeconds = max(extended.turnSeconds, tenants[index].turnSeconds)
+            extended.delaySeconds = max(extended.delaySeconds, tenants[index].delaySeconds)
+        }
+        return extended
+    }
+
+    /// Nil if all of them together hold too little.
+    private func choose(from evictable: [Int], toFree needed: Int) -> [Int]? {
+        let ranked = evictable.map { (rank: (tenants[$0].delaySeconds, tenants[$0].value), index: $0) }.sorted {
+            $0.rank < $1.rank
+        }
+        var victims: [Int] = []
+        var freed = 0
+        for index in ranked.map(\.index) where freed < needed {
+            victims.append(index)
+            freed += tenants[index].share
+        }
+        guard freed >= needed else { return nil }
+        // A large victim may have made a small one needless.
+        for index in victims.reversed() where freed - tenants[index].share >= needed {
+            victims.removeAll { $0 == index }
+            freed -= tenants[index].share
+        }
+        return victims
+    }
+
+    /// Keeps GPUs for a waiter that cannot have them yet.
+    mutating func reserve(_ vacancy: Vacancy, for waiter: Waiter) {
+        for gpu in vacancy.gpus { reserved[gpu] += waiter.need.share }
+        for index in vacancy.victims { tenants[index].isLeaving = true }
+    }
+}

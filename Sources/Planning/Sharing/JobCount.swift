@@ -1,0 +1,83 @@
+/// How many jobs the models of a shared job need.
+struct JobCount: Sendable {
+    private(set) var demand = JobDemand()
+    /// The seconds for which models have waited because GPUs were short, less what counts as the price of sharing.
+    private var swapSeconds = 0.0
+    /// Since when a job fewer would have done.
+    private var spareSince: Double?
+    private var followedAt: Double?
+
+    mutating func follow(_ round: PlacementRound, gpusPerJob: Int) {
+        let now = round.now
+        if followedAt == nil { demand.count = round.jobs.memory.demanded }
+        let seconds = min(now - (followedAt ?? now), Thresholds.maxTickSeconds)
+        followedAt = now
+        describe(round)
+
+        let startSeconds = round.jobs.startSeconds ?? Thresholds.defaultLoadSeconds
+        let price = Thresholds.jobPrice(startSeconds: startSeconds)
+        swapSeconds += seconds * (Double(round.delayedModels) - Thresholds.toleratedSwapShare)
+        swapSeconds = min(max(swapSeconds, 0), price)
+
+        let hasServers = round.claims.contains { $0.servers.contains(where: \.isLive) }
+        let pinned = jobs(for: round.claims, gpusPerJob: gpusPerJob) { $0.pinned.contains($1.name) }
+        let hasAllJobs = round.allocations.count { $0.isOpen && $0.job.isPlanned } >= demand.count
+        if pinned > demand.count {
+            set(pinned, "its pinned models need it")
+        } else if hasServers, demand.count == 0 {
+            set(1, "a model was requested")
+        } else if hasAllJobs, let model = round.crowdedOut.first {
+            set(demand.count + 1, "\(model) does not fit beside the pinned models")
+        } else if hasAllJobs, swapSeconds >= price, demand.count < round.jobs.settings.servers.max {
+            set(demand.count + 1, "swapping costs more than another job")
+            swapSeconds = 0
+        } else {
+            releaseIfSpare(round, hasServers: hasServers, gpusPerJob: gpusPerJob)
+        }
+        demand.count = min(demand.count, round.jobs.settings.servers.max)
+    }
+
+    private mutating func releaseIfSpare(_ round: PlacementRound, hasServers: Bool, gpusPerJob: Int) {
+        let now = round.now
+        let kept = jobs(for: round.claims, gpusPerJob: gpusPerJob) { claim, server in
+            claim.pinned.contains(server.name) || now - claim.usage.usedAt < Thresholds.regretSeconds
+        }
+        let enough = max(kept, hasServers ? 1 : 0)
+        guard enough < demand.count, round.delayedModels == 0 else {
+            spareSince = nil
+            return
+        }
+        let since = spareSince ?? now
+        spareSince = since
+        // A job that has not started costs nothing to give up.
+        let isUnstarted = !hasServers && round.allocations.isEmpty
+        guard isUnstarted || now - since >= Thresholds.emptyJobSeconds else { return }
+        set(enough, hasServers ? "the models in use fit into fewer jobs" : "no model is loaded")
+    }
+
+    private mutating func set(_ count: Int, _ reason: String) {
+        demand.count = count
+        demand.reason = reason
+        spareSince = nil
+    }
+
+    private func jobs(for claims: [GPUClaim], gpusPerJob: Int, where counts: (GPUClaim, Job) -> Bool) -> Int {
+        let needs = claims.flatMap { claim in
+            claim.servers.compactMap { $0.isPlanned && counts(claim, $0) ? claim.need : nil }
+        }
+        return GPUNeed.jobs(for: needs, gpusPerJob: gpusPerJob)
+    }
+
+    private mutating func describe(_ round: PlacementRound) {
+        let loaded = round.claims.filter { $0.servers.contains(where: \.isLive) }
+        let isNeededNow = loaded.contains { !$0.pinned.isEmpty }
+        demand.usedAt = isNeededNow ? round.now : loaded.map(\.usage.usedAt).reduce(0, max)
+        demand.loadSeconds = loaded.map(\.loadSeconds).max() ?? 0
+        demand.held = [:]
+        // A released job that is silent or suspended will never say that its servers are gone.
+        for allocation in round.allocations
+        where !allocation.tenants.isEmpty && (allocation.job.isLive || allocation.inventory != nil) {
+            demand.held[allocation.job.name] = allocation.held
+        }
+    }
+}

@@ -1,0 +1,57 @@
+/// Decides which servers get the GPUs of one shared job's jobs, whose turn is over, and how many jobs that takes. It does no I/O.
+///
+/// It keeps nothing that a restart must not lose: a server's GPUs are in its model's memory, and each job reports what it runs.
+package struct Placement: Sendable {
+    /// The GPUs that each job is declared to have.
+    package var gpus: Int
+    /// The servers that each running job is to have, by its name.
+    package private(set) var orders: [String: (run: UInt64, servers: [ServerOrder])] = [:]
+    /// For the shared job's planner.
+    package var demand: JobDemand { jobCount.demand }
+    package private(set) var problems: [JobProblem] = []
+    private var jobCount = JobCount()
+    /// Since when each server has been on its way out, by name.
+    private var leavingSince: [String: Double] = [:]
+    /// When models were loaded that had had to make room just before.
+    private var reloads: [Double] = []
+
+    package init(gpus: Int) { self.gpus = gpus }
+
+    /// Call this between the ticks of the models' planners and that of the shared job's.
+    ///
+    /// - Parameter inventories: the latest reports of the jobs, by name.
+    /// - Returns: the answer to each claim.
+    package mutating func plan(_ claims: [GPUClaim], jobs: Planner, inventories: [String: JobInventory], now: Double)
+        -> [GPUGrant]
+    {
+        let allocations = jobs.memory.jobs.compactMap { job in
+            job.run.map { run in
+                Allocation(job, run, inventory: run.isReporting ? inventories[job.name] : nil, declaredGPUs: gpus)
+            }
+        }
+        var round = PlacementRound(claims, allocations, jobs: jobs, leavingSince: leavingSince, now: now)
+        round.run()
+        orders = round.orders
+        leavingSince = round.leavingSince
+        reloads = reloads.filter { now - $0 < Thresholds.swappingWindowSeconds }
+        reloads += repeatElement(now, count: round.reloads)
+        jobCount.follow(round, gpusPerJob: gpus)
+        problems = findProblems(after: round)
+        return round.grants
+    }
+
+    private func findProblems(after round: PlacementRound) -> [JobProblem] {
+        var problems = round.allocations.filter { $0.gpuCount < gpus }.map {
+            JobProblem(kind: .gpus, job: $0.job.name, text: "job \($0.label) has \($0.gpuCount) GPUs, not \(gpus)")
+        }
+        if !round.crowdedOut.isEmpty, demand.count >= round.jobs.settings.servers.max {
+            let text = "no job has room for \(round.crowdedOut.joined(separator: ", ")) beside its pinned models"
+            problems.append(JobProblem(kind: .crowded, job: nil, text: text))
+        }
+        if reloads.count >= Thresholds.swappingReloads {
+            let text = "models were loaded again right after they had made room, \(reloads.count) times in the last hour"
+            problems.append(JobProblem(kind: .swapping, job: nil, text: text))
+        }
+        return problems
+    }
+}

@@ -1,0 +1,305 @@
+/// One look at a shared job: follows the servers that have GPUs, and then serves those that wait, in order.
+struct PlacementRound {
+    let claims: [GPUClaim]
+    /// The shared job's planner.
+    let jobs: Planner
+    let now: Double
+    private(set) var allocations: [Allocation]
+    private(set) var grants: [GPUGrant]
+    private(set) var orders: [String: (run: UInt64, servers: [ServerOrder])] = [:]
+    private(set) var leavingSince: [String: Double] = [:]
+    /// The number of models whose users wait because GPUs are short: for a turn, or for a load after an eviction.
+    private(set) var delayedModels = 0
+    /// The number of servers placed whose models had made room just before.
+    private(set) var reloads = 0
+    /// The models that are asked for, and fit into no open job beside the pinned ones.
+    private(set) var crowdedOut: [String] = []
+    private let earlierLeavingSince: [String: Double]
+    /// For how long the waiters so far are expected to keep all GPUs.
+    private var backlogSeconds = 0.0
+
+    init(_ claims: [GPUClaim], _ allocations: [Allocation], jobs: Planner, leavingSince: [String: Double], now: Double) {
+        self.claims = claims
+        self.allocations = allocations
+        self.jobs = jobs
+        self.now = now
+        earlierLeavingSince = leavingSince
+        grants = Array(repeating: GPUGrant(), count: claims.count)
+    }
+
+    mutating func run() {
+        for allocation in allocations { orders[allocation.job.name] = (allocation.run.number, []) }
+        var waiting: [(claim: Int, server: Job, waiter: Waiter)] = []
+        for (index, claim) in claims.enumerated() {
+            for server in claim.servers {
+                if let assignment = server.assignment {
+                    follow(server, of: index, assignment)
+                } else if let need = claim.need, server.isLive {
+                    waiting.append((index, server, waiter(server, of: claim, need: need)))
+                } else {
+                    end(server, of: index, .cancelled)
+                }
+            }
+        }
+        addUnknownServers()
+
+        // Pinned servers go by size, as they did when the configuration was checked.
+        func order(_ server: Job, _ waiter: Waiter) -> (Waiter.Priority, Int, Double) {
+            (waiter.priority, waiter.priority == .pinned ? -waiter.need.total : 0, server.submittedAt)
+        }
+        waiting.sort { order($0.server, $0.waiter) < order($1.server, $1.waiter) }
+        let status = jobs.status(now: now)
+        for entry in waiting { serve(entry.waiter, entry.server, of: entry.claim, jobStatus: status) }
+        divideCosts()
+        for index in claims.indices { forecast(index, jobStatus: status) }
+    }
+
+    private func report(of server: Job, in claim: GPUClaim, _ state: JobReport.State) -> JobReport {
+        let serial = server.name.split(separator: "-").last ?? ""
+        return JobReport(id: server.id ?? "\(claim.model)#\(serial)", name: server.name, state: state)
+    }
+
+    private mutating func end(_ server: Job, of index: Int, _ ending: JobReport.Ending) {
+        grants[index].reports.append(report(of: server, in: claims[index], .ended(ending)))
+    }
+
+    // MARK: Servers that have GPUs
+
+    private mutating func follow(_ server: Job, of index: Int, _ assignment: GPUAssignment) {
+        let claim = claims[index]
+        let found = allocations.firstIndex { $0.job.name == assignment.job && $0.run.number == assignment.run }
+        guard let place = found else { return end(server, of: index, .preempted) }
+        let allocation = allocations[place]
+        if let ending = ending(of: server, in: allocation) { return end(server, of: index, ending) }
+        add(server, of: index, assignment, to: place)
+        if allocation.job.isSurplus { grants[index].outlook.moving.insert(server.name) }
+        if jobs.settings.isExclusive, allocation.run.needsSuccessor {
+            grants[index].evictions[server.name] = "its job has outdated settings"
+        }
+        let isReloading = server.isPending && server.submittedAt - claim.usage.evictedAt < Thresholds.regretSeconds
+        if isReloading, now - claim.usage.askedAt < Thresholds.inUseSeconds { delayedModels += 1 }
+    }
+
+    /// Only the job's own word shows that no process of a server is left.
+    private func ending(of server: Job, in allocation: Allocation) -> JobReport.Ending? {
+        guard let inventory = allocation.inventory, !inventory.servers.contains(where: { $0.name == server.name }) else {
+            return nil
+        }
+        if !allocation.job.isLive || allocation.run.isEnding { return .preempted }
+        if server.release?.cancelledAt != nil { return .cancelled }
+        return inventory.ended[server.name].map { .exited($0) }
+    }
+
+    private mutating func add(_ server: Job, of index: Int, _ assignment: GPUAssignment, to place: Int) {
+        let claim = claims[index]
+        let allocation = allocations[place]
+        allocations[place].tenants.append(tenant(server, of: claim, assignment))
+        if server.release?.cancelledAt == nil {
+            let order = ServerOrder(name: server.name, model: claim.model, gpus: assignment.gpus, share: assignment.share)
+            orders[assignment.job]?.servers.append(order)
+        }
+        let run = allocation.run
+        let isEnding = run.isEnding || !allocation.job.isLive
+        var report = report(of: server, in: claim, isEnding ? .ending : run.isSuspended ? .suspended : .running)
+        report.run = JobReport.Run(
+            number: 1, usedSeconds: max(run.clock.seconds(at: now) - assignment.jobSeconds, 0),
+            secondsLeft: run.endsAt.map { $0 - now })
+        report.nodes = allocation.job.nodes
+        report.gpus = allocation.job.gpus ?? allocation.gpuCount
+        report.hosts = run.hosts
+        report.assignment = assignment
+        grants[index].reports.append(report)
+    }
+
+    private mutating func tenant(_ server: Job, of claim: GPUClaim, _ assignment: GPUAssignment) -> Tenant {
+        var tenant = Tenant(name: server.name, model: claim.model, gpus: assignment.gpus, share: assignment.share)
+        guard server.isLive else { return leaving(tenant) }
+        tenant.isPinned = claim.pinned.contains(server.name) || claim.need == nil
+        tenant.isBusy = claim.usage.isBusy
+        tenant.usage = claim.usage
+        tenant.value = claim.loadSeconds * claim.usage.popularity
+        let readyAt = server.run?.readyAt ?? max(assignment.since + claim.loadSeconds, now)
+        let turnEnd = Turn.end(readyAt: readyAt, usedAt: claim.usage.usedAt, loadSeconds: claim.loadSeconds)
+        tenant.turnSeconds = max(turnEnd - now, 0)
+        return tenant
+    }
+
+    /// The longer a server takes to go, the longer it is expected to take yet, so that waiters come to look elsewhere.
+    private mutating func leaving(_ tenant: Tenant) -> Tenant {
+        let since = earlierLeavingSince[tenant.name] ?? now
+        leavingSince[tenant.name] = since
+        var tenant = tenant
+        tenant.isLeaving = true
+        tenant.turnSeconds = max(now - since - Thresholds.usualStopSeconds, 0)
+        return tenant
+    }
+
+    /// A job may run servers that are on no record, as after a crash of the node. It stops them, because they are not ordered.
+    private mutating func addUnknownServers() {
+        for place in allocations.indices {
+            let known = Set(allocations[place].tenants.map(\.name))
+            for server in allocations[place].inventory?.servers ?? [] where !known.contains(server.name) {
+                let tenant = leaving(Tenant(name: server.name, model: server.model, gpus: server.gpus, share: server.share))
+                allocations[place].tenants.append(tenant)
+            }
+        }
+    }
+
+    /// The servers in a job share all its hours, by the GPUs that each holds.
+    private mutating func divideCosts() {
+        let held = Dictionary(uniqueKeysWithValues: allocations.map { ($0.job.name, $0.held) })
+        for index in grants.indices {
+            for (position, report) in grants[index].reports.enumerated() {
+                guard let assignment = report.assignment, let total = held[assignment.job], total > 0 else { continue }
+                grants[index].reports[position].costShare = Double(assignment.gpus.count * assignment.share) / Double(total)
+            }
+        }
+    }
+
+    // MARK: Servers that wait
+
+    private func waiter(_ server: Job, of claim: GPUClaim, need: GPUNeed) -> Waiter {
+        let usage = claim.usage
+        let isFirst = claim.servers.first(where: \.isPlanned)?.name == server.name
+        let isSuccessor = claim.servers.contains { $0.isLive && !$0.isPlanned }
+        let ownersAt = isSuccessor ? usage.ownUseAt : usage.ownAskAt
+        let anyoneAt = isSuccessor ? usage.usedAt : usage.askedAt
+        var priority = Waiter.Priority.spare
+        if isFirst, now - anyoneAt < Thresholds.inUseSeconds { priority = .guest }
+        if isFirst, now - ownersAt < Thresholds.inUseSeconds { priority = .own }
+        if claim.pinned.contains(server.name) { priority = .pinned }
+        return Waiter(model: claim.model, need: need, priority: priority, isInUse: usage.isInUse(now: now))
+    }
+
+    private func places(for claim: GPUClaim) -> [Int] {
+        allocations.indices.filter {
+            allocations[$0].canStart(claim, now: now) && !(jobs.settings.isExclusive && allocations[$0].run.needsSuccessor)
+        }
+    }
+
+    /// Among equals, it is in a job that stays, and in the fullest, so that others can empty.
+    private func bestVacancy(for waiter: Waiter, at places: [Int]) -> (place: Int, vacancy: Vacancy)? {
+        func preference(_ place: Int) -> (Int, Int) {
+            (allocations[place].run.needsSuccessor ? 1 : 0, -allocations[place].held)
+        }
+        return places.sorted { preference($0) < preference($1) }
+            .compactMap { place in allocations[place].vacancy(for: waiter, now: now).map { (place: place, vacancy: $0) } }
+            .min { $0.vacancy.rank < $1.vacancy.rank }
+    }
+
+    private mutating func serve(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {
+        let claim = claims[index]
+        let places = places(for: claim)
+        guard !places.isEmpty else {
+            let reason = jobStatus.reason ?? "its job has yet to start"
+            // As after a failure of its own job, the model then needs another request.
+            if jobStatus.state == .failed, waiter.priority != .pinned, !jobs.memory.jobs.contains(where: \.isLive) {
+                grants[index].evictions[server.name] = reason
+            }
+            return wait(server, of: index, seconds: jobStatus.etaSeconds ?? 0, reason)
+        }
+        let found = bestVacancy(for: waiter, at: places)
+        if let found, found.vacancy.isFree { return assign(found.vacancy, at: found.place, to: server, of: index, waiter) }
+        if waiter.priority != .spare { delayedModels += 1 }
+        guard let found else { return waitWithoutVacancy(waiter, server, of: index, places: places) }
+
+        let tenants = allocations[found.place].tenants
+        let victims = found.vacancy.victims.map { tenants[$0] }
+        if victims.allSatisfy({ $0.turnSeconds == 0 }) {
+            for victim in victims { evict(victim.name, of: victim.model, "it makes room for \(claim.model)") }
+        }
+        allocations[found.place].reserve(found.vacancy, for: waiter)
+        let awaited = tenants.indices.filter { found.vacancy.victims.contains($0) || tenants[$0].isLeaving }
+            .filter { tenants[$0].gpus.contains(where: found.vacancy.gpus.contains) }.map { tenants[$0].model }
+        let seconds = found.vacancy.turnSeconds
+        wait(server, of: index, seconds: seconds, "it waits for the GPUs of \(FederationPlan.list(awaited))")
+        backlogSeconds = max(backlogSeconds, seconds) + turnOnAllGPUs(of: claim, waiter.need)
+    }
+
+    private mutating func waitWithoutVacancy(_ waiter: Waiter, _ server: Job, of index: Int, places: [Int]) {
+        let claim = claims[index]
+        if waiter.priority == .spare, !waiter.isInUse {
+            // A model that nobody uses does not move at the cost of another.
+            for name in grants[index].outlook.moving { grants[index].evictions[name] = "its job is no longer needed" }
+        }
+        guard places.contains(where: { allocations[$0].fitsBesidePinned(waiter.need) }) else {
+            let reason = "no job has room for it beside the pinned models"
+            if waiter.priority != .spare {
+                crowdedOut.append(claim.model)
+                if places.count >= jobs.settings.servers.max {
+                    grants[index].outlook.obstacle = Planner.Status(state: .failed, reason: reason)
+                }
+            }
+            return wait(server, of: index, seconds: nil, reason)
+        }
+        guard waiter.priority <= .own || backlogSeconds > 0 else {
+            return wait(server, of: index, seconds: nil, Self.inUseByOthers)
+        }
+        wait(server, of: index, seconds: backlogSeconds, "other models have their turn first")
+        backlogSeconds += turnOnAllGPUs(of: claim, waiter.need)
+    }
+
+    private static let inUseByOthers = "its GPUs are in use by models that come first"
+
+    /// For how long a model's load and turn would keep all open GPUs.
+    private func turnOnAllGPUs(of claim: GPUClaim, _ need: GPUNeed) -> Double {
+        let gpus = allocations.reduce(0) { $0 + ($1.isOpen ? $1.gpuCount : 0) }
+        let seconds = claim.loadSeconds + Thresholds.turnSeconds(loadSeconds: claim.loadSeconds)
+        return seconds * need.gpus / Double(max(gpus, 1))
+    }
+
+    private mutating func assign(_ vacancy: Vacancy, at place: Int, to server: Job, of index: Int, _ waiter: Waiter) {
+        let run = allocations[place].run
+        let assignment = GPUAssignment(
+            job: allocations[place].job.name, run: run.number, gpus: vacancy.gpus, share: waiter.need.share, since: now,
+            jobSeconds: run.clock.seconds(at: now))
+        add(server, of: index, assignment, to: place)
+        if server.submittedAt - claims[index].usage.evictedAt < Thresholds.inUseSeconds { reloads += 1 }
+    }
+
+    private mutating func evict(_ server: String, of model: String, _ reason: String) {
+        for index in claims.indices where claims[index].model == model { grants[index].evictions[server] = reason }
+    }
+
+    private mutating func wait(_ server: Job, of index: Int, seconds: Double?, _ reason: String) {
+        var report = report(of: server, in: claims[index], .queued(.deferred, startsInSeconds: seconds))
+        report.reason = reason
+        grants[index].reports.append(report)
+    }
+
+    // MARK: Models that may be asked for
+
+    private mutating func forecast(_ index: Int, jobStatus: Planner.Status) {
+        let claim = claims[index]
+        guard let need = claim.need else { return }
+        let places = places(for: claim)
+        guard !places.isEmpty else {
+            grants[index].outlook.obstacle = obstacle(of: claim, jobStatus: jobStatus)
+            grants[index].outlook.waitSeconds = Self.coarse(jobStatus.etaSeconds ?? jobs.startSeconds ?? 0)
+            return
+        }
+        guard !claim.servers.contains(where: \.isPlanned) else { return }
+        let forOwner = bestVacancy(for: Waiter(model: claim.model, need: need, priority: .own), at: places)
+        grants[index].outlook.waitSeconds = Self.coarse(forOwner?.vacancy.turnSeconds ?? backlogSeconds)
+        // Guests may well wait for a turn that the site's own users are about to ask for, or for another job.
+        guard !claim.usage.isUsedByOwners(now: now), jobs.memory.demanded >= jobs.settings.servers.max else { return }
+        let guest = Waiter(model: claim.model, need: need, priority: .guest)
+        if !places.contains(where: { allocations[$0].hasRoomInTime(for: guest, now: now) }) {
+            grants[index].outlook.refusalOfGuests = Self.inUseByOthers
+        }
+    }
+
+    /// Why a model that no job can start now will not get one either.
+    private func obstacle(of claim: GPUClaim, jobStatus: Planner.Status) -> Planner.Status? {
+        if jobStatus.state >= .failed { return jobStatus }
+        let current = allocations.filter { $0.job.isPlanned && $0.job.recipe == jobs.settings.recipe }.compactMap(
+            \.inventory)
+        guard !current.isEmpty, current.allSatisfy({ $0.commands[claim.model] == nil }) else { return nil }
+        return Planner.Status(state: .failed, reason: "its job has no command for it: add one to the endpoint's recipe")
+    }
+
+    /// Every change of an offer is gossiped.
+    private static func coarse(_ seconds: Double) -> Double {
+        (seconds / Thresholds.offerStepSeconds).rounded() * Thresholds.offerStepSeconds
+    }
+}

@@ -1,0 +1,125 @@
+/// What a model asks of its shared job at one moment.
+package struct GPUClaim: Sendable {
+    let model: String
+    /// Nil if the model has left the shared job, and only keeps its servers there until others answer.
+    let need: GPUNeed?
+    /// The digest of its command; nil if an endpoint has fixed that.
+    let command: String?
+    /// Its servers that have not ended.
+    let servers: [Job]
+    /// The names of those that its minimum calls for.
+    let pinned: Set<String>
+    /// 0 if unknown: a guess must not lengthen the estimates by which other models' requests are refused.
+    let loadSeconds: Double
+    let usage: ModelUsage
+}
+
+/// The answer to a claim.
+package struct GPUGrant: Sendable {
+    /// The model's servers, as a scheduler would list them.
+    var reports: [JobReport] = []
+    /// Why servers must make room, by name.
+    var evictions: [String: String] = [:]
+    var outlook = GPUOutlook()
+}
+
+/// What a model can expect of its shared job.
+struct GPUOutlook: Sendable {
+    /// How long a new server would wait for its GPUs.
+    var waitSeconds = 0.0
+    /// Set while no server can come, because no job can.
+    var obstacle: Planner.Status?
+    /// Why a request of a guest or a batch would get no GPUs.
+    var refusalOfGuests: String?
+    /// The servers that need a successor in another job.
+    var moving: Set<String> = []
+}
+
+/// What the models need of their shared job's planner.
+package struct JobDemand: Sendable {
+    var count = 0
+    var reason = "no model is loaded"
+    /// When one of the models was last needed.
+    var usedAt = 0.0
+    /// How long the slowest loaded model takes to load in a successor.
+    var loadSeconds = 0.0
+    /// The shares that servers hold in each job that has any, by its name.
+    package var held: [String: Int] = [:]
+}
+
+extension Planner.Situation {
+    /// Makes it that of a shared job's planner. Such a job answers once it can start servers, and is busy while it has any.
+    ///
+    /// - Parameter ready: the names of the jobs that have reported an inventory.
+    package mutating func share(_ demand: JobDemand, ready: Set<String>) {
+        jobDemand = demand
+        answering = reporting.intersection(ready)
+        busy = Set(demand.held.keys)
+    }
+}
+
+/// The two roles of a planner around a shared job.
+///
+/// The shared job has a planner whose jobs are the scheduler's, and whose demand comes from `Placement`. Each of its models has a planner whose
+/// jobs are servers in those, and for which `Placement` takes the scheduler's part.
+extension Planner {
+    /// How a model runs in a shared job.
+    package struct Tenancy: Sendable, Equatable {
+        package let sharedJob: String
+        let need: GPUNeed
+        let command: String?
+
+        /// - Parameter command: the digest that the job reports for the model's command; nil to accept any.
+        package init(sharedJob: String, need: GPUNeed, command: String?) {
+            self.sharedJob = sharedJob
+            self.need = need
+            self.command = command
+        }
+    }
+
+    // MARK: A model's planner
+
+    /// Nil if the model has nothing to do with that shared job.
+    package func claim(of model: String, on sharedJob: String, now: Double) -> GPUClaim? {
+        let servers = memory.jobs.filter { !$0.hasEnded && $0.sharedJob == sharedJob }
+        let tenancy = settings.tenancy?.sharedJob == sharedJob ? settings.tenancy : nil
+        guard tenancy != nil || !servers.isEmpty else { return nil }
+        let minimum = situation.withdrawalReason == nil ? minimumServers(now: now) : 0
+        let planned = servers.filter { $0.isPlanned && $0.run != nil } + servers.filter { $0.isPlanned && $0.run == nil }
+        let leaving = servers.filter { $0.isLive && !$0.isPlanned }
+        return GPUClaim(
+            model: model, need: tenancy?.need, command: tenancy?.command, servers: servers,
+            pinned: Set((planned.prefix(minimum) + leaving.prefix(minimum)).map(\.name)),
+            loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, usage: usage)
+    }
+
+    package mutating func onGrant(_ grant: GPUGrant, from sharedJob: String, now: Double) -> [Directive] {
+        // A model that has left has another scheduler's listings, and learns here only that its old servers are gone.
+        guard settings.tenancy?.sharedJob == sharedJob else {
+            let ended = Set(grant.reports.filter(\.hasEnded).map(\.name))
+            return indices { !$0.hasEnded && ended.contains($0.name) }.flatMap { end($0, .preempted, hosts: "", now: now) }
+        }
+        outlook = grant.outlook
+        var directives = onListing(grant.reports, beganAt: now, now: now)
+        for index in indices(where: { $0.isLive && !$0.isAtFormerScheduler }) {
+            let job = memory.jobs[index]
+            // Its job may be needed again before it has moved.
+            if job.recipe == settings.recipe, !outlook.moving.contains(job.name) {
+                memory.jobs[index].run?.needsSuccessor = false
+            }
+            guard let reason = grant.evictions[job.name] else { continue }
+            directives.append(release(index, reason))
+            let remaining = memory.jobs.count { $0.isPlanned && $0.run != nil }
+            setDemand(min(memory.demanded, remaining), reason)
+            if remaining == 0 { usage.noteEviction(now: now) }
+        }
+        return directives
+    }
+
+    // MARK: A shared job's planner
+
+    mutating func follow(_ demand: JobDemand) {
+        if demand.count != memory.demanded { setDemand(demand.count, demand.reason) }
+        memory.usedAt = demand.usedAt
+    }
+}

@@ -1,0 +1,125 @@
+import Testing
+
+@testable import Planning
+
+struct AllocationTests {
+    private let now = 1_800_000_000.0
+
+    private func allocation(gpus: Int, _ tenants: [Tenant]) -> Allocation {
+        let job = Job(name: "j", submittedAt: now, reason: "", recipe: "", visibleAt: now)
+        let run = Job.Run(number: 1, startedAt: now, hosts: "", clock: RunClock(counter: 0, listedAt: now))
+        var allocation = Allocation(job, run, inventory: nil, declaredGPUs: gpus)
+        allocation.tenants = tenants
+        return allocation
+    }
+
+    private func tenant(_ name: String, on gpus: [Int], share: Int = 1000, _ change: (inout Tenant) -> Void = { _ in })
+        -> Tenant
+    {
+        var tenant = Tenant(name: name, model: name, gpus: gpus, share: share)
+        change(&tenant)
+        return tenant
+    }
+
+    private func waiter(_ gpus: Double, _ priority: Waiter.Priority = .own) -> Waiter {
+        Waiter(model: "new", need: GPUNeed(gpus: gpus), priority: priority)
+    }
+
+    @Test func aShareGoesToTheFullestGPUWithRoom() {
+        let gpus = allocation(gpus: 3, [tenant("a", on: [1], share: 500), tenant("b", on: [2], share: 900)])
+        #expect(gpus.vacancy(for: waiter(0.5), now: now)?.gpus == [1])
+        #expect(gpus.vacancy(for: waiter(0.1), now: now)?.gpus == [2])
+    }
+
+    @Test func onlyAsManyTenantsGoAsAreNeeded() {
+        let small = tenant("small", on: [0], share: 100)
+        let large = tenant("large", on: [0], share: 900) { $0.value = 1 }
+        #expect(allocation(gpus: 1, [small, large]).vacancy(for: waiter(0.5), now: now)?.victims == [1])
+        let wide = tenant("wide", on: [0, 2]) { $0.value = 3 }
+        let gpus = allocation(gpus: 3, [wide, tenant("other", on: [1]) { $0.value = 4 }])
+        #expect(gpus.vacancy(for: waiter(2), now: now)?.victims == [0])
+    }
+
+    @Test func freeGPUsAreKeptForALargeModelThatWaits() throws {
+        var gpus = allocation(gpus: 2, [tenant("busy", on: [0]) { $0.turnSeconds = 60 }])
+        let vacancy = try #require(gpus.vacancy(for: waiter(2), now: now))
+        #expect(!vacancy.isFree && vacancy.turnSeconds == 60)
+        gpus.reserve(vacancy, for: waiter(2))
+        #expect(gpus.vacancy(for: waiter(0.25), now: now) == nil)
+    }
+
+    @Test func pinnedSharesStayTogetherEvenIfAnotherMustGo() {
+        let pinned = tenant("pinned", on: [0], share: 500) { $0.isPinned = true }
+        let vacancy = allocation(gpus: 2, [pinned, tenant("other", on: [0], share: 500)]).vacancy(
+            for: waiter(0.5, .pinned), now: now)
+        #expect(vacancy?.gpus == [0] && vacancy?.victims == [1])
+    }
+
+    @Test(arguments: [([4.0, 4], 1), ([8, 0.01], 2), ([0.34, 0.33, 0.33, 7], 1), ([5, 5, 3, 3], 2), ([], 0)])
+    func serversArePackedIntoJobs(sizes: [Double], jobs: Int) {
+        #expect(GPUNeed.jobs(for: sizes.map(GPUNeed.init), gpusPerJob: 8) == jobs)
+    }
+}
+
+struct ServerRoomTests {
+    /// A server with room for one, which has taken 10 s to load `a`, and runs a request for it since.
+    private func busyRoom(capacity: Int? = 1) -> ServerRoom {
+        var room = ServerRoom()
+        room.onPoll(loaded: [], capacity: capacity, beganAt: 0, now: 0)
+        _ = room.onAsk(for: "a", by: .own, now: 0)
+        _ = room.nextStep(toLoad: "a", now: 0)
+        room.endLoad(of: "a", hasSucceeded: true, now: 10)
+        _ = room.beginRequest(for: "a", by: .own, now: 11)
+        return room
+    }
+
+    @Test func aBusyModelHasItsTurnAndThenFinishesItsRequests() {
+        var room = busyRoom()
+        _ = room.onAsk(for: "b", by: .own, now: 12)
+        #expect(room.nextStep(toLoad: "b", now: 29) == .wait && room.isOpen("a"))
+        #expect(room.nextStep(toLoad: "b", now: 30) == .wait && !room.isOpen("a"))
+        #expect(room.nextStep(toLoad: "b", now: 200) == .wait)
+        room.endRequest(for: "a", now: 201)
+        #expect(room.nextStep(toLoad: "b", now: 201) == .load(replacing: ["a"]))
+    }
+
+    @Test(arguments: [true, false]) func itLearnsWhetherTwoFit(doBothFit: Bool) {
+        var room = busyRoom(capacity: nil)
+        _ = room.onAsk(for: "b", by: .own, now: 30)
+        #expect(room.nextStep(toLoad: "b", now: 30) == .wait)
+        #expect(room.nextStep(toLoad: "b", now: 40) == .load(replacing: ["a"]))
+        room.endLoad(of: "b", hasSucceeded: true, now: 41)
+        room.onPoll(loaded: doBothFit ? ["a", "b"] : ["b"], capacity: nil, beganAt: 42, now: 42)
+        #expect(room.isOpen("a") == doBothFit && room.isOpen("b"))
+    }
+
+    @Test func aModelThatItsServerDropsAtOnceStaysOpenForThoseWhoWaited() {
+        var room = busyRoom()
+        room.endRequest(for: "a", now: 12)
+        room.onPoll(loaded: [], capacity: 1, beganAt: 19, now: 21)
+        #expect(room.isOpen("a"))
+        room.onPoll(loaded: [], capacity: 1, beganAt: 21, now: 21)
+        #expect(!room.isOpen("a"))
+    }
+
+    @Test func aGuestWaitsForTheNextTurnThatAnOwnerAsksFor() {
+        var room = busyRoom()
+        room.endRequest(for: "a", now: 12)
+        _ = room.onAsk(for: "b", by: .own, now: 30)
+        #expect(room.nextStep(toLoad: "b", now: 30) == .load(replacing: ["a"]))
+        room.endLoad(of: "b", hasSucceeded: true, now: 31)
+        #expect(room.onAsk(for: "a", by: .guest, now: 100) == nil)
+        #expect(room.nextStep(toLoad: "a", now: 100) == .wait && room.isOpen("b"))
+        _ = room.onAsk(for: "a", by: .own, now: 101)
+        #expect(room.nextStep(toLoad: "a", now: 101) == .load(replacing: ["b"]))
+    }
+
+    @Test(arguments: [Requester.guest, .batch]) func othersEvictNothingThatOwnersUse(requester: Requester) {
+        var room = busyRoom()
+        room.endRequest(for: "a", now: 12)
+        #expect(room.onAsk(for: "b", by: requester, now: 300) != nil)
+        #expect(room.onAsk(for: "b", by: requester, now: 320) == nil)
+        room.setPinned(true, "a")
+        #expect(room.onAsk(for: "b", by: .own, now: 320)?.hasSuffix("pinned") == true)
+    }
+}
