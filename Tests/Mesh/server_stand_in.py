@@ -37,6 +37,9 @@ class StandIn:
             self.cards[0]["max_model_len"] = CONTEXT_TOKENS
         self.has_parser = self.is_ready = self.is_awake = True
         self.running = self.waiting = 0
+        #: The models that Ollama was told to load, in order. It has the last in memory, unless it keeps none.
+        self.loads = [f"{NAME}:latest"]
+        self.keeps_models = True
         #: Answers a request instead of the defaults.
         self.script: Callable[[Handler, dict], None] | None = None
         #: The bodies of the requests for which it would have generated.
@@ -119,7 +122,8 @@ class Handler(JSONHandler):
             case "ollama", "/api/version":
                 self.answer(200, {"version": "0.24.0"})
             case "ollama", "/api/ps":
-                self.answer(200, {"models": [{"name": f"{NAME}:latest", "context_length": CONTEXT_TOKENS}]})
+                loaded = [{"name": owner.loads[-1], "context_length": CONTEXT_TOKENS}]
+                self.answer(200, {"models": loaded if owner.keeps_models else []})
             case _:
                 self.answer(404, {"detail": "Not Found"})
 
@@ -128,6 +132,9 @@ class Handler(JSONHandler):
         raw = self.rfile.read(int(self.headers["Content-Length"]))
         if owner.make == "ollama" and self.path == "/api/show":
             return self.answer(200, {"capabilities": ["completion", "tools"]})
+        if owner.make == "ollama" and self.path == "/api/generate":
+            owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
+            return self.answer(200, {"done_reason": "load"})
         if owner.make == "ollama" and self.path == "/api/chat":
             is_too_long = len(raw.split()) > CONTEXT_TOKENS
             return self.answer(400 if is_too_long else 200, {"error": "the input length exceeds the context length"})

@@ -72,9 +72,16 @@ final class HealthPoller: Sendable {
         }
         let wanted = Set(models.map(\.upstreamModel))
         guard let gateway = server.gateway else {
-            return await ServerPoll(
+            let beganAt = JobClock.now
+            var report = await ServerPoll(
                 pool: context.pool, loop: context.loop, server: server, profile: profile, wanted: wanted, timeout: timeout
             ).run()
+            // A poll without an answer says nothing about the server's make.
+            if report.isUp, !isFinished {
+                let contents = models.allSatisfy(\.mayTakeTurns) ? report.contents : nil
+                server.turns.apply(contents, beganAt: beganAt, to: &report.models)
+            }
+            return report
         }
         let poll = FirstPoll(
             pool: context.pool, server: server, gateway: gateway, wanted: wanted, deadline: context.loop.now &+ timeout)

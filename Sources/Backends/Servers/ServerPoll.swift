@@ -17,6 +17,8 @@ struct ServerPoll {
         var load = ServerLoad()
         /// The load of each model that has its own server behind this one.
         var loads: [String: ServerLoad] = [:]
+        /// Set if the server loads its models by itself.
+        var contents: ServerTurns.Contents?
 
         func load(of model: String) -> ServerLoad { loads[model] ?? load }
 
@@ -111,7 +113,7 @@ struct ServerPoll {
             let abilities = try await detectAbilities(of: name, engine, base: byID[name]?.parent)
             report.models[name]?.abilities.add(abilities)
         }
-        if engine == .ollama { try await addOllamaContexts(&report) }
+        if engine == .ollama { try await addOllamaMemory(cards, &report) }
         return report
     }
 
@@ -136,6 +138,11 @@ struct ServerPoll {
             guard let properties = ServerProperties(try await get("/props").body) else { return true }
             if properties.isRouter {
                 try await addRouted(cards, loadsOnRequest: properties.loadsOnRequest, &report)
+                if properties.loadsOnRequest, let limit = properties.maxModels {
+                    let loaded = Set(cards.filter { $0.loadState == .loaded }.map(\.id))
+                    report.contents = ServerTurns.Contents(
+                        .llamaRouter, loaded: loaded, capacity: limit > 0 ? limit : .max, names: ownNames(in: cards))
+                }
                 return false
             }
             for (name, var observation) in report.models {
@@ -156,13 +163,26 @@ struct ServerPoll {
     }
 
     /// Ollama chooses a model's context when it loads it, unless the model sets one.
-    private func addOllamaContexts(_ report: inout Report) async throws(TransportError) {
-        let loaded = try await json("/api/ps")?["models"]?.items ?? []
+    private func addOllamaMemory(_ cards: [ModelCard], _ report: inout Report) async throws(TransportError) {
+        let listed = try await json("/api/ps")?["models"]?.items
+        let loaded = listed ?? []
+        if listed != nil {
+            // Models that it only passes on to its makers' service are never in its memory.
+            let names = ownNames(in: cards.filter { !$0.id.hasSuffix(":cloud") && !$0.id.hasSuffix("-cloud") })
+            report.contents = ServerTurns.Contents(
+                .ollama, loaded: Set(loaded.compactMap { $0["name"]?.text }), capacity: nil, names: names)
+        }
         for name in wanted {
             let entry = loaded.first { $0["name"]?.text == name || $0["name"]?.text == name + ModelCard.ollamaDefaultTag }
             if let tokens = entry?["context_length"]?.integer, tokens > 0 { profile.contextTokens[name] = tokens }
             report.models[name]?.contextTokens = profile.contextTokens[name]
         }
+    }
+
+    /// The server's own name for each wanted model.
+    private func ownNames(in cards: [ModelCard]) -> [String: String] {
+        let pairs = cards.flatMap { card in card.names(at: profile.engine).filter(wanted.contains).map { ($0, card.id) } }
+        return Dictionary(pairs) { first, _ in first }
     }
 
     /// The state in a server's health response, if it is one of our states other than running.

@@ -1,9 +1,14 @@
+import Planning
+
 /// Determines which requests are served first when not all can run at once.
 public enum Priority: String, Sendable, CaseIterable {
     /// A user is waiting for the response.
     case interactive
     /// No user is waiting: bulk work, and requests with `service_tier: "flex"`.
     case batch
+
+    /// Who asks, if it is a user of this site.
+    var requester: Requester { self == .batch ? .batch : .own }
 }
 
 /// The request metadata that a gate uses for admission. It contains nothing of the body.

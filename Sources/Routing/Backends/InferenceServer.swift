@@ -15,6 +15,7 @@ public final class InferenceServer: Sendable {
     package let nativeRoutes = NativeRoutes()
     package let limit = ServerLimit()
     package let checks = HealthChecks()
+    package let turns = ServerTurns()
     let suspects = Locked(SuspectRuns())
     private let lastProgress = Atomic<UInt64>(0)
     private let tokenCount = Locked<Double?>(nil)

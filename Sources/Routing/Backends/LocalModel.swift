@@ -261,13 +261,21 @@ public final class LocalModel: Sendable {
     }
 
     /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
-    func didLoad(_ properties: ServerProperties) {
+    func didLoad(_ properties: ServerProperties?) {
         amend {
             $0.state = .running
             $0.reason = nil
-            properties.add(to: &$0)
+            properties?.add(to: &$0)
         }
         carryOutPlan()
+    }
+
+    /// Takes the model out right after it has made room for another, so that its requests ask for its next turn.
+    func didLoseTurn() {
+        amend {
+            $0.state = .stopped
+            $0.reason = ServerTurns.notLoaded
+        }
     }
 
     /// Takes the model out right after a server has denied having it, until a poll finds it again.

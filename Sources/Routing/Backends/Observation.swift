@@ -78,6 +78,8 @@ package struct ServerProperties: Decodable, Equatable {
     package var isRouter = false
     /// Whether the router loads a model on its first request.
     package var loadsOnRequest = false
+    /// The most models that the router keeps loaded; 0 for any number.
+    package var maxModels: Int?
     /// Whether the weights are unloaded until the next request.
     package var isSleeping = false
     /// Supported input modalities; nil if not reported.
@@ -92,6 +94,7 @@ package struct ServerProperties: Decodable, Equatable {
         case slots = "total_slots"
         case defaults = "default_generation_settings"
         case loadsOnRequest = "models_autoload"
+        case maxModels = "max_instances"
         case isSleeping = "is_sleeping"
     }
 
@@ -115,6 +118,7 @@ package struct ServerProperties: Decodable, Equatable {
         isRouter = (try? members.decode(String.self, forKey: .role)) == "router"
         // Routers that do not report this load on request by default.
         loadsOnRequest = isRouter && (try? members.decode(Bool.self, forKey: .loadsOnRequest)) ?? true
+        maxModels = try? members.decode(Int.self, forKey: .maxModels)
         isSleeping = (try? members.decode(Bool.self, forKey: .isSleeping)) ?? false
         slots = (try? members.decode(Int.self, forKey: .slots)).flatMap { $0 > 0 ? $0 : nil }
         let context = (try? members.decode(Defaults.self, forKey: .defaults))?.contextTokens

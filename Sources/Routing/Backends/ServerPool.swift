@@ -371,10 +371,10 @@ package final class ServerPool: Sendable {
     }
 
     /// - Parameter site: the other site whose user is asking; nil for a user of this site.
-    func noteArrival(of user: UserIdentity?, from site: String?) {
+    func noteArrival(of user: UserIdentity?, from site: String?, _ priority: Priority) {
         state.withLock { state in
             guard state.supplier != nil else { return }
-            state.arrivals.add(site.map { state.consent.admits(user, from: $0) ? .guest : .bystander } ?? .own)
+            state.arrivals.add(site.map { state.consent.admits(user, from: $0) ? .guest : .bystander } ?? priority.requester)
         }
     }
 

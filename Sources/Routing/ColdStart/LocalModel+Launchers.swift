@@ -12,7 +12,7 @@ extension LocalModel {
             self.carryOutPlan()
         }
         switch server.launcher {
-        case .load: load(failed)
+        case .load: load(job, of: server, failed)
         case .warmUp: warmUp(failed)
         case .command(let command):
             let cleanup = server.takeCleanup()
@@ -80,28 +80,6 @@ extension LocalModel {
                 return "\(program) ended with \(output.ending)\(errorOutput.isEmpty ? "" : ": \(errorOutput)")"
             } catch { return error.description }
         } ?? .some(TokenFailure.noThread.description)
-    }
-
-    /// Makes a llama.cpp router load the model by requesting its properties; the router responds once the model is running.
-    private func load(_ failed: @escaping @Sendable (String) -> Void) {
-        guard case .server(let server) = backend else { return }
-        let target = "\(server.basePath)/props?model=\(percentEncoded(upstreamModel))"
-        spawn { context in
-            await server.credential?.prepare()
-            var fields: [(StaticString, String)] = []
-            if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
-            do throws(TransportError) {
-                let response = try await context.pool.request(
-                    server.upstream, target: target, fields: fields, limit: 4 << 20,
-                    deadline: context.loop.now &+ 3_600_000_000_000)
-                guard response.status == 200, let properties = ServerProperties(response.body) else {
-                    let refusal = FirstError(
-                        status: response.status, body: response.body, otherwise: "its server answered \(response.status)")
-                    return failed(refusal.message)
-                }
-                self.didLoad(properties)
-            } catch { failed(error.message) }
-        }
     }
 
     private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {

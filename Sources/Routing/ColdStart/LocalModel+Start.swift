@@ -9,18 +9,24 @@ extension LocalModel {
     /// - Parameters:
     ///   - site: The other site whose user is asking; nil for a user of this site.
     ///   - log: Receives messages for operators.
-    func start(for site: String?, _ user: UserIdentity?, log: (String) -> Void) -> Planner.StartAnswer {
+    func start(for site: String?, _ user: UserIdentity?, priority: Priority = .interactive, log: (String) -> Void)
+        -> Planner.StartAnswer
+    {
         guard let lifecycle else { return .refused("its node cannot start it") }
         if isRetired { return .refused("it is retired") }
         if variant.state == .running { return .starting(seconds: 0) }
         if let site, let refusal = refusal(of: user, from: site) { return .refused(refusal) }
+        let requester = site == nil ? priority.requester : .guest
+        if let turn, let refusal = turn.turns.update({ $0.onAsk(for: turn.name, by: requester, now: $1) }) {
+            return .refused(refusal)
+        }
         let wasStarting = isStarting
-        let others = site == nil ? nil : hooks?.others
+        let others = site == nil || lifecycle.takesTurns ? nil : hooks?.others
         let admission = wasStarting ? nil : others?.begin(id)
         if let others, admission == .tooMany {
             return .refused("it is already starting \(others.limit) models for other sites, which is its limit")
         }
-        let answer = lifecycle.requestStart(by: site == nil ? .own : .guest)
+        let answer = lifecycle.requestStart(by: requester)
         if case .refused = answer {
             if admission == .begun { others?.end(id) }
         } else if !wasStarting {
@@ -54,6 +60,9 @@ extension LocalModel {
         guard let hooks else { return }
         if !isStarting { hooks.others.end(id) }
         guard let singleServer, lastState != nil else { return }
+        if let turn, let isKept = singleServer.offer?.isKept {
+            turn.turns.update { room, _ in room.setPinned(isKept, turn.name) }
+        }
         singleServer.didPoll(
             isBusy: gate.isBusy || serverIsBusy, entered: gate.snapshot.statistics.entered,
             mayStart: hooks.mayStart() && !isRetired)
@@ -113,7 +122,8 @@ extension MeshPort {
         if isBlocked(inFlight), let block = inFlight.endingBlock { return await refuse(exchange, block, model) }
         if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
         let site = peer.site == router.me.site ? nil : peer.site
-        switch model.start(for: site, user?.identity, log: router.log) {
+        let priority = exchange.text(named: "meshnode-priority").flatMap(Priority.init) ?? .interactive
+        switch model.start(for: site, user?.identity, priority: priority, log: router.log) {
         case .starting(let seconds):
             let eta = seconds.map { "\(Int($0))" } ?? "null"
             await exchange.respond(

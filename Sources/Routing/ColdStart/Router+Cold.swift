@@ -8,7 +8,9 @@ import Transport
 extension Router {
     /// Interval between checks of the mesh view while waiting for a start, in nanoseconds.
     private static let pollInterval: UInt64 = 200_000_000
-    /// Maximum number of waits for a model that was believed to be running but was not.
+    /// Interval at which a waiting request tells a site with jobs that it still waits, in nanoseconds.
+    private static let askInterval: UInt64 = 30_000_000_000
+    /// Maximum number of waits in a row for a model that was believed to be running but was not.
     private static let maxRounds = 4
     /// Maximum wait for the outcome of a site's warm-up task, in seconds.
     private static let warmUpSeconds = 15.0
@@ -23,10 +25,14 @@ extension Router {
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var failure = firstFailure
-        for round in 0..<Self.maxRounds {
+        var round = 0
+        while round < Self.maxRounds {
             // A node that has just stopped the model reports that before the mesh view does.
             if failure.isStale, let end = await pause(Self.pollInterval << UInt64(round), request.inFlight) { return end }
+            let waitedSince = request.loop.now
             if let end = await awaitStart(request, model, failure, fields) { return end }
+            // A model that takes turns may make room again before this request has its slot. The deadline ends such waits.
+            round = request.loop.now &- waitedSince < Self.pollInterval ? round + 1 : 0
             guard let routes = view.routes[model] else { return failure }
             if request.sink.isHeadCommitted { request.sink.startKeepAlives(every: timeouts.streamKeepAlive) }
             progress.attemptPlan = AttemptPlan()
@@ -75,7 +81,8 @@ extension Router {
     ) async -> RoutingFailure? {
         let loop = request.loop
         var wait = ColdWait(startEstimates, model: model)
-        var (hasAsked, hasHadEstimate) = (false, false)
+        var hasHadEstimate = false
+        var askAt: UInt64 = 0
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -93,15 +100,19 @@ extension Router {
             case .wait(let found, let left):
                 (index, seconds) = (found, left)
                 // A site gives up a queued job that nobody asks for any more.
-                if !hasAsked, candidates[found].variant.runsAsJobs { _ = await requestStart(routes, found, request) }
+                if loop.now >= askAt, candidates[found].variant.runsAsJobs {
+                    askAt = loop.now &+ Self.askInterval
+                    _ = await requestStart(routes, found, request)
+                }
             case .start(let found, let left):
                 (index, seconds) = (found, left)
                 if let reason = await requestStart(routes, found, request) {
                     wait.refused(candidates[found].node, reason)
                     continue
                 }
+                askAt = loop.now &+ Self.askInterval
             }
-            (hasAsked, hasHadEstimate) = (true, hasHadEstimate || seconds != nil)
+            hasHadEstimate = hasHadEstimate || seconds != nil
             let site = candidates[index].node.siteName
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let variant = candidates[index].variant
@@ -190,7 +201,9 @@ extension Router {
         let candidate = routes.candidates[index]
         switch routes.targets[index] {
         case .local(let model):
-            if case .refused(let reason) = model.start(for: nil, request.needs.user?.identity, log: log) {
+            if case .refused(let reason) = model.start(
+                for: nil, request.needs.user?.identity, priority: request.priority, log: log)
+            {
                 return reason
             }
             return nil
@@ -199,7 +212,10 @@ extension Router {
             do throws(TransportError) {
                 let response = try await request.worker.pool.request(
                     upstream, method: "POST", target: MeshPort.startPath.description,
-                    fields: [("Meshnode-Model", routes.id), ("Meshnode-Request-Id", request.requestID)], limit: 16_384,
+                    fields: [
+                        ("Meshnode-Model", routes.id), ("Meshnode-Request-Id", request.requestID),
+                        ("Meshnode-Priority", request.priority.rawValue),
+                    ], limit: 16_384,
                     deadline: min(request.loop.now &+ 10_000_000_000, request.deadline),
                     checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) },
                     identify: { stream -> [(StaticString, String)] in

@@ -6,6 +6,8 @@ import Planning
 package protocol ServerLifecycle: Sendable {
     /// The start offer for the catalog; nil if this node does not start the model.
     var offer: StartOffer? { get }
+    /// Whether a start only takes a turn on GPUs that several models share.
+    var takesTurns: Bool { get }
     func requestStart(by requester: Requester) -> Planner.StartAnswer
     func pin(_ isPinned: Bool)
 }
@@ -18,7 +20,7 @@ package final class SingleServer: ServerLifecycle {
         case command([String])
         /// Sends a request for one token. Behind Globus Compute or a FIRST gateway, that makes the scheduler allocate a node.
         case warmUp
-        /// Asks llama.cpp's router to load the model.
+        /// Asks llama.cpp's router or Ollama to load the model, once it is its turn.
         case load
     }
 
@@ -78,6 +80,8 @@ package final class SingleServer: ServerLifecycle {
                 isKept: state.planner.isKept)
         }
     }
+
+    package var takesTurns: Bool { launcher == .load }
 
     /// Why a user of another site may not start the model; nil if they may.
     func refusal(of user: UserIdentity?, from site: String) -> String? {

@@ -24,7 +24,7 @@ extension Router {
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
         if let pool = model.pool {
             let site = request.inFlight.peer?.siteName
-            pool.noteArrival(of: request.inFlight.user?.identity, from: site == me.siteName ? nil : site)
+            pool.noteArrival(of: request.inFlight.user?.identity, from: site == me.siteName ? nil : site, request.priority)
         }
         request.isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != me.siteName } ?? false
         return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
@@ -134,6 +134,14 @@ extension Router {
 
     @inline(__always)
     func callAndReview(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        if server.turns.isEnabled { return await callTakingTurns(server, of: model, request, fields: fields) }
+        return await callChecked(server, of: model, request, fields: fields)
+    }
+
+    @inline(__always)
+    func callChecked(
         _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.attempt.sentAt = request.loop.now
