@@ -111,7 +111,7 @@ let package = Package(
         capability("Batches"),
         capability("Federation"),
         capability("FirstAPI"),
-        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py", "Launchers/jobs.py"]),
+        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py", "Attachment/share.py", "Launchers/jobs.py"]),
         capability("Operations", ["Client", "Console"]),
         capability("Quotas"),
         capability("Usage", ["CCurl"]),

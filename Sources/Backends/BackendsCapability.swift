@@ -108,9 +108,12 @@ package final class BackendsCapability: Capability {
     // MARK: Reloading
 
     package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
-        if globus == nil, let model = next.models.first(where: \.backend.needsGlobus) {
+        let behindGlobus =
+            next.models.first(where: \.backend.needsGlobus)?.id ?? next.sharedJobs.first { $0.backend.endpoint != nil }?.name
+        if globus == nil, let behindGlobus {
             throw CommandFailure(
-                exitCode: 2, message: "\(model.id) needs globusCompute, which is read only at the start: restart the node")
+                exitCode: 2,
+                message: "\(behindGlobus) needs globusCompute, which is read only at the start: restart the node")
         }
         let old = activeConfiguration.withLock { $0 }
         let backends = try ModelBackends(next, site: globus, proxy: node.links.proxy, log: log, keeping: old)
@@ -260,6 +263,8 @@ extension BackendsCapability: ServerHost {
                 start: settings.start ?? StartSettings())
         }
     }
+
+    package var sharedJobs: [SharedJobSettings] { activeConfiguration.withLock { $0.configuration }.sharedJobs }
 
     package var endpointClient: (any JobEndpointClient)? { globus }
 

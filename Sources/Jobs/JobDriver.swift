@@ -57,9 +57,8 @@ struct JobDriver {
         let now = JobClock.now
         var work: [(model: JobModel, directive: Planner.Directive, token: String?)] = []
         var hasChanged = false
+        tick(models, now: now)
         for model in models {
-            let (situation, isOwner) = situation(of: model, now: now)
-            model.tick(situation, isOwner: isOwner, now: now)
             let directives = model.state.withLock { state in
                 defer { (state.directives, state.hasChanged) = ([], false) }
                 hasChanged = hasChanged || state.hasChanged
@@ -67,6 +66,8 @@ struct JobDriver {
             }
             logProblems(of: model, now: now)
             for directive in directives {
+                // Placement finds the servers of a shared job in their models' memory.
+                if case .submit(let job) = directive, job.sharedJob != nil { continue }
                 let token: String? = if case .submit(let job) = directive { model.issueToken(for: job.name) } else { nil }
                 work.append((model, directive, token))
             }
@@ -83,6 +84,24 @@ struct JobDriver {
         list(models)
     }
 
+    /// The models say which servers they want, those get their GPUs, and the shared jobs follow.
+    private mutating func tick(_ models: [JobModel], now: Double) {
+        let shared = models.filter { $0.sharedJob != nil }
+        var decisions: [String: Ownership.Decision] = [:]
+        for jobs in shared { decisions[jobs.recipeName] = ownership(ofShared: jobs, among: models, now: now) }
+        for model in models where model.sharedJob == nil {
+            let (situation, isOwner) = situation(of: model, sharedJobs: decisions, now: now)
+            model.tick(situation, isOwner: isOwner, now: now)
+        }
+        for jobs in shared {
+            jobs.place(models, now: now)
+            var situation = situationOfNode()
+            if jobs.state.withLock({ $0.backend == nil }) { situation.withdrawalReason = "it has no models any more" }
+            if situation.withdrawalReason == nil, let decision = decisions[jobs.recipeName] { situation.apply(decision) }
+            jobs.tick(situation, isOwner: situation.withdrawalReason == nil, now: now)
+        }
+    }
+
     /// - Returns: why the jobs could not be stored.
     @discardableResult
     mutating func save(_ models: [JobModel]) -> LaunchError? {
@@ -93,10 +112,12 @@ struct JobDriver {
             let record = model.record
             records[model.id] = record
             let stored = store.records[model.id]?.memory.jobs ?? []
-            for job in record.memory.jobs {
+            // The hours of a shared job are on its models' accounts.
+            for job in record.memory.jobs where model.sharedJob == nil {
                 guard job.hours.nodes > stored.first(where: { $0.name == job.name })?.hours.nodes ?? 0 else { continue }
                 let seconds = Int(job.hours.nodes * 3600) / job.nodes
-                times.append(ScheduledJob(id: job.name, model: model.id, nodes: Double(job.nodes), elapsedSeconds: seconds))
+                times.append(
+                    ScheduledJob(id: job.name, model: model.id, nodes: Double(job.nodes), elapsedSeconds: seconds))
             }
         }
         if !times.isEmpty { onNodeTime(times) }
@@ -109,9 +130,26 @@ struct JobDriver {
 
     // MARK: What the node knows
 
-    private mutating func situation(of model: JobModel, now: Double) -> (Planner.Situation, isOwner: Bool) {
+    /// What holds for all jobs of this node.
+    private func situationOfNode() -> Planner.Situation {
         var situation = Planner.Situation()
         situation.calendarOffsetSeconds = JobClock.calendarOffsetSeconds
+        let calendarSeconds = wallSeconds()
+        let maintenance = node.api.router.view.mesh[node.environment.me]?.identity?.maintenance
+        if let maintenance, !maintenance.isOver(at: calendarSeconds) { situation.maintenanceAt = Double(maintenance.from) }
+        if maintenance?.contains(calendarSeconds) == true {
+            situation.withdrawalReason = "its node is in maintenance"
+        } else if node.api.readiness.awaitsCatalogs {
+            situation.delayReason = "its node has just started"
+        }
+        return situation
+    }
+
+    /// - Parameter sharedJobs: who owns each shared job, by its name.
+    private mutating func situation(of model: JobModel, sharedJobs: [String: Ownership.Decision], now: Double)
+        -> (Planner.Situation, isOwner: Bool)
+    {
+        var situation = situationOfNode()
         guard let entry = model.state.withLock({ $0.entry }) else {
             situation.withdrawalReason = "its model was removed"
             return (situation, false)
@@ -120,34 +158,37 @@ struct JobDriver {
         if let zone = entry.servers.timeZone {
             situation.utcOffsetSeconds = zones.offsetSeconds(of: zone, now: Double(calendarSeconds), log: log)
         }
-        let maintenance = node.api.router.view.mesh[node.environment.me]?.identity?.maintenance
-        if let maintenance, !maintenance.isOver(at: calendarSeconds) { situation.maintenanceAt = Double(maintenance.from) }
-
-        if entry.model.variant.isRetired(nowSeconds: calendarSeconds) {
-            situation.withdrawalReason = "it is retired"
-        } else if maintenance?.contains(calendarSeconds) == true {
-            situation.withdrawalReason = "its node is in maintenance"
-        } else if node.api.readiness.awaitsCatalogs {
-            situation.delayReason = "its node has just started"
-            return (situation, true)
-        } else if entry.backend.scheduler != .none {
-            situation.apply(ownership(of: entry.model, now: now))
+        if entry.model.variant.isRetired(nowSeconds: calendarSeconds) { situation.withdrawalReason = "it is retired" }
+        if situation.withdrawalReason == nil {
+            guard situation.delayReason == nil else { return (situation, true) }
+            if let sharedJob = entry.backend.sharedJob {
+                situation.apply(sharedJobs[sharedJob] ?? .own)
+            } else if entry.backend.scheduler != .none {
+                situation.apply(ownership(of: model.id, with: [entry.model], now: now))
+            }
         }
         if !node.api.router.mayStart(model.id) { situation.blockedReason = "its node is drained, or it is blocked" }
         if entry.lends { situation.federation = node.api.router.federationState(of: model.id) }
         return (situation, situation.withdrawalReason == nil)
     }
 
-    private mutating func ownership(of model: LocalModel, now: Double) -> Ownership.Decision {
+    /// One node has all models of a shared job. A job on the node's own machine is always its own.
+    private mutating func ownership(ofShared jobs: JobModel, among models: [JobModel], now: Double) -> Ownership.Decision {
+        guard jobs.state.withLock({ $0.access.scheduler != .local }), !node.api.readiness.awaitsCatalogs else { return .own }
+        let entries = models.compactMap { $0.state.withLock { $0.entry } }.filter { $0.backend.sharedJob == jobs.sharedJob }
+        return ownership(of: jobs.id, with: entries.map(\.model), now: now)
+    }
+
+    private mutating func ownership(of id: String, with models: [LocalModel], now: Double) -> Ownership.Decision {
         let me = node.environment.me
-        let siblings = (node.api.router.view.routes[model.id]?.candidates ?? []).filter {
+        let siblings = models.flatMap { node.api.router.view.routes[$0.id]?.candidates ?? [] }.filter {
             !$0.isLocal && $0.node.siteName == me.siteName && $0.variant.runsAsJobs
         }
         let claims = siblings.filter {
             $0.variant.start != nil && ($0.nodeState == .alive || $0.nodeState == .suspect) && !$0.isDraining
         }
-        return ownerships[model.id, default: Ownership()].decide(
-            own: Ownership.Claim(node: me.node, state: model.variant.state),
+        return ownerships[id, default: Ownership()].decide(
+            own: Ownership.Claim(node: me.node, states: models.map(\.variant.state)),
             others: claims.map { Ownership.Claim(node: $0.node.node, state: $0.variant.state) }, now: now)
     }
 
@@ -164,11 +205,11 @@ struct JobDriver {
             model.update { $0.onSubmitted(job.name, result, now: JobClock.now) }
         }
         let (access, launcher) = model.scheduler(of: job)
-        guard failure == nil, let launcher, let backend = model.state.withLock({ $0.entry?.backend }) else {
+        guard failure == nil, let launcher, let backend = model.state.withLock({ $0.backend }) else {
             return finish(.failure(LaunchError("its node cannot record it")))
         }
         var submission = Submission(
-            name: job.name, model: model.id, contact: contact().json(token: token, backend), recipe: backend.recipe)
+            name: job.name, model: model.recipeName, contact: contact().json(token: token, backend), recipe: backend.recipe)
         submission.constraints = job.constraints
         let command = SchedulerQueue.Command(key: "submit \(job.name)") { [submission] in
             // It may have waited behind many others.
@@ -182,7 +223,7 @@ struct JobDriver {
     /// The planner repeats a cancellation that has had no effect.
     private mutating func cancel(_ job: Job, of model: JobModel) {
         let (access, launcher) = model.scheduler(of: job)
-        guard let launcher, let id = job.id else { return }
+        guard job.sharedJob == nil, let launcher, let id = job.id else { return }
         let command = SchedulerQueue.Command(key: "cancel \(id)") { [log] in
             do throws(LaunchError) { try launcher.cancel(id: id) } catch {
                 return log.warnThrottled(
@@ -234,6 +275,7 @@ struct JobDriver {
         // The log of a server that has had requests may quote them.
         guard job.id != nil, !job.hasAttached else { return log.warning(line) }
         if let reportedLog { return log.warning("\(line) log=\(Self.quote(reportedLog))") }
+        guard job.sharedJob == nil else { return log.warning(line) }
         let (access, launcher) = model.scheduler(of: job)
         let command = SchedulerQueue.Command(key: "log \(job.name)") { [log] in
             let text = try? launcher?.log(ofJobNamed: job.name)
@@ -249,7 +291,7 @@ struct JobDriver {
 
     /// Logs each problem once, when it begins.
     private mutating func logProblems(of model: JobModel, now: Double) {
-        let problems = model.state.withLock { $0.planner.problems(now: now) }
+        let problems = model.state.withLock { $0.problems(now: now) }
         let logged = loggedProblems[model.id] ?? []
         for problem in problems where !logged.contains(where: { $0.kind == problem.kind && $0.job == problem.job }) {
             log.warning("jobs need attention: \(problem.text); \(problem.kind.advice); model=\(model.id)")

@@ -10,6 +10,8 @@ import Trust
 
 /// One model's jobs: their planner, their tokens and their attached servers. Any thread may report an event. What follows from it is left for
 /// `JobDriver`, which stores it before it acts.
+///
+/// A shared job has one too. It has no servers itself: those are its models'.
 final class JobModel: Sendable {
     struct State {
         var planner: Planner
@@ -23,6 +25,8 @@ final class JobModel: Sendable {
         var attachments: [String: Attachment]
         /// Nil once the model has been removed from the configuration.
         var entry: JobModelEntry?
+        /// Nil unless these are shared jobs.
+        var sharing: Sharing?
         /// Whether this is the node of its site that submits the model's jobs. It offers that until it knows better.
         var isOwner = true
         /// When each job last reported.
@@ -48,7 +52,19 @@ final class JobModel: Sendable {
         func members(_ name: String) -> [AttachedServer] { [servers[name]].compactMap(\.self) + (superseded[name] ?? []) }
 
         /// Whether a job's server has requests, or may still be given one.
-        func isBusy(_ name: String) -> Bool { members(name).contains(where: \.isBusy) }
+        func isBusy(_ name: String) -> Bool {
+            sharing?.placement.demand.held[name] != nil || members(name).contains(where: \.isBusy)
+        }
+
+        /// How its jobs are submitted; nil once it has been removed from the configuration.
+        var backend: JobBackend? { entry?.backend ?? sharing?.settings?.backend }
+
+        mutating func applySettings() {
+            if let entry { planner.onSettings(Planner.Settings(entry, endpointRecipe: endpointRecipe)) }
+            if let sharing, let settings = sharing.settings {
+                planner.onSettings(Planner.Settings(settings, tenants: sharing.tenants, endpointRecipe: endpointRecipe))
+            }
+        }
 
         /// Whether a job still reports, and runs requests. It keeps those whatever is on record.
         func isFinishingRequests(_ name: String) -> Bool {
@@ -88,10 +104,11 @@ final class JobModel: Sendable {
         }
         let planner = Planner(Planner.Settings(), record.memory, now: JobClock.now)
         let launcher = record.access.launcher(client: host.endpointClient)
-        state = Locked(
-            State(
-                planner: planner, access: record.access, formerAccess: record.formerAccess, launcher: launcher,
-                attachments: attachments))
+        var initial = State(
+            planner: planner, access: record.access, formerAccess: record.formerAccess, launcher: launcher,
+            attachments: attachments)
+        if Self.sharedJob(named: id) != nil { initial.sharing = Sharing() }
+        state = Locked(initial)
     }
 
     /// Applies an event to the planner.
@@ -106,16 +123,16 @@ final class JobModel: Sendable {
             if let entry, entry.pool !== state.entry?.pool { moveServers(to: entry, &state) }
             state.entry = entry
             guard let entry else { return }
-            let access = SchedulerAccess(entry.backend, entry.start)
-            if access != state.access { changeScheduler(to: access, &state) }
-            state.planner.onSettings(Planner.Settings(entry, endpointRecipe: state.endpointRecipe))
+            use(SchedulerAccess(entry.backend, environment: entry.start.commandEnvironment), &state)
+            state.applySettings()
         }
         entry?.pool.setSupplier(self, consent: entry?.start ?? StartSettings())
         entry?.model.poolDidChange()
         wake()
     }
 
-    private func changeScheduler(to access: SchedulerAccess, _ state: inout State) {
+    func use(_ access: SchedulerAccess, _ state: inout State) {
+        guard access != state.access else { return }
         for job in state.planner.memory.jobs where !job.hasEnded && !job.isAtFormerScheduler {
             state.formerAccess[job.name] = state.access
         }
@@ -167,9 +184,9 @@ final class JobModel: Sendable {
         state.withLock { state in
             guard access == state.access else { return }
             state.launcher = launcher
-            if let recipe = listing.recipe(id), recipe != state.endpointRecipe, let entry = state.entry {
+            if let recipe = listing.recipe(recipeName), recipe != state.endpointRecipe {
                 state.endpointRecipe = recipe
-                state.planner.onSettings(Planner.Settings(entry, endpointRecipe: recipe))
+                state.applySettings()
             }
             state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
         }
@@ -201,8 +218,11 @@ final class JobModel: Sendable {
                 situation.answering.insert(name)
                 if state.attachments[name]?.manual?.isReleased == false { situation.otherServers += 1 }
             }
+            if let demand = state.sharing?.placement.demand { situation.share(demand, ready: Set(state.inventories.keys)) }
             Self.failServersWithoutModel(&state, now: now)
-            if state.launcher == nil { state.directives += state.planner.onListing([], beganAt: now, now: now) }
+            if state.launcher == nil, state.access.sharedJob == nil {
+                state.directives += state.planner.onListing([], beganAt: now, now: now)
+            }
             state.directives += state.planner.onTick(situation, now: now)
             Self.expire(&state, now: now)
             for name in state.servers.keys { Self.applyToPool(name, state) }
@@ -291,6 +311,8 @@ extension JobModel: ServerSupplier {
         }
     }
 
+    var takesTurns: Bool { state.withLock { $0.access.sharedJob != nil } }
+
     var report: ServerReport? {
         state.withLock { $0.isOwner && $0.entry?.lends == true ? $0.planner.report(now: JobClock.now) : nil }
     }
@@ -327,24 +349,4 @@ extension JobModel: ServerSupplier {
 extension JobModelEntry {
     /// Whether the site starts the model's jobs for other sites too, and so follows the federation's plan.
     var lends: Bool { backend.scheduler != .none && !start.sites.isEmpty }
-}
-
-extension Planner.Settings {
-    fileprivate init(_ entry: JobModelEntry, endpointRecipe: RecipeSummary?) {
-        self.init()
-        let backend = entry.backend
-        servers = entry.servers
-        isKept = entry.start.isKept
-        expectedSeconds = entry.start.expectedSeconds
-        idleSeconds = entry.start.idleSeconds ?? idleSeconds
-        guestBudget.nodeHours = entry.start.nodeHoursPerDay
-        guestBudget.gpuHours = entry.start.gpuHoursPerDay
-        walltimeSeconds = backend.endpoint == nil ? backend.recipe.walltimeSeconds : endpointRecipe?.walltimeSeconds
-        silenceSeconds = min(silenceSeconds, backend.orphanSeconds)
-        if backend.scheduler == .none { servers.max = 0 }
-        let address = [backend.nodeAddress?.description ?? "", backend.proxy ?? ""]
-        let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe?.digest
-        let parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address]
-        recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
-    }
 }

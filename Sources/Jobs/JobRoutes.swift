@@ -27,11 +27,18 @@ extension JobsCapability {
             "id": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
             "state": .maybe(.modelState), "stateReason": .maybe(.text), "wanted": .integer, "max": .integer,
             "pausedSeconds": .integer, "otherSitesNodeHours": .number, "otherSitesGpuHours": .number, "jobs": [job],
-            "wantedReason": .maybe(.text), "problems": [problem],
+            "wantedReason": .maybe(.text), "problems": [problem], "sharedJob": .maybe(.text),
+        ]
+        let sharedJob: Schema = [
+            "name": .text, "scheduler": .enumeration(SchedulerAccess.Kind.self), "schedulerError": .maybe(.text),
+            "wanted": .integer, "wantedReason": .maybe(.text), "max": .integer, "pausedSeconds": .integer, "jobs": [job],
+            "problems": [problem], "gpus": .integer, "turns": [SharedJobView.turn], "waiting": [SharedJobView.waiter],
         ]
         registry.route(
             "jobs", .get, "/mesh/jobs", role: .viewer, handler: listJobs,
-            .init(.node, "The jobs of this node's models, with the latest that have ended", response: ["models": [model]]))
+            .init(
+                .node, "The jobs of this node's models and its shared jobs, with the latest that have ended",
+                response: ["models": [model], "sharedJobs": [sharedJob]]))
         registry.route(
             "job_log", .get, "/mesh/jobs/log", role: .operate, handler: showLog,
             .init(
@@ -55,32 +62,48 @@ extension JobsCapability {
 
     private func listJobs(_ call: HTTPCall) async throws(APIError) {
         let now = JobClock.now
-        let states = models.map { model in (id: model.id, state: model.state.withLock { $0 }) }
+        let states = models.map { model in (id: model.id, sharedJob: model.sharedJob, state: model.state.withLock { $0 }) }
+        let ofModels = states.filter { $0.sharedJob == nil }
         await call.json(
             JSONWriter.object { root in
-                root.objects("models", states) { item, model in
+                root.objects("models", ofModels) { item, model in
                     let (planner, variant) = (model.state.planner, model.state.entry?.model.variant)
                     item.field("id", model.id)
-                    item.field("scheduler", model.state.access.scheduler.rawValue)
-                    item.field("schedulerError", planner.schedulerError)
+                    item.field("sharedJob", model.state.access.sharedJob)
                     item.field("state", variant?.state.rawValue)
                     item.field("stateReason", variant?.stateReason)
-                    let wanted = planner.wantedServers(now: now)
-                    item.field("wanted", wanted.count)
-                    item.field("wantedReason", wanted.count > 0 ? wanted.reason.text : nil)
-                    item.field("max", planner.settings.servers.max)
-                    item.field("pausedSeconds", Int(max(planner.memory.backoff.until - now, 0).rounded(.up)))
                     item.field("otherSitesNodeHours", planner.memory.guestHours.nodes)
                     item.field("otherSitesGpuHours", planner.memory.guestHours.gpus)
-                    item.objects("problems", planner.problems(now: now)) { item, problem in
-                        item.field("kind", problem.kind.rawValue)
-                        item.field("job", problem.job)
-                        item.field("what", problem.text)
-                        item.field("advice", problem.kind.advice)
+                    Self.writePlan(of: model.state, to: &item, now: now)
+                }
+                root.objects("sharedJobs", states.filter { $0.sharedJob != nil }) { item, shared in
+                    item.field("name", shared.sharedJob)
+                    item.field("gpus", shared.state.sharing?.placement.gpus)
+                    Self.writePlan(of: shared.state, to: &item, now: now)
+                    let servers = ofModels.flatMap { model in
+                        model.state.planner.memory.jobs.filter { $0.sharedJob == shared.sharedJob }.map { (model.id, $0) }
                     }
-                    item.objects("jobs", JobRow.all(of: model.state, now: now)) { $1.write(to: &$0) }
+                    SharedJobView(servers: servers, now: now).write(to: &item)
                 }
             })
+    }
+
+    private static func writePlan(of state: JobModel.State, to item: inout JSONWriter, now: Double) {
+        let planner = state.planner
+        item.field("scheduler", state.access.scheduler.rawValue)
+        item.field("schedulerError", planner.schedulerError)
+        let wanted = planner.wantedServers(now: now)
+        item.field("wanted", wanted.count)
+        item.field("wantedReason", wanted.count > 0 ? wanted.reason.text : nil)
+        item.field("max", planner.settings.servers.max)
+        item.field("pausedSeconds", Int(max(planner.memory.backoff.until - now, 0).rounded(.up)))
+        item.objects("problems", state.problems(now: now)) { item, problem in
+            item.field("kind", problem.kind.rawValue)
+            item.field("job", problem.job)
+            item.field("what", problem.text)
+            item.field("advice", problem.kind.advice)
+        }
+        item.objects("jobs", JobRow.all(of: state, now: now)) { $1.write(to: &$0) }
     }
 
     /// Finds a job by the scheduler's id, with or without PBS's server name, or by its own name.
@@ -211,7 +234,7 @@ private struct JobRow {
         item.field("running", member?.running)
         item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
         item.field("nodeHours", job?.hours.nodes ?? 0)
-        item.field("gpus", job?.gpus)
+        item.field("gpus", job?.assignment?.gpus.count ?? job?.gpus)
         item.field("gpuHours", job?.hours.gpus ?? 0)
         item.field("forOtherSites", job?.isForGuests ?? false)
     }

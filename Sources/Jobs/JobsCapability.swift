@@ -61,9 +61,9 @@ package final class JobsCapability: Capability {
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             for model in self.models {
-                let planner = model.state.withLock { $0.planner }
-                if let error = planner.schedulerError { health.addModelWithoutScheduler(model.id, because: error) }
-                for problem in planner.problems(now: JobClock.now) {
+                let (error, problems) = model.state.withLock { ($0.planner.schedulerError, $0.problems(now: JobClock.now)) }
+                if let error { health.addModelWithoutScheduler(model.id, because: error) }
+                for problem in problems {
                     health.add(NodeHealth.JobProblem(model: model.id, what: problem.text, advice: problem.kind.advice))
                 }
             }
@@ -98,7 +98,7 @@ package final class JobsCapability: Capability {
         var driver = JobDriver(node, store, contact: { self.contact }, onNodeTime: onNodeTime)
         while !isStopping.isRaised {
             driver.run(models)
-            known.withLock { $0.removeAll(where: \.isFinished) }
+            known.withLock { models in models = models.filter { !$0.isFinished(among: models) } }
             wakeup.wait(milliseconds: 500)
         }
         driver.save(models)
@@ -113,15 +113,24 @@ package final class JobsCapability: Capability {
 
     private func configure() {
         let entries = host.jobModels
+        let sharedJobs = host.sharedJobs
+        let accesses =
+            entries.map { ($0.model.id, SchedulerAccess($0.backend, environment: $0.start.commandEnvironment)) }
+            + sharedJobs.map {
+                (JobModel.id(ofSharedJob: $0.name), SchedulerAccess($0.backend, environment: $0.commandEnvironment))
+            }
         known.withLock { models in
-            for entry in entries where !models.contains(where: { $0.id == entry.model.id }) {
-                let record = JobRecord(
-                    access: SchedulerAccess(entry.backend, entry.start),
-                    memory: Planner.Memory(prefix: prefix(of: entry.model.id)))
-                models.append(model(id: entry.model.id, record))
+            for (id, access) in accesses where !models.contains(where: { $0.id == id }) {
+                models.append(model(id: id, JobRecord(access: access, memory: Planner.Memory(prefix: prefix(of: id)))))
             }
             models.sort { $0.id < $1.id }
-            for model in models { model.configure(entries.first { $0.model.id == model.id }) }
+            for model in models {
+                if let name = model.sharedJob {
+                    model.configure(sharedJobs.first { $0.name == name }, among: entries)
+                } else {
+                    model.configure(entries.first { $0.model.id == model.id })
+                }
+            }
         }
     }
 
@@ -163,12 +172,12 @@ package final class JobsCapability: Capability {
         }
         page.family(.gauge, "meshnode_jobs_gpus", "GPUs that a model's running jobs hold.") {
             for (id, planner, _) in states {
-                $0.add(["model": id], planner.memory.jobs.reduce(0) { $0 + ($1.run == nil ? 0 : $1.gpus ?? 0) })
+                $0.add(["model": id], planner.memory.jobs.reduce(0) { $0 + ($1.run == nil ? 0 : $1.cost.gpus) })
             }
         }
         page.family(.gauge, "meshnode_job_problems", "Problems of a model's jobs that need a person, by kind.") { series in
-            for (id, planner, _) in states {
-                let problems = planner.problems(now: now)
+            for model in models {
+                let (id, problems) = (model.id, model.state.withLock { $0.problems(now: now) })
                 for kind in JobProblem.Kind.allCases {
                     series.add(["model": id, "kind": kind.rawValue], problems.count { $0.kind == kind })
                 }
@@ -181,10 +190,11 @@ package final class JobsCapability: Capability {
 }
 
 extension JobModel {
-    /// Whether the model was removed, and nothing is left of it.
-    fileprivate var isFinished: Bool {
-        state.withLock { state in
-            state.entry == nil && state.attachments.isEmpty && state.leaving.isEmpty && state.directives.isEmpty
+    /// Whether the model or the shared job was removed, and nothing is left of it.
+    fileprivate func isFinished(among models: [JobModel]) -> Bool {
+        if let sharedJob, models.contains(where: { $0.uses(sharedJob: sharedJob) }) { return false }
+        return state.withLock { state in
+            state.backend == nil && state.attachments.isEmpty && state.leaving.isEmpty && state.directives.isEmpty
                 && state.planner.memory.jobs.allSatisfy(\.hasEnded)
         }
     }

@@ -20,6 +20,8 @@ package struct JobModelEntry: Sendable {
 package protocol ServerHost: Sendable {
     /// The models of the active configuration whose servers run as jobs.
     var jobModels: [JobModelEntry] { get }
+    /// The shared jobs of the active configuration.
+    var sharedJobs: [SharedJobSettings] { get }
     /// Nil if the node has no Globus Compute client.
     var endpointClient: (any JobEndpointClient)? { get }
 

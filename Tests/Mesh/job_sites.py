@@ -107,7 +107,7 @@ class Sites(contextlib.ExitStack):
             self.gpu = self.add("gpu", "n1", models=models, **settings)
             self.entry = self.add("entry", "n1")
             for entry in models:
-                sites = [] if entry["backend"]["scheduler"] == "none" else entry["start"]["sites"]
+                sites = [] if entry["backend"].get("scheduler") == "none" else entry["start"]["sites"]
                 wait_for("the entry knows the model",
                          lambda name=entry["id"], sites=sites: self.entry.offer(name)["startsFor"] == sites, SECONDS)
         except BaseException:

@@ -6,6 +6,7 @@ package struct BackendSettings: CapabilitySettings {
     var health = HealthConfiguration()
     /// Required by models with the backend `globusCompute`.
     var globusCompute: GlobusComputeConfiguration?
+    var sharedJobs: [SharedJobSettings] = []
     var models: [ModelConfiguration] = []
 
     package init() {}
@@ -13,8 +14,10 @@ package struct BackendSettings: CapabilitySettings {
     package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
         table.written(if: true).section("health", &health)
         table.section("globusCompute", &globusCompute)
+        SharedJobSettings.visit(&sharedJobs, table)
         ModelConfiguration.visit(&models, table)
         guard let fields = table.reading else { return }
+        checkSharedJobs(fields)
         if globusCompute == nil, models.contains(where: \.backend.needsGlobus) {
             fields["globusCompute"].fail(
                 "is missing, and a model has the backend globusCompute; allowed: globusCompute: { clientId: …, secretFile: … }"
@@ -23,7 +26,10 @@ package struct BackendSettings: CapabilitySettings {
         for model in models { model.data.check(node.data, model: model.id, path: model.path, by: fields["models"]) }
     }
 
-    package mutating func reload(from next: Self) { models = Self.models(from: models, to: next.models) }
+    package mutating func reload(from next: Self) {
+        sharedJobs = next.sharedJobs
+        models = Self.models(from: models, to: next.models)
+    }
 
     /// Merges the model lists. Models whose requests are tasks are set up at startup (functions, callbacks, offers to other sites), so a reload cannot add
     /// or remove them.

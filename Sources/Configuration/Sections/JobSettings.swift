@@ -8,6 +8,10 @@ package struct JobBackend: Equatable, Sendable {
         case slurm, pbs
         /// The operator attaches every server by hand.
         case none
+        /// The node's own machine. Only a shared job has it, because nothing else divides that machine's GPUs.
+        case local
+
+        package static let allCases = [slurm, pbs, Self.none]
     }
 
     package var scheduler = Scheduler.slurm
@@ -26,6 +30,10 @@ package struct JobBackend: Equatable, Sendable {
     package var upstreamModel: String?
     /// Maximum concurrent requests of one server; nil to find that out.
     package var slots: Int?
+    /// The name of the shared job in which its servers run. Of the settings above, it then has only its command and the last two.
+    package var sharedJob: String?
+    /// What each server takes of that job.
+    package var gpus = 1.0
 }
 
 /// A Globus Compute endpoint on a login node, whose tasks submit and follow jobs.
@@ -54,51 +62,89 @@ extension JobBackend: ConfigurationSection {
     }
 
     package mutating func visit(_ table: SettingsTable) {
-        if var found = endpoint {
+        let isShared = table.reading?.holds("sharedJob") ?? (sharedJob != nil)
+        if endpoint != nil {
             table.custom("style", write: .text(Self.globusStyle)) { _ in }
-            table.text("endpoint", &found.id) { $0.uuid() }
-            table.text("function", &found.function) { $0.uuid() }
-            table.json("endpointConfig", &found.endpointConfig)
-            table.json("userRuntime", &found.userRuntime)
-            endpoint = found
+            visitEndpoint(table)
+        } else if isShared {
+            visitCommand(table, isRequired: false)
         } else {
-            visitScheduler(table)
+            table.custom("scheduler", write: .text(scheduler.rawValue)) {
+                scheduler = $0.enumeration(Scheduler.self) ?? .slurm
+            }
+            visitSubmission(table)
+            visitCommand(table, isRequired: scheduler != .none)
         }
-        table.seconds("orphanSeconds", &orphanSeconds, in: 10...86_400)
-        table.text("nodeAddress", &nodeAddress) { $0.hostAndPort() }
-        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+        if endpoint == nil { visitTenancy(table, isShared: isShared) }
+        if !isShared { visitAttachment(table) }
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
     }
 
-    private mutating func visitScheduler(_ table: SettingsTable) {
-        table.custom("scheduler", write: .text(scheduler.rawValue)) { scheduler = $0.enumeration(Scheduler.self) ?? .slurm }
+    mutating func visitEndpoint(_ table: SettingsTable) {
+        var found = endpoint ?? JobEndpoint(id: "")
+        table.text("endpoint", &found.id) { $0.uuid() }
+        table.text("function", &found.function) { $0.uuid() }
+        table.json("endpointConfig", &found.endpointConfig)
+        table.json("userRuntime", &found.userRuntime)
+        endpoint = found
+    }
+
+    mutating func visitAttachment(_ table: SettingsTable) {
+        table.seconds("orphanSeconds", &orphanSeconds, in: 10...86_400)
+        table.text("nodeAddress", &nodeAddress) { $0.hostAndPort() }
+        table.text("proxy", &proxy) { $0.webAddress(schemes: ["http"], allowsPath: false) }
+    }
+
+    mutating func visitSetup(_ table: SettingsTable) {
+        table.text("setup", &recipe.setup) { $0.script(length: 1...65_536, allowed: "shell commands") }
+    }
+
+    mutating func visitSubmission(_ table: SettingsTable) {
         table.list("prefix", &prefix, atMost: 64) {
             $0.string(length: 1...4096, allowed: "a program or one of its arguments")
         }
-        table.text("setup", &recipe.setup) { $0.script(length: 1...65_536, allowed: "shell commands") }
-        table.list("command", &recipe.command, atMost: 512) {
-            $0.script(length: 0...65_536, allowed: "the server's program or one of its arguments")
-        }
+        visitSetup(table)
         table.list("options", &recipe.options, atMost: 128) { [scheduler] cursor in
             let option = cursor.string(length: 1...4096, allowed: "one argument of sbatch or qsub")
             if let advice = Self.advice(on: option, scheduler) { cursor.fail("found \(cursor.found): \(advice)") }
             return option
         }
         table.integer("walltimeSeconds", &recipe.walltimeSeconds, in: 60...31_536_000)
-        guard let fields = table.reading else { return }
         if scheduler == .pbs, Self.namesOtherServer(recipe.options) {
-            fields["options"].fail(
+            table.reading?["options"].fail(
                 #"names a queue with @, whose jobs the node could not list; write prefix: ["env", "PBS_SERVER=NAME"] instead"#
             )
         }
+    }
+
+    private mutating func visitCommand(_ table: SettingsTable, isRequired: Bool) {
+        table.list("command", &recipe.command, atMost: 512) {
+            $0.script(length: 0...65_536, allowed: "the server's program or one of its arguments")
+        }
+        guard let fields = table.reading else { return }
         let command = recipe.command
         if command.isEmpty {
-            if scheduler != .none { fields["command"].fail("is missing; allowed: the server's program and its arguments") }
+            if isRequired { fields["command"].fail("is missing; allowed: the server's program and its arguments") }
         } else if !command.contains(where: { $0.contains("{socket}") || $0.contains("{port}") }) {
             fields["command"].fail("has neither {socket} nor {port}; allowed: a command that makes the server listen on one")
         } else if command.count == 1, command[0].contains(" ") {
             fields["command"].fail("is one string with spaces; allowed: each argument as a string of its own")
+        } else if !fields.holds("sharedJob"), command.contains(where: { $0.contains("{gpuShare}") }) {
+            fields["command"].fail("has {gpuShare}, but no sharedJob is set; allowed: together with it")
+        }
+    }
+
+    private mutating func visitTenancy(_ table: SettingsTable, isShared: Bool) {
+        table.text("sharedJob", &sharedJob) { $0.label() }
+        table.written(if: isShared).number(
+            "gpus", &gpus, in: SharedJobSettings.smallestShare...Double(SharedJobSettings.maxGPUs))
+        guard let fields = table.reading, fields.holds("gpus") else { return }
+        if !isShared {
+            fields["gpus"].fail(
+                "is set without sharedJob; allowed: together with it, or the scheduler's own option in options")
+        } else if gpus > 1, gpus != gpus.rounded() {
+            fields["gpus"].fail("found \(fields["gpus"].found); allowed: a whole number, or a share of one GPU such as 0.25")
         }
     }
 

@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import Host
 import NodeCore
+import Planning
 import Routing
 import Transport
 import Trust
@@ -46,11 +47,13 @@ struct AttachmentReport: Decodable {
     var warning: String?
     /// The end of the job's log, if it has changed.
     var log: String?
+    /// What a shared job has and runs.
+    var inventory: JobInventory?
 
-    static let maxBytes = 128 << 10
+    static let maxBytes = 256 << 10
 
-    /// Whether the key can stand in a header.
-    var isValid: Bool { serverKey?.utf8.allSatisfy { (0x21...0x7e).contains($0) } ?? true }
+    /// Whether the key can stand in a header, and the inventory is one that a job can have.
+    var isValid: Bool { serverKey?.utf8.allSatisfy { (0x21...0x7e).contains($0) } ?? true && inventory?.isValid != false }
 }
 
 /// A job's server as a member of its model's pool.

@@ -17,11 +17,18 @@ struct AttachmentPort: HTTPHandler {
     func handle(_ exchange: HTTPExchange) async {
         let token = exchange.text(.authorization).map { Attachment.digest(String($0.dropFirst("Bearer ".count))) }
         let found = models().lazy.compactMap { model in token.flatMap(model.name(ofToken:)).map { (model, $0) } }.first
-        guard let (model, name) = found, let key = exchange.text(named: "meshnode-job-key"), key.utf8.count >= 32 else {
+        guard var (model, name) = found, let key = exchange.text(named: "meshnode-job-key"), key.utf8.count >= 32 else {
             return await refuse(exchange, .unknown, job: nil)
         }
         if let refusal = model.admit(name, keyDigest: Attachment.digest(key)) {
             return await refuse(exchange, refusal, job: name)
+        }
+        if let server = exchange.text(named: "meshnode-server") {
+            guard let tenant = models().first(where: { $0.admitServer(server, from: name) }) else {
+                return await refuse(exchange, .released, job: server)
+            }
+            model = tenant
+            name = server
         }
         switch (exchange.request.head.method, exchange.path) {
         case (.post, "/meshnode/v1/attach/report"): await takeReport(exchange, of: name, model)
@@ -38,10 +45,14 @@ struct AttachmentPort: HTTPHandler {
         guard let range = try? await exchange.readBody(limit: AttachmentReport.maxBytes),
             let report = JSONCoding.decode(AttachmentReport.self, exchange.headBytes[range]), report.isValid
         else { return await fail(exchange, 400, "bad_body", "invalid report") }
+        let orders = report.inventory.flatMap { model.take($0, from: name) }
         let stop = model.take(report, from: name)
         let body = JSONWriter.object {
             $0.field("stop", stop)
             $0.field("issuer", issuer())
+            guard let orders, let json = JSONCoding.encode(orders) else { return }
+            $0.key("servers")
+            $0.value(json: String(decoding: json, as: UTF8.self))
         }
         await exchange.respond(status: 200, contentType: "application/json", body: body)
     }

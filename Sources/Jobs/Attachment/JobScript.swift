@@ -30,7 +30,17 @@ struct NodeContact: Sendable {
 }
 
 extension Submission {
-    var script: String { JobScript.text(name: name, setup: recipe.setup, contact: contact, command: recipe.command) }
+    var script: String { JobScript.text(name: name, setup: recipe.setup, contact: contact, command: recipe.commandJSON) }
+}
+
+extension JobRecipe {
+    /// Its command as a list, or those of a shared job as an object, on one line.
+    var commandJSON: String {
+        func list(_ words: [String]) -> String { "[\(words.map { jsonQuoted($0) }.joined(separator: ","))]" }
+        guard let commands else { return list(command) }
+        let members = commands.sorted { $0.key < $1.key }.map { "\(jsonQuoted($0.key)):\(list($0.value))" }
+        return "{\(members.joined(separator: ","))}"
+    }
 }
 
 /// The script of a job: it runs the site's `setup`, and then `attach.py`.
@@ -38,7 +48,10 @@ enum JobScript {
     /// The folder of the jobs' logs, as a word of the shell.
     static let logFolder = #""$HOME"/.meshnode/jobs"#
 
-    static func text(name: String, setup: String?, contact: String, command: [String]) -> String {
+    /// - Parameters:
+    ///   - contact: JSON on one line.
+    ///   - command: the same.
+    static func text(name: String, setup: String?, contact: String, command: String) -> String {
         // The settings are in no argument and no variable, where other users or `set -x` would show the token.
         """
         #!/bin/bash -l
@@ -55,10 +68,11 @@ enum JobScript {
                 echo "meshnode: $(hostname) has no Python 3.9 or later: load one in setup" | tee -a "$meshnode_log"
                 exit 1
             fi
-            exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' <<'END_OF_PROGRAM'
+            exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' 4<<'END_OF_SHARING' <<'END_OF_PROGRAM'
         \(contact)
-        [\(command.map { jsonQuoted($0) }.joined(separator: ","))]
+        \(command)
         END_OF_SETTINGS
+        \(String(cString: job_share_program))END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM
         }
         [ $# -eq 0 ] || meshnode_attach finished 0 "$@"

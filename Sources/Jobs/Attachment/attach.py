@@ -2,7 +2,8 @@
 
 It reads two lines of JSON from descriptor 3: its settings, and the server's command. All connections go out to the
 node: one for reports, and spare ones on which the node later sends HTTP requests. Their bytes are passed to the server
-unread. Without a token, it only tries whether it would work.
+unread. Without a token, it only tries whether it would work. A shared job has a command for each model, and is run by
+share.py, which it reads from descriptor 4.
 
 Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
 arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
@@ -28,9 +29,10 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+import types
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
-from typing import IO
+from typing import IO, Any
 
 PROTOCOL = "meshnode-attach/1"
 REPORT_SECONDS = 2.0
@@ -92,6 +94,7 @@ class Log:
     """Writes to the job's log file and to standard output, and keeps the end for the node."""
 
     def __init__(self, path: str) -> None:
+        self.path = path
         self.lock = threading.Lock()
         self.tail = b""
         self.file: int | None = None
@@ -139,7 +142,15 @@ class Node:
         # Whoever reads the job's script later has the token, but not this key.
         self.fields = {"Authorization": f"Bearer {settings.token}", "Meshnode-Job-Key": secrets.token_urlsafe(32)}
         self.reports: http.client.HTTPConnection | None = None
+        #: The servers that a shared job is to run, from the last answer.
+        self.orders: list[dict[str, Any]] | None = None
         self.trust(settings.issuer)
+
+    def speak_for(self, server: str) -> None:
+        """From now on it stands for one server of a shared job. Call this in that server's own process."""
+        self.fields["Meshnode-Server"] = server
+        if self.reports is not None:
+            self.reports.close()
 
     def trust(self, issuer: str) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -184,6 +195,7 @@ class Node:
             raise (Refused if response.status in (401, 409) else OSError)(answer["error"]["message"])
         if answer["issuer"] != self.issuer:
             self.trust(answer["issuer"])
+        self.orders = answer.get("servers")
         stop: str | None = answer["stop"]
         return stop
 
@@ -305,9 +317,12 @@ def is_foreign(port: int) -> bool:
     return False
 
 
-def descendants(ancestor: int) -> list[int]:
+def descendants(ancestor: int, without: Collection[int] = ()) -> list[int]:
+    """All processes below one, but for some and those below them."""
     children: dict[int, list[int]] = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
+        if int(name) in without:
+            continue
         with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
             children.setdefault(int(file.read().rpartition(b")")[2].split()[1]), []).append(int(name))
     found = list(children.get(ancestor, []))
@@ -525,9 +540,9 @@ class Relay:
 class Job:
     """Reports to the node until the server ends, the node says so, or the node stays out of reach."""
 
-    def __init__(self, settings: Settings, setup: Setup, log: Log) -> None:
-        self.settings, self.setup, self.log = settings, setup, log
-        self.node = Node(settings)
+    def __init__(self, node: Node, setup: Setup, log: Log) -> None:
+        self.node, self.setup, self.log = node, setup, log
+        self.settings = node.settings
         self.relay: Relay | None = None
         #: Since when reports have failed. A job that was suspended has not tried in the meantime.
         self.failing_since: float | None = None
@@ -579,7 +594,8 @@ class Job:
         if now - self.failing_since > settings.orphan_seconds:
             raise Refused(f"the node has not answered for {settings.orphan_seconds:g} s") from error
 
-    def run(self, command: list[str], folder: str) -> int:
+    def introduce(self) -> int | None:
+        """Returns the exit code if the job is not to go on."""
         # The first report binds the token to this job's key. No server is loaded for a node that cannot use it.
         warning = None if self.setup.is_aborted else self.setup.problem
         while not self.was_accepted:
@@ -590,6 +606,12 @@ class Job:
         if self.setup.is_aborted:
             self.report("exited", exit=self.setup.problem)
             return self.setup.exit_code or 1
+        return None
+
+    def run(self, command: list[str], folder: str) -> int:
+        status = self.introduce()
+        if status is not None:
+            return status
         server = Server(command, folder, self.log)
         try:
             limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -642,12 +664,13 @@ class Job:
             time.sleep(RETRY_SECONDS)
 
 
-def probe(settings: Settings, setup: Setup, command: list[str]) -> str:
-    """Says whether the server's program is there and the mesh port answers. It sends nothing, and trusts nobody."""
+def probe(settings: Settings, setup: Setup, commands: list[list[str]]) -> str:
+    """Says whether each server's program is there and the mesh port answers. It sends nothing, and trusts nobody."""
     if setup.is_aborted:
         return f"probe failed: {setup.problem}"
-    if shutil.which(command[0]) is None:
-        return f"probe failed: {command[0]} is not found after setup"
+    for command in commands:
+        if shutil.which(command[0]) is None:
+            return f"probe failed: {command[0]} is not found after setup"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols([PROTOCOL])
@@ -660,6 +683,14 @@ def probe(settings: Settings, setup: Setup, command: list[str]) -> str:
     return f"probe passed: reached {route}" if is_node else f"probe failed: no node's mesh port is at {route}"
 
 
+def load_sharing() -> types.ModuleType:
+    sys.modules["attach"] = sys.modules[__name__]
+    module = sys.modules["share"] = types.ModuleType("share")
+    with open(4, encoding="utf-8") as file:
+        exec(compile(file.read(), "share.py", "exec"), vars(module))
+    return module
+
+
 def main() -> int:
     with open(3, encoding="utf-8") as file:
         settings, command = Settings(**json.loads(file.readline())), json.loads(file.readline())
@@ -668,12 +699,14 @@ def main() -> int:
     if setup.problem:
         log.say(setup.problem)
     if not settings.token:
-        log.say(probe(settings, setup, command))
+        log.say(probe(settings, setup, list(command.values()) if isinstance(command, dict) else [command]))
         return 0
     # The path of a socket must be short, which a job's TMPDIR may not be.
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
     try:
-        return Job(settings, setup, log).run(sys.argv[4:] or command, folder)
+        if isinstance(command, dict):
+            return int(load_sharing().SharedJob(settings, setup, log, command).serve(folder))
+        return Job(Node(settings), setup, log).run(sys.argv[4:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")
         return 1

@@ -37,7 +37,7 @@ package final class GlobusLauncher: Launcher {
     package static let functionSource: String = {
         let texts = JSONWriter.object {
             $0.field(
-                "script", JobScript.text(name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: ["@COMMAND@"]))
+                "script", JobScript.text(name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: #"["@COMMAND@"]"#))
             $0.field("slurm setup", "")
             $0.field("slurm list", SlurmListing.commands)
             $0.field("slurm cancel", SlurmLauncher.cancelCommands(id: "@ID@"))

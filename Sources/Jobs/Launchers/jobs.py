@@ -4,6 +4,7 @@ A node registers this text with Globus Compute, with `TEXTS` filled in. What a j
 file `MODEL.json` of the folder that the endpoint's variable MESHNODE_JOBS names:
     {"setup": "<bash>", "command": ["vllm", "serve", "...", "{socket}"], "options": ["--gpus=4"],
      "walltimeSeconds": 3600}
+A shared job has the file `NAME.json`, in which "commands": {"MODEL": [...]} takes the place of "command".
 MESHNODE_SCHEDULER is `slurm` or `pbs`.
 
 The orders, each with {"version": 1}, and their results:
@@ -98,7 +99,7 @@ def run(commands: str, text: str = "") -> str:
 
 
 class Recipe:
-    """What the jobs of one model run."""
+    """What the jobs of one model run, or those of one shared job."""
 
     def __init__(self, path: pathlib.Path) -> None:
         try:
@@ -110,7 +111,8 @@ class Recipe:
         if not isinstance(fields, dict):
             raise Refusal(f"{path.name} in MESHNODE_JOBS is not a JSON object")
         self.setup: str = fields.pop("setup", "")
-        self.command: list[str] = fields.pop("command", None)
+        self.is_shared = "commands" in fields
+        self.command: list[str] | dict[str, list[str]] = fields.pop("commands" if self.is_shared else "command", None)
         self.options: list[str] = fields.pop("options", [])
         self.walltime_seconds: int = fields.pop("walltimeSeconds", 14400)
         problem = f"has the unknown field {json.dumps(min(fields))}" if fields else self.problem()
@@ -118,11 +120,17 @@ class Recipe:
             raise Refusal(f"{path.name} in MESHNODE_JOBS {problem}")
 
     def problem(self) -> str | None:
-        for key, words in (("command", self.command), ("options", self.options)):
+        commands = {"command": self.command}
+        if self.is_shared:
+            if not isinstance(self.command, dict) or not self.command:
+                return "needs an object with a command for each model as commands"
+            commands = {f"the command of {model}": words for model, words in self.command.items()}
+        for key, words in (*commands.items(), ("options", self.options)):
             if not isinstance(words, list) or not all(isinstance(word, str) for word in words):
                 return f"needs a list of strings as {key}"
-        if not any("{socket}" in word or "{port}" in word for word in self.command):
-            return "has neither {socket} nor {port} in command"
+        for key, words in commands.items():
+            if not any("{socket}" in word or "{port}" in word for word in words):
+                return f"has neither {{socket}} nor {{port}} in {key}"
         if not isinstance(self.setup, str):
             return "needs a string as setup"
         if not isinstance(self.walltime_seconds, int) or self.walltime_seconds < 60:

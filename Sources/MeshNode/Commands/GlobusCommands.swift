@@ -28,7 +28,7 @@ enum GlobusRegisterCommand {
         var rows: [Registered] = []
         let isOffered = configuration.models.contains(where: \.isOffered)
         let needsBatch = configuration.models.contains(where: \.needsBatchFunction)
-        let jobs = configuration.models.filter { $0.job?.endpoint != nil }
+        let jobs = configuration.submittedJobs.filter { $0.backend.endpoint != nil }
         var kinds: [FunctionStore.Function] = jobs.isEmpty ? [] : [.jobs(source: GlobusLauncher.functionSource)]
         if jobs.isEmpty || configuration.models.contains(where: { $0.backend.kind == .globusCompute }) {
             kinds = [.inference, .status] + (needsBatch ? [.batch] : []) + kinds
@@ -89,7 +89,7 @@ enum GlobusCheckCommand {
         guard succeeded else {
             throw CommandFailure(exitCode: 1, message: "\(failed) of \(steps.count) steps failed")
         }
-        if !configuration.models.contains(where: \.backend.needsGlobus) {
+        if models.isEmpty, !configuration.submittedJobs.contains(where: { $0.backend.endpoint != nil }) {
             Output.note("no model of this configuration is behind Globus Compute")
         }
         for function in [site.inference, .status] where !models.isEmpty && site.store.isOutdated(function) {

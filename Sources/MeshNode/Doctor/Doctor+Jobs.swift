@@ -17,19 +17,24 @@ extension NodeConfiguration {
     }
 }
 
+extension SubmittedJobs {
+    fileprivate var launcher: (any Launcher)? {
+        SchedulerAccess(backend, environment: commandEnvironment).launcher(client: nil)
+    }
+}
+
 /// Checks of the models that run as jobs. Only `submitProbes` runs one.
 extension Doctor {
     mutating func checkJobs() {
-        let models = configuration.models.compactMap { model in model.job.map { (model, $0) } }
-        guard !models.isEmpty else { return }
+        let all = configuration.submittedJobs
+        guard !all.isEmpty else { return }
         let service = ServiceSandbox.find()
-        for (model, backend) in models {
-            add(Self.address(backend, of: model.id, configuration))
+        for jobs in all {
+            add(Self.address(jobs.backend, of: jobs.name, configuration))
             // `globus check` tries the scheduler behind an endpoint.
-            guard let launcher = SchedulerAccess(backend, model.start ?? StartSettings()).launcher(client: nil) else {
-                continue
-            }
-            add([Self.submission(backend, of: model.id, launcher)] + (service?.findings(backend, of: model.id) ?? []))
+            guard let launcher = jobs.launcher else { continue }
+            let sandbox = service?.findings(jobs.backend, of: jobs.name) ?? []
+            add([Self.submission(jobs.backend, of: jobs.name, launcher)] + sandbox)
         }
     }
 
@@ -41,11 +46,10 @@ extension Doctor {
 
     /// Runs a short job for each model, as far as it would go before it loads the model.
     mutating func submitProbes() {
-        for model in configuration.models {
-            guard let backend = model.job,
-                let launcher = SchedulerAccess(backend, model.start ?? StartSettings()).launcher(client: nil)
-            else { continue }
-            add([Self.probe(backend, of: model.id, launcher, mesh: backend.nodeAddress ?? configuration.fixedMeshAddress)])
+        for jobs in configuration.submittedJobs {
+            guard let launcher = jobs.launcher else { continue }
+            let mesh = jobs.backend.nodeAddress ?? configuration.fixedMeshAddress
+            add([Self.probe(jobs.backend, of: jobs.name, launcher, mesh: mesh)])
         }
     }
 
@@ -92,7 +96,8 @@ extension Doctor {
 
     private static func address(_ backend: JobBackend, of model: String, _ configuration: NodeConfiguration) -> [Finding] {
         let listening = configuration.listen.mesh
-        guard backend.nodeAddress == nil, backend.proxy == nil, listening.isLoopback || listening.port == 0 else {
+        let isOutOfReach = listening.isLoopback && backend.scheduler != .local || listening.port == 0
+        guard backend.nodeAddress == nil, backend.proxy == nil, isOutOfReach else {
             return []
         }
         return [
@@ -111,7 +116,7 @@ struct ServiceSandbox {
     /// The user's own unit if there is one, or else the system's.
     static func find() -> ServiceSandbox? {
         for scope in ["--user", "--system"] {
-            let wanted = "--property=UnitFileState,ActiveState,User,NoNewPrivileges,PrivateUsers,ProtectHome"
+            let wanted = "--property=UnitFileState,ActiveState,User,NoNewPrivileges,PrivateUsers,PrivateDevices,ProtectHome"
             guard
                 let output = try? ProgramRun.run(["systemctl", scope, "show", wanted, "meshnode.service"], limits: .init()),
                 output.status == 0, case let sandbox = ServiceSandbox(String(decoding: output.text, as: UTF8.self)),
@@ -153,6 +158,12 @@ struct ServiceSandbox {
                 .fail(
                     "sandbox", "meshnode.service has ProtectHome, which hides \(folder)/.ssh from the prefix of \(model)",
                     "run systemctl edit meshnode, and set ProtectHome=read-only"))
+        }
+        if backend.scheduler == .local, properties["PrivateDevices"] == "yes" {
+            findings.append(
+                .fail(
+                    "sandbox", "meshnode.service has PrivateDevices=yes, which hides this machine's GPUs from \(model)",
+                    "run the node in a unit without a sandbox, as docs/shared-jobs.md shows"))
         }
         if user != me {
             findings.append(

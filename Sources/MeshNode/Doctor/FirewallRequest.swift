@@ -141,7 +141,9 @@ struct FirewallRequest: Encodable {
             switch model.backend {
             case .openAI(let server): for url in server.urls { addServer(url) }
             case .first(let gateway): addServer(gateway.url)
-            case .job(let job):
+            case .job(let own):
+                let job = configuration.sharedJobs.first { $0.name == own.sharedJob }?.backend ?? own
+                guard job.scheduler != .local else { continue }
                 let advertised = configuration.advertise.mesh.flatMap { HostAndPort(meshURL: $0) }
                 let address = job.nodeAddress ?? advertised
                 let row = Row(

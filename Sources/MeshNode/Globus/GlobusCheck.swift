@@ -82,8 +82,8 @@ struct GlobusCheck: Sendable {
     private func runJobSteps(_ report: (CheckStep) -> Void) -> Bool {
         var isUsable: [JobEndpoint: Bool] = [:]
         var succeeded = true
-        for model in site.configuration.models {
-            guard let backend = model.job, let endpoint = backend.endpoint else { continue }
+        for jobs in site.configuration.submittedJobs {
+            guard let endpoint = jobs.backend.endpoint else { continue }
             let function = endpoint.function ?? site.store.identifier(of: .jobs(source: GlobusLauncher.functionSource))
             isUsable[endpoint] =
                 isUsable[endpoint]
@@ -95,11 +95,11 @@ struct GlobusCheck: Sendable {
             let launcher = GlobusLauncher(endpoint, client: site)
             let works =
                 isUsable[endpoint] == true
-                && blockingStep("scheduler", model.id, report) { () throws(CheckFailure) in
-                    try scheduler(of: model.id, launcher)
+                && blockingStep("scheduler", jobs.name, report) { () throws(CheckFailure) in
+                    try scheduler(of: jobs.name, launcher)
                 }
-                && blockingStep("job", model.id, report) { () throws(CheckFailure) in
-                    try probeJob(of: model.id, backend, launcher)
+                && blockingStep("job", jobs.name, report) { () throws(CheckFailure) in
+                    try probeJob(of: jobs.name, jobs.backend, launcher)
                 }
             succeeded = succeeded && works
         }

@@ -1,0 +1,251 @@
+"""Starts and stops the servers of a shared job, as its node orders. Needs Python 3.9 and its standard library.
+
+An order names a model and GPUs. The command is the one that came with the job's script. Each server has a process of
+its own, its keeper, which attaches it exactly as a job with one server does.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import glob
+import hashlib
+import os
+import re
+import shutil
+import signal
+import tempfile
+import time
+import traceback
+from dataclasses import asdict, dataclass
+from typing import NoReturn
+
+from attach import Job, Log, Node, Refused, Settings, Setup, descendants
+
+#: Shares of a GPU are counted in thousandths.
+WHOLE = 1000
+REPORT_SECONDS = 0.5
+POLL_SECONDS = 0.05
+#: A keeper that has not ended this long after the order to stop is killed.
+STOP_SECONDS = 15.0
+#: The first of these that is set lists the job's GPUs. AMD's runtime counts the others within the first.
+JOB_VARIABLES = ("ROCR_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
+SERVER_VARIABLES = ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
+#: These would filter a server's GPUs a second time.
+REMOVED_VARIABLES = ("ROCR_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL")
+PR_SET_CHILD_SUBREAPER = 36
+
+
+@dataclass
+class Order:
+    name: str
+    model: str
+    #: Positions among the job's GPUs, and the share of each.
+    gpus: list[int]
+    share: int
+
+
+@dataclass
+class Tenant:
+    """A server of which processes may be left."""
+
+    order: Order
+    keeper: int
+    #: How its keeper has ended; None while that runs.
+    ending: str | None = None
+    stop_ordered_at: float | None = None
+
+
+def find_gpus() -> list[str] | None:
+    """The job's GPUs, as their runtime names them. None if nothing says which there are."""
+    for variable in JOB_VARIABLES:
+        if variable in os.environ:
+            names = [name.strip() for name in os.environ[variable].split(",")]
+            return [name for name in names if name not in ("", "-1", "NoDevFiles")]
+    devices = glob.glob("/dev/nvidia[0-9]*")
+    return [str(index) for index in range(len(devices))] or None
+
+
+def digest(command: list[str]) -> str:
+    return hashlib.sha256("\0".join(command).encode()).hexdigest()[:16]
+
+
+def adopt_orphans() -> bool:
+    """Makes this process the parent of descendants that lose theirs, so that none gets out of sight."""
+    try:
+        import ctypes
+        return bool(ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0)
+    except (ImportError, OSError, AttributeError):
+        return False
+
+
+def send_signal(pid: int, number: int) -> None:
+    with contextlib.suppress(OSError):
+        os.kill(pid, number)
+
+
+class SharedJob(Job):
+    def __init__(self, settings: Settings, setup: Setup, log: Log, commands: dict[str, list[str]]) -> None:
+        super().__init__(Node(settings), setup, log)
+        self.commands = commands
+        self.digests = {model: digest(command) for model, command in commands.items()}
+        self.gpus = find_gpus()
+        self.tenants: dict[str, Tenant] = {}
+        #: How the servers have ended that are still ordered.
+        self.ended: dict[str, str] = {}
+        #: What `setup` has left running.
+        self.helpers = set(descendants(os.getpid()))
+
+    def serve(self, folder: str) -> int:
+        status = self.introduce()
+        if status is not None:
+            return status
+        if not adopt_orphans():
+            self.log.say("this Python has no ctypes, so the processes that a crashed server leaves cannot be found")
+        try:
+            return self.follow_node(folder)
+        finally:
+            while self.tenants:
+                self.stop_all_but(set())
+                self.collect_ended()
+                time.sleep(POLL_SECONDS)
+
+    def follow_node(self, folder: str) -> int:
+        reported_at = 0.0
+        is_ending = False
+        while True:
+            if self.warnings and not is_ending:
+                is_ending = True
+                for tenant in self.tenants.values():
+                    if tenant.ending is None:
+                        send_signal(tenant.keeper, signal.SIGTERM)
+            if self.collect_ended() or time.monotonic() - reported_at >= REPORT_SECONDS:
+                stop = self.report("ending" if is_ending else "listening", inventory=self.inventory())
+                if stop or is_ending and not self.tenants or self.warnings > 1:
+                    return self.stop(stop)
+                reported_at = time.monotonic()
+                # A node that has just started has no orders yet.
+                if self.failing_since is None and self.node.orders is not None:
+                    self.carry_out([Order(**order) for order in self.node.orders], folder)
+            time.sleep(POLL_SECONDS)
+
+    def inventory(self) -> dict[str, object]:
+        return {"gpus": None if self.gpus is None else len(self.gpus), "commands": self.digests, "ended": self.ended,
+                "servers": [asdict(tenant.order) for tenant in self.tenants.values()]}
+
+    def carry_out(self, orders: list[Order], folder: str) -> None:
+        names = {order.name for order in orders}
+        self.ended = {name: ending for name, ending in self.ended.items() if name in names}
+        self.stop_all_but(names)
+        for order in orders:
+            if order.name in self.tenants or order.name in self.ended or self.warnings:
+                continue
+            if problem := self.problem_with(order):
+                self.ended[order.name] = problem
+            elif self.has_room_for(order):
+                self.start(order, folder)
+
+    def problem_with(self, order: Order) -> str | None:
+        if order.model not in self.commands:
+            return "its job has no command for it"
+        has_gpus = all(gpu >= 0 and (self.gpus is None or gpu < len(self.gpus)) for gpu in order.gpus)
+        if not has_gpus or not 0 < order.share <= WHOLE or not re.fullmatch("[A-Za-z0-9-]+", order.name):
+            return "its order is invalid"
+        return None
+
+    def has_room_for(self, order: Order) -> bool:
+        """The node plans the same, but only the job knows for sure which processes are left."""
+        return all(order.share + sum(tenant.order.share for tenant in self.tenants.values() if gpu in tenant.order.gpus)
+                   <= WHOLE for gpu in order.gpus)
+
+    # Starting
+
+    def log_path(self, order: Order) -> str:
+        return os.path.join(os.path.dirname(self.log.path), f"{order.name}.log")
+
+    def start(self, order: Order, folder: str) -> None:
+        gpus = ",".join(str(gpu) if self.gpus is None else self.gpus[gpu] for gpu in order.gpus)
+        try:
+            keeper = os.fork()
+        except OSError as error:
+            self.ended[order.name] = f"it cannot be started: {error.strerror}"
+            return
+        if keeper == 0:
+            self.keep(order, gpus, folder)
+        self.tenants[order.name] = Tenant(order, keeper)
+        self.log.say(f"starting {order.model} on GPUs {gpus}")
+
+    def keep(self, order: Order, gpus: str, job_folder: str) -> NoReturn:
+        """Runs in the keeper's process."""
+        status = 1
+        with contextlib.suppress(OSError):
+            os.close(os.open(self.log_path(order), os.O_CREAT | os.O_WRONLY, 0o600))
+        log = Log(self.log_path(order))
+        try:
+            adopt_orphans()
+            for variable in REMOVED_VARIABLES:
+                os.environ.pop(variable, None)
+            os.environ.update(dict.fromkeys(SERVER_VARIABLES, gpus))
+            command = [word.replace("{gpuShare}", f"{order.share / WHOLE:g}") for word in self.commands[order.model]]
+            self.node.speak_for(order.name)
+            job = Job(self.node, Setup(is_aborted=False, exit_code=0), log)
+            # The order to stop may have come before the keeper had its own handler.
+            job.warnings = max(job.warnings, self.warnings)
+            folder = tempfile.mkdtemp(dir=job_folder)
+            try:
+                status = job.run(command, folder)
+            finally:
+                shutil.rmtree(folder, ignore_errors=True)
+        except Refused as error:
+            log.say(f"stopping: {error}")
+        except Exception:
+            log.say(traceback.format_exc())
+        finally:
+            os._exit(status)
+
+    # Stopping
+
+    def stop_all_but(self, names: set[str]) -> None:
+        now = time.monotonic()
+        for name, tenant in self.tenants.items():
+            if name in names or tenant.ending is not None:
+                continue
+            if tenant.stop_ordered_at is None:
+                tenant.stop_ordered_at = now
+                send_signal(tenant.keeper, signal.SIGTERM)
+            elif now - tenant.stop_ordered_at > STOP_SECONDS:
+                send_signal(tenant.keeper, signal.SIGKILL)
+
+    def collect_ended(self) -> bool:
+        """Frees the GPUs of the servers of which no process is left. Returns whether there were any."""
+        self.reap()
+        ended = [tenant for tenant in self.tenants.values() if tenant.ending is not None]
+        if not ended:
+            return False
+        keepers = {tenant.keeper for tenant in self.tenants.values() if tenant.ending is None}
+        leftovers = descendants(os.getpid(), without=keepers | self.helpers)
+        for pid in leftovers:
+            send_signal(pid, signal.SIGKILL)
+        if leftovers:
+            return False
+        for tenant in ended:
+            self.forget(tenant)
+        return True
+
+    def reap(self) -> None:
+        with contextlib.suppress(ChildProcessError):
+            while (child := os.waitpid(-1, os.WNOHANG))[0]:
+                self.helpers.discard(child[0])
+                code = os.waitstatus_to_exitcode(child[1])
+                for tenant in self.tenants.values():
+                    if tenant.keeper == child[0] and tenant.ending is None:
+                        tenant.ending = f"exit code {code}" if code >= 0 else f"signal {-code}"
+
+    def forget(self, tenant: Tenant) -> None:
+        order = tenant.order
+        del self.tenants[order.name]
+        self.ended[order.name] = tenant.ending or ""
+        self.log.say(f"{order.model} has ended")
+        # A day of swaps would leave thousands of logs.
+        if tenant.ending == "exit code 0":
+            with contextlib.suppress(OSError):
+                os.unlink(self.log_path(order))

@@ -1,0 +1,49 @@
+import Configuration
+import NodeCore
+import Planning
+import Routing
+
+extension Planner.Settings {
+    init(_ entry: JobModelEntry, endpointRecipe: RecipeSummary?) {
+        let backend = entry.backend
+        self.init(backend, endpointRecipe: endpointRecipe, more: backend.sharedJob == nil ? [] : ["\(backend.gpus)"])
+        servers = entry.servers
+        isKept = entry.start.isKept
+        expectedSeconds = entry.start.expectedSeconds
+        idleSeconds = entry.start.idleSeconds ?? idleSeconds
+        guestBudget.nodeHours = entry.start.nodeHoursPerDay
+        guestBudget.gpuHours = entry.start.gpuHoursPerDay
+        if backend.scheduler == .none { servers.max = 0 }
+        guard let sharedJob = backend.sharedJob else { return }
+        let command = backend.recipe.command.isEmpty ? nil : Self.digest(ofCommand: backend.recipe.command)
+        tenancy = Planner.Tenancy(sharedJob: sharedJob, need: GPUNeed(gpus: backend.gpus), command: command)
+        walltimeSeconds = nil
+    }
+
+    /// - Parameter tenants: the GPUs that each of its models takes. A server of another size needs room beside the old one, and so another job.
+    init(_ job: SharedJobSettings, tenants: [String: Double], endpointRecipe: RecipeSummary?) {
+        let sizes = tenants.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
+        self.init(
+            job.backend, endpointRecipe: endpointRecipe, more: [job.backend.recipe.commandJSON, "\(job.gpus)"] + sizes)
+        servers.max = job.max
+        guard job.backend.scheduler == .local else { return }
+        isExclusive = true
+        walltimeSeconds = nil
+    }
+
+    /// - Parameter more: what else a job must be replaced for.
+    private init(_ backend: JobBackend, endpointRecipe: RecipeSummary?, more: [String]) {
+        self.init()
+        walltimeSeconds = backend.endpoint == nil ? backend.recipe.walltimeSeconds : endpointRecipe?.walltimeSeconds
+        silenceSeconds = min(silenceSeconds, backend.orphanSeconds)
+        let address = [backend.nodeAddress?.description ?? "", backend.proxy ?? ""]
+        let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe?.digest
+        let parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address + more]
+        recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
+    }
+
+    /// As `share.py` computes it.
+    private static func digest(ofCommand command: [String]) -> String {
+        String(Attachment.digest(command.joined(separator: "\0")).prefix(16))
+    }
+}
