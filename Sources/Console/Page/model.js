@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { actionButton, post } from "./dialog.js";
 import { blockDialog } from "./blocks.js";
 import { DASH, count, duration } from "./format.js";
-import { jobSection } from "./jobs.js";
+import { jobSection, sharedJobSection } from "./jobs.js";
 import { store } from "./known.js";
 import { mark, state } from "./marks.js";
 import { bestState, models } from "./mesh.js";
@@ -83,7 +83,9 @@ export const model = {
             read(`/mesh/route?model=${encoded}`), read("/mesh/catalog"), read(`/mesh/receipts?limit=15&model=${encoded}`),
         ]);
         const hasJobs = localEntry({ catalog }, name)?.backend === "job";
-        return { route, catalog, receipts, plan: hasJobs && (await read("/mesh/jobs")).models.find(entry => entry.id === name) };
+        const jobs = hasJobs ? await read("/mesh/jobs") : undefined;
+        const plan = jobs?.models.find(entry => entry.id === name);
+        return { route, catalog, receipts, plan, sharedJob: jobs?.sharedJobs.find(entry => entry.name === plan?.sharedJob) };
     },
     view(data, { name }) {
         const places = models(store.mesh).get(name) ?? [];
@@ -97,6 +99,7 @@ export const model = {
                 candidates(data.route.candidates, data.route.chosen && { site: data.route.chosen, node: data.route.node })),
             data && section("Sites", variants(data.catalog.models.find(entry => entry.id === name)?.sites ?? [])),
             data?.plan && jobSection(data.plan),
+            data?.sharedJob && sharedJobSection(data.sharedJob, name),
             data && section("Recent requests", requestTable(data.receipts)),
         ];
     },

@@ -27,9 +27,60 @@ package enum JobsCommand {
             }
         }
 
+        struct SharedJob: Decodable {
+            struct Turn: Decodable {
+                var model: String
+                var job: String
+                var gpus: [Int]
+                var share: Double
+                var state: String
+                var to: String?
+
+                var text: String { "\(model)\(share < 1 ? " \(share)" : "") (\(state))" }
+            }
+
+            struct Waiter: Decodable {
+                var model: String
+                var waitedSeconds: Int
+                var reason: String?
+            }
+
+            var name: String
+            var scheduler: String
+            var schedulerError: String?
+            var wanted: Int
+            var max: Int
+            var gpus: Int
+            var pausedSeconds: Int
+            var jobs: [Job]
+            var problems: [Problem]
+            var turns: [Turn]
+            var waiting: [Waiter]
+
+            var summary: String {
+                var text = "@\(name): wants \(wanted) of at most \(max) shared jobs"
+                if pausedSeconds > 0 { text += "; no new job for \(duration(pausedSeconds))" }
+                return text + (schedulerError.map { "; \(scheduler) does not answer: \($0)" } ?? "")
+            }
+
+            /// What is on each GPU, and who waits.
+            var lines: [String] {
+                let held = jobs.filter { !$0.isOver && $0.hosts != nil }.flatMap { job in
+                    (0..<gpus).map { gpu in
+                        let models = turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
+                        return
+                            "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
+                    }
+                }
+                return held + waiting.map { "\($0.model) has waited \(duration($0.waitedSeconds)): \($0.reason ?? "")" }
+            }
+        }
+
         struct Problem: Decodable {
             var what: String
             var advice: String
+
+            var text: String { "\(what): \(advice)" }
         }
 
         struct Job: Decodable {
@@ -58,6 +109,8 @@ package enum JobsCommand {
         }
 
         var models: [Model]
+        /// Nil from release 0.2.0.
+        var sharedJobs: [SharedJob]?
     }
 
     /// How many of a model's jobs that are over the table shows.
@@ -68,24 +121,39 @@ package enum JobsCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let body = try NodeClient(invocation).get("/mesh/jobs")
         if invocation.flag(.json) { return Output.writeLine(body) }
-        let models = try decode(Listing.self, body).models
-        guard !models.isEmpty else { return Output.write("no model of this node runs as jobs: see docs/jobs.md\n") }
+        let listing = try decode(Listing.self, body)
+        let (models, sharedJobs) = (listing.models, listing.sharedJobs ?? [])
+        guard !models.isEmpty || !sharedJobs.isEmpty else {
+            return Output.write("no model of this node runs as jobs: see docs/jobs.md\n")
+        }
         var table = Table(["MODEL", "JOB", "STATE", "HOSTS", "REQUESTS", "TIME", "NODE-HOURS", "GPU-HOURS", "WHY"])
+        for shared in sharedJobs {
+            write(shared.summary, shared.problems.map(\.text) + shared.lines)
+            add(shared.jobs, of: "@\(shared.name)", to: &table)
+        }
         for model in models {
-            Output.write(terminalSafe(model.summary) + "\n")
-            for problem in model.problems ?? [] { Output.write(terminalSafe("  \(problem.what): \(problem.advice)") + "\n") }
-            for job in model.jobs.filter(\.isOver).suffix(maxEndedRows) + model.jobs.filter({ !$0.isOver }) {
-                table.add([
-                    model.id, job.id ?? job.name, job.state, job.hosts ?? "-",
-                    job.running.map { "\($0) of \(short(job.slots))" } ?? "-", job.time, short(job.nodeHours),
-                    job.gpus == nil ? "-" : short(job.gpuHours ?? 0),
-                    job.detail ?? (job.state == "serving" ? job.purpose : nil) ?? job.reason,
-                ])
-            }
+            write(model.summary, model.problems?.map(\.text) ?? [])
+            add(model.jobs, of: model.id, to: &table)
         }
         if !table.isEmpty { Output.write("\n" + table.text(.output)) }
-        if let failed = models.flatMap(\.jobs).last(where: { $0.state == "failed" })?.id {
+        let jobs = models.flatMap(\.jobs) + sharedJobs.flatMap(\.jobs)
+        if let failed = jobs.last(where: { $0.state == "failed" })?.id {
             Output.write("\nthe log of the last job that failed: meshnode jobs log \(terminalSafe(failed))\n")
+        }
+    }
+
+    private static func write(_ summary: String, _ details: [String]) {
+        for line in [summary] + details.map({ "  \($0)" }) { Output.write(terminalSafe(line) + "\n") }
+    }
+
+    private static func add(_ jobs: [Listing.Job], of owner: String, to table: inout Table) {
+        for job in jobs.filter(\.isOver).suffix(maxEndedRows) + jobs.filter({ !$0.isOver }) {
+            table.add([
+                owner, job.id ?? job.name, job.state, job.hosts ?? "-",
+                job.running.map { "\($0) of \(short(job.slots))" } ?? "-", job.time, short(job.nodeHours),
+                job.gpus == nil ? "-" : short(job.gpuHours ?? 0),
+                job.detail ?? (job.state == "serving" ? job.purpose : nil) ?? job.reason,
+            ])
         }
     }
 
