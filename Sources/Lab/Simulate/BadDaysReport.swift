@@ -9,6 +9,7 @@ extension BadDays {
             name: fields["badDays"].label(), scheduler: fields["scheduler"].enumeration(Scheduler.self) ?? .slurm)
         _ = fields["description"].string(length: 1...4096)
         days.faults = fields["faults"].integer(in: 0...1000, default: days.faults)
+        days.isShared = fields["shared"].boolean(default: false)
         return days
     }
 }

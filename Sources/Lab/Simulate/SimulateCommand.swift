@@ -29,7 +29,7 @@ package enum SimulateCommand {
             let hasTrace =
                 switch file {
                 case .scenario, .badDays: true
-                case .study, .scaling: false
+                case .study, .scaling, .sharing: false
                 }
             try refuse(options.isTraced && !hasTrace, "--trace requires a scenario, not a study")
             if case .scaling(var study) = file {
@@ -50,6 +50,7 @@ package enum SimulateCommand {
                 case .scenario(let scenario): run(scenario, options)
                 case .study(let study): run(study, options)
                 case .scaling(let study): run(study, options)
+                case .sharing(let study): run(study, options)
                 case .badDays(let days): run(days, options)
                 }
             if let failure { failures.append(failure) }
@@ -98,6 +99,13 @@ package enum SimulateCommand {
         let report = ScalingReport(study, options.range ?? SeedRange(first: first, last: options.seed ?? first + 3))
         Output.write(options.isJSON ? report.json : report.text)
         return report.failure.map { "\(study.name): \($0)" }
+    }
+
+    private static func run(_ study: SharingStudy, _ options: Options) -> String? {
+        let first = options.seed ?? UInt64.random(in: 1...999_999)
+        let report = SharingReport(study, options.range ?? SeedRange(first: first, last: options.seed ?? first + 1))
+        Output.write(options.isJSON ? report.json : report.text)
+        return report.failure.map { "\(study.federation.name): \($0)" }
     }
 
     private static func run(_ days: BadDays, _ options: Options) -> String? {

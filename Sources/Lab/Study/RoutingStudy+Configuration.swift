@@ -195,12 +195,14 @@ enum SimulatedFile: Sendable {
     case scenario(Scenario)
     case study(RoutingStudy)
     case scaling(ScalingStudy)
+    case sharing(SharingStudy)
     case badDays(BadDays)
 
-    /// Loads a file and infers its kind from its keys: a study has `study`, `scaling` or `badDays`.
+    /// Loads a file and infers its kind from its keys: a study has `study`, `scaling`, `sharing` or `badDays`.
     static func load(path: String) throws(ConfigurationErrors) -> SimulatedFile {
         try Decoding.decode(path: path, validatingFiles: false) { fields in
             if fields.holds("scaling") { return .scaling(ScalingStudy.decode(fields)) }
+            if fields.holds("sharing") { return .sharing(SharingStudy.decode(fields)) }
             if fields.holds("badDays") { return .badDays(BadDays.decode(fields)) }
             return fields.holds("study") ? .study(RoutingStudy.decode(fields)) : .scenario(Scenario.decode(fields))
         }

@@ -9,25 +9,11 @@ extension ScalingStudy {
     private static let maxRequestDays = 2000.0
 
     package static func decode(_ fields: ConfigurationFields) -> ScalingStudy {
-        let names = UniqueNames()
-        var study = ScalingStudy(
-            name: fields["scaling"].label(), sites: fields["sites"].list(atLeast: 1, atMost: 64) { Site.decode($0, names) })
-        _ = fields["description"].string(length: 1...4096)
-        study.hours = fields["hours"].number(in: 1...336, default: study.hours)
+        var study = decodeFederation(fields, name: fields["scaling"].label())
         study.slots = fields["slots"].integer(in: 1...10_000, default: study.slots)
-        study.models = fields["models"].integer(in: 1...1000, default: study.models)
-        study.night = fields["night"].number(in: 0...1, default: study.night)
         let sites = study.sites
-        study.rush = fields["rush"].optional { Incident.decode($0, sites, isRush: true) }
         study.partition = fields["partition"].optional { Incident.decode($0, sites) }
         study.maintenance = fields["maintenance"].optional { Incident.decode($0, sites) }
-        if case let peak = sites.reduce(study.rush?.requests ?? 0, { $0 + $1.peak }),
-            peak * study.hours / 24 > maxRequestDays
-        {
-            fields["sites"].fail(
-                "found peaks of \(Int(peak)) requests in all; allowed for these hours: \(Int(maxRequestDays * 24 / study.hours))"
-            )
-        }
         study.expectations = fields["expect"].list(atLeast: 1, atMost: 64) { item in
             item.object {
                 Expectation(
@@ -36,6 +22,37 @@ extension ScalingStudy {
                     times: $0["times"].number(in: 0...1000, default: 1), plus: $0["plus"].number(in: 0...1e6, default: 0))
             }
         }
+        return study
+    }
+
+    /// Reads the sites, the models and their traffic.
+    fileprivate static func decodeFederation(_ fields: ConfigurationFields, name: String) -> ScalingStudy {
+        let names = UniqueNames()
+        var study = ScalingStudy(
+            name: name, sites: fields["sites"].list(atLeast: 1, atMost: 64) { Site.decode($0, names) })
+        _ = fields["description"].string(length: 1...4096)
+        study.hours = fields["hours"].number(in: 1...336, default: study.hours)
+        study.models = fields["models"].integer(in: 1...1000, default: study.models)
+        study.night = fields["night"].number(in: 0...1, default: study.night)
+        let sites = study.sites
+        study.rush = fields["rush"].optional { Incident.decode($0, sites, isRush: true) }
+        if case let peak = sites.reduce(study.rush?.requests ?? 0, { $0 + $1.peak }),
+            peak * study.hours / 24 > maxRequestDays
+        {
+            fields["sites"].fail(
+                "found peaks of \(Int(peak)) requests in all; allowed for these hours: \(Int(maxRequestDays * 24 / study.hours))"
+            )
+        }
+        return study
+    }
+}
+
+extension SharingStudy {
+    package static func decode(_ fields: ConfigurationFields) -> SharingStudy {
+        var study = SharingStudy(ScalingStudy.decodeFederation(fields, name: fields["sharing"].label()))
+        study.gpusPerJob = fields["gpusPerJob"].integer(in: 1...SharedJobSettings.maxGPUs, default: study.gpusPerJob)
+        let largest = Double(study.gpusPerJob)
+        study.sizes = fields["sizes"].list(atLeast: 1, atMost: 1000) { $0.number(in: 0.01...largest) }
         return study
     }
 }

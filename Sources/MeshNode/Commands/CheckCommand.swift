@@ -47,6 +47,7 @@ enum CheckCommand {
             let sites = study.sites.reduce(0) { $0 + $1.count }
             Output.write("\(path): a study: \(study.name), \(study.placements.count) placements at \(sites) sites\n")
         case .scaling(let study): Output.write("\(path): a study: \(study.name), scaling at \(study.sites.count) sites\n")
+        case .sharing(let study): Output.write("\(path): a study: \(study.federation.name), of shared jobs\n")
         case .badDays(let days): Output.write("\(path): a study: \(days.name), bad days of a scheduler\n")
         }
     }
@@ -80,18 +81,20 @@ enum CheckedFile: Equatable, Sendable {
     case scenario(Scenario)
     case study(RoutingStudy)
     case scaling(ScalingStudy)
+    case sharing(SharingStudy)
     case badDays(BadDays)
 
     /// Warnings about settings that are valid but should be changed.
     var warnings: [String] { if case .node(let node) = self { node.warnings + Preflight.warnings(of: node) } else { [] } }
 
-    /// Loads a file and infers its kind from its keys: a scenario has `scenario`, a study `study`, `scaling` or `badDays`, a topology `sites`,
+    /// Loads a file and infers its kind from its keys: a scenario has `scenario`, a study `study`, `scaling`, `sharing` or `badDays`, a topology `sites`,
     /// and a node's configuration none of them. The files that it references must be readable.
     static func load(path: String) throws(ConfigurationErrors) -> CheckedFile {
         try Decoding.decode(path: path, validatingFiles: true) { fields in
             if fields.holds("scenario") { return .scenario(Scenario.decode(fields)) }
             if fields.holds("study") { return .study(RoutingStudy.decode(fields)) }
             if fields.holds("scaling") { return .scaling(ScalingStudy.decode(fields)) }
+            if fields.holds("sharing") { return .sharing(SharingStudy.decode(fields)) }
             if fields.holds("badDays") { return .badDays(BadDays.decode(fields)) }
             return fields.holds("sites") ? .topology(Topology.decode(fields)) : .node(NodeConfiguration.decode(fields))
         }

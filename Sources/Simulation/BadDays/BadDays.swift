@@ -1,7 +1,7 @@
 import Gossip
 import Planning
 
-/// Days of one model at one site, whose scheduler, jobs and nodes do what a seed draws.
+/// Days of one model or one shared job at one site, whose scheduler, jobs and nodes do what a seed draws.
 ///
 /// The real planner reads the scheduler's text with the real parsers. The scheduler, the jobs' processes and gossip are stand-ins:
 /// docs/internals/scaling.md.
@@ -23,6 +23,8 @@ package struct BadDays: Sendable, Equatable {
     package let scheduler: Scheduler
     /// The number of faults in one day.
     package var faults = 30
+    /// Whether several models share the jobs.
+    package var isShared = false
 
     package init(name: String, scheduler: Scheduler) {
         self.name = name
@@ -71,6 +73,8 @@ struct DayScript {
         let requester: Requester
         let time: Range<Double>
         let requests: Int
+        /// The index of their model, if the jobs are shared.
+        var model = 0
     }
 
     static let seconds = 86_400.0
@@ -79,6 +83,7 @@ struct DayScript {
     /// The calendar when the day begins: a noon, so that the guests' budget starts anew in its course.
     static let epoch = 86_400.0 * 20_000 + 43_200
     static let slots = 8
+    static let sharedGPUs = 4
     static let queueSeconds = 5.0...240.0
     static let setupSeconds = 2.0...30.0
     static let loadSeconds = 60.0...150.0
@@ -87,6 +92,8 @@ struct DayScript {
     let scheduler: BadDays.Scheduler
     var random: SeededGenerator
     var settings = Planner.Settings()
+    /// The settings of the models that share the jobs; empty if the jobs are one model's.
+    private(set) var tenants: [Planner.Settings] = []
     let nodeCount: Int
     let nodesPerJob: Int
     /// Whether the scheduler lists jobs that have ended.
@@ -108,6 +115,21 @@ struct DayScript {
         for requester in [Requester.own, .guest] {
             for _ in 0..<Int.random(in: 0...5, using: &random) { drawSession(of: requester) }
         }
+        if days.isShared { drawTenants() }
+    }
+
+    /// The first model may be pinned. Every other fits beside it, and one takes all the rest.
+    private mutating func drawTenants() {
+        settings.servers.min = 0
+        settings.servers.schedule = []
+        settings.guestBudget = GuestBudget()
+        tenants = [0.5, 0.25, 0.5, 1, 2, 3].map {
+            SimulatedTenants.settings(gpus: $0, loadSeconds: Self.loadSeconds.upperBound)
+        }
+        for index in tenants.indices { tenants[index].idleSeconds = settings.idleSeconds }
+        tenants[0].servers.min = Int.random(in: 0...1, using: &random)
+        for _ in tenants.indices { drawSession(of: .own) }
+        for index in sessions.indices { sessions[index].model = Int.random(in: tenants.indices, using: &random) }
     }
 
     private mutating func drawSettings() {

@@ -10,6 +10,9 @@ struct Invariants {
     private static let longestStartSeconds =
         DayScript.queueSeconds.upperBound + DayScript.setupSeconds.upperBound + DayScript.loadSeconds.upperBound
         + 3 * SimulatedSite.longStepSeconds
+    /// A model's load, its turn of twice that, and its end.
+    private static let longestTurnSeconds =
+        3 * (DayScript.loadSeconds.upperBound + SimulatedSite.longStepSeconds) + reactionSeconds
     /// What the manual allows after a failed job, and after a rejected submission.
     private static let longestPauseSeconds = 3600.0
     private static let rejectionPauseSeconds = 300.0
@@ -74,7 +77,8 @@ struct Invariants {
     private func neededServers(in site: SimulatedSite) -> Int {
         let hasBudget = site.script.settings.guestBudget.nodeHours != nil
         let isUsed = site.sessions.contains { $0.requester == .own || !hasBudget }
-        return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed ? 1 : 0)
+        let isPinned = site.script.tenants.contains { $0.servers.min > 0 }
+        return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed || isPinned ? 1 : 0)
     }
 
     /// No job is submitted beside enough others that are good for a long time yet.
@@ -98,6 +102,12 @@ struct Invariants {
         return good.count < wanted ? nil : "a job is submitted beside \(good.map(\.id)), and \(wanted) are wanted"
     }
 
+    /// A pinned model never makes room.
+    func release(of model: Int, reason: String, at node: Int, in site: SimulatedSite) -> String? {
+        site.script.tenants[model].servers.min > 0 && reason.hasPrefix("it makes room")
+            ? "pinned model \(model) is evicted" : nil
+    }
+
     // MARK: States
 
     private func isCalm(_ site: SimulatedSite) -> Bool {
@@ -118,12 +128,28 @@ struct Invariants {
             conditions[condition] = began
         }
         since = conditions
-        return hours(in: site) ?? estimates(in: site) ?? budget(seconds: seconds, in: site)
+        return hours(in: site) ?? estimates(in: site) ?? budget(seconds: seconds, in: site) ?? overbooking(in: site)
+    }
+
+    private func overbooking(in site: SimulatedSite) -> String? {
+        site.scheduler.jobs.lazy.compactMap { job in
+            job.servers.overbookedGPU.map { "GPU \($0) of job \(job.id) is overbooked" }
+        }.first
+    }
+
+    /// After the last fault, no model of the site's own users starves.
+    private func lastingConditionsOfTenants(in site: SimulatedSite) -> [(String, Double)] {
+        guard !site.script.tenants.isEmpty, site.now > DayScript.calmAt else { return [] }
+        guard site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) else { return [] }
+        let pinned = site.script.tenants.indices.filter { site.script.tenants[$0].servers.min > 0 }
+        let wanted = Set(site.sessions.filter { $0.requester == .own }.map(\.model) + pinned)
+        let limit = 3 * Self.longestStartSeconds + Double(wanted.count) * Self.longestTurnSeconds
+        return wanted.filter { !site.isAnswering(model: $0) }.map { ("model \($0) has no turn", limit) }
     }
 
     /// What is wrong now, each with the seconds for which that may last.
     private func lastingConditions(in site: SimulatedSite) -> [(String, Double)] {
-        var conditions: [(String, Double)] = []
+        var conditions = lastingConditionsOfTenants(in: site)
         for job in site.scheduler.jobs where !job.hasEnded && !job.isEnding {
             let record = site.nodes[job.node].job(named: job.name)
             if record?.hasEnded ?? true {

@@ -47,6 +47,8 @@ struct SimulatedJob {
     /// For how long its node has not accepted a report.
     var orphanedSeconds = 0.0
     var hasServed = false
+    /// The servers of its current run, if it is shared.
+    var servers = SimulatedHost()
     /// Whether its node never got the answer to its submission.
     var isUnconfirmed = true
 

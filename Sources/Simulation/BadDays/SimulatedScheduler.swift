@@ -121,6 +121,7 @@ struct SimulatedScheduler {
         jobs[index].host = Self.hosts.filter { !avoided.contains($0) }.randomElement(using: &random) ?? ""
         jobs[index].state = .running
         jobs[index].process = .setup(random.within(DayScript.setupSeconds))
+        jobs[index].servers = SimulatedHost()
         jobs[index].runs += 1
         jobs[index].startedAt = now
         jobs[index].runSeconds = 0

@@ -9,6 +9,9 @@ struct SimulatedSite {
         /// What `jobs.json` holds, and when that was written.
         var stored: Planner.Memory
         var storedAt = 0.0
+        /// The models that share its jobs, while it is up, and what is stored of them.
+        var tenants: SimulatedTenants?
+        var storedTenants: [Planner.Memory]?
         /// When the node starts, or last started.
         var startsAt = 0.0
         /// The planner's time, less the day's.
@@ -24,9 +27,9 @@ struct SimulatedSite {
         func job(named name: String) -> Job? { planner?.memory.jobs.last { $0.name == name } }
     }
 
-    private(set) var script: DayScript
-    private(set) var scheduler: SimulatedScheduler
-    private(set) var nodes: [Node]
+    var script: DayScript
+    var scheduler: SimulatedScheduler
+    var nodes: [Node]
     private(set) var now = 0.0
     /// How far the machines' clocks have been set ahead.
     private(set) var clockStep = 0.0
@@ -69,7 +72,7 @@ struct SimulatedSite {
             for index in nodes.indices { nodes[index].reporting = [] }
             for index in scheduler.jobs.indices { runProcess(index, seconds: seconds) }
             if before != scheduler.jobs.map(\.state) { noteEvent(isTraced ? scheduler.summary : "") }
-            sendRequests()
+            if script.tenants.isEmpty { sendRequests() } else { sendRequestsToTenants() }
             for index in nodes.indices { step(node: index) }
             check { invariants, site in invariants.afterStep(of: seconds, in: site) }
         }
@@ -95,7 +98,7 @@ struct SimulatedSite {
         return min(Self.longStepSeconds, max(nextFault - now, Self.shortStepSeconds))
     }
 
-    private mutating func noteEvent(_ text: String) {
+    mutating func noteEvent(_ text: String) {
         eventfulUntil = now + Self.eventfulSeconds
         trace(text)
     }
@@ -104,7 +107,7 @@ struct SimulatedSite {
         if isTraced { outcome.trace.append("\(SchedulerText.clock(Int(now))) \(text)") }
     }
 
-    private mutating func check(_ rule: (inout Invariants, SimulatedSite) -> String?) {
+    mutating func check(_ rule: (inout Invariants, SimulatedSite) -> String?) {
         var invariants = invariants
         let violation = rule(&invariants, self)
         self.invariants = invariants
@@ -136,7 +139,7 @@ struct SimulatedSite {
         case (.suspension, _, let index?): scheduler.jobs[index].state = .suspended(until: incident.ends)
         case (.requeue, _, let index?): scheduler.end(index, nil, now: now)
         case (.cancellation, _, _): if let index = running ?? queued { scheduler.end(index, .cancelled, now: now) }
-        case (.crash, _, let index?): crash(index)
+        case (.crash, _, let index?): if !crashServer(in: index) { crash(index) }
         case (.hang, _, let index?): if scheduler.jobs[index].isServing { scheduler.jobs[index].process = .hung }
         case (.nodeCrash, _, _): crashNode(Int.random(in: nodes.indices, using: &script.random), until: incident.ends)
         case (.reload, _, _): reload()
@@ -162,6 +165,7 @@ struct SimulatedSite {
 
     private mutating func crashNode(_ index: Int, until: Double) {
         nodes[index].planner = nil
+        nodes[index].tenants = nil
         nodes[index].claim = nil
         nodes[index].answers = []
         nodes[index].startsAt = max(until, now + 1)
@@ -195,8 +199,10 @@ struct SimulatedSite {
             let time = time(at: job.node)
             nodes[job.node].planner?.onWarning(job.name, now: time)
         }
-        if job.isEnding || nodes[job.node].job(named: job.name)?.release != nil { return exit(index) }
+        let isBusy = nodes[job.node].tenants?.placement.demand.held[job.name] != nil
+        if job.isEnding || nodes[job.node].job(named: job.name)?.release != nil && !isBusy { return exit(index) }
         load(index, seconds: seconds)
+        if scheduler.jobs[index].isServing { followOrders(index) }
     }
 
     private mutating func load(_ index: Int, seconds: Double) {
@@ -263,12 +269,17 @@ struct SimulatedSite {
             nodes[index].clockBase = DayScript.epoch + clockStep
             nodes[index].planner = Planner(script.settings, nodes[index].stored, now: time(at: index))
             nodes[index].ownership = Ownership()
+            if !script.tenants.isEmpty {
+                nodes[index].tenants = SimulatedTenants(
+                    script.tenants, gpus: DayScript.sharedGPUs, memories: nodes[index].storedTenants, now: time(at: index))
+            }
             noteEvent("node \(index) starts")
         }
         deliverAnswers(at: index)
         listIfDue(at: index)
         let time = time(at: index)
-        let situation = situation(at: index)
+        var situation = situation(at: index)
+        stepTenants(at: index, &situation)
         let directives = nodes[index].planner?.onTick(situation, now: time) ?? []
         carryOut(directives, at: index)
         nodes[index].claim = situation.withdrawalReason == nil ? state(at: index) : nil
@@ -336,9 +347,11 @@ struct SimulatedSite {
         return situation
     }
 
-    private mutating func save(_ index: Int) {
+    mutating func save(_ index: Int) {
         guard let memory = nodes[index].planner?.memory else { return }
         nodes[index].stored = memory.shifted(by: calendarTime - time(at: index))
+        let offset = calendarTime - time(at: index)
+        nodes[index].storedTenants = nodes[index].tenants?.planners.map { $0.memory.shifted(by: offset) }
         nodes[index].storedAt = now
     }
 
