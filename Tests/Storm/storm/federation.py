@@ -19,7 +19,7 @@ from .inference import Server
 from .jobs import Cluster
 from .machine import Machine
 from .node import Node
-from .settings import Settings, model_entry
+from .settings import Settings, model_entry, shared_job
 from .topology import OFFERS, SITES, Offer
 
 #: A node keeps this many usage statements, and no setting lowers the number.
@@ -35,9 +35,10 @@ def fill_statements(node: Node) -> None:
 
 class Federation:
     def __init__(self, recorder: Recorder, folder: pathlib.Path, programs: dict[str, pathlib.Path],
-                 stack: contextlib.AsyncExitStack) -> None:
+                 stack: contextlib.AsyncExitStack, shares_jobs: bool) -> None:
         """`programs` has the program that each site begins with. `stack` ends all that is started."""
         self.recorder, self.folder, self.stack = recorder, folder, stack
+        self.shares_jobs = shares_jobs
         stack.callback(release_ports)
         self.machine = Machine(stack)
         source = pathlib.Path(__file__).with_name("preload.c")
@@ -84,7 +85,10 @@ class Federation:
             self.run_in_background(self.cluster.follow_jobs())
             self.servers[offer.site, offer.model] = self.cluster.servers
             node.environment["PATH"] = f"{self.cluster.commands}:{node.environment['PATH']}"
-            return {"command": self.cluster.server_command}
+            if not self.shares_jobs:
+                return {"command": self.cluster.server_command}
+            node.settings["sharedJobs"] = [shared_job(offer)]
+            return {"command": self.cluster.server_command, "sharedJob": "gpus"}
         servers = [Server(self.recorder, offer.site, offer.model, f"{offer.model}-{number + 1}", free_port())
                    for number in range(offer.servers)]
         self.servers[offer.site, offer.model] = servers

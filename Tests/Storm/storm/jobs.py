@@ -80,7 +80,8 @@ class Cluster:
     def signal_job(self, server: Server, number: signal.Signals) -> None:
         if server in self.servers:
             with contextlib.suppress(ProcessLookupError):
-                os.kill(self.pids[server][1], number)
+                # A shared job has a second process, which starts the one that attaches.
+                os.killpg(os.getpgid(self.pids[server][1]), number)
 
     @contextlib.contextmanager
     def flag(self, name: str) -> Iterator[None]:
@@ -97,8 +98,9 @@ class Cluster:
 
     async def read_jobs(self, node: Node) -> list[Job]:
         """The node is asked first, so that it cannot have counted a later moment than the scheduler."""
-        [model] = (await node.read("/mesh/jobs"))["models"]
-        records = {record["id"]: record for record in model["jobs"]}
+        listing = await node.read("/mesh/jobs")
+        [owner] = listing.get("sharedJobs") or listing["models"]
+        records = {record["id"]: record for record in owner["jobs"]}
         squeue = await asyncio.create_subprocess_exec(self.commands / "squeue", stdout=asyncio.subprocess.PIPE)
         jobs = {}
         for line in (await squeue.communicate())[0].decode().splitlines():

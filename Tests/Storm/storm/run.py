@@ -14,7 +14,7 @@ from .federation import Federation
 from .history import NEVER, History, Kind, Recorder
 from .monitor import Monitor
 from .node import SetupError
-from .topology import SITES
+from .topology import OFFERS, SITES
 
 #: After the last fault, servers are this fast, so that the batches end soon.
 CALM_TOKEN_SECONDS = 0.05
@@ -28,9 +28,11 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
     steps = plan.draw(seed, seconds)
     upgraded = [step.site for step in steps if step.kind == Kind.UPGRADE]
     programs = {site: old_program if old_program and site in upgraded else program for site in SITES}
+    # The last release has no shared jobs.
+    shares_jobs = seed % 2 == 1 and not any(offer.backend == "job" and offer.site in upgraded for offer in OFFERS)
     recorder = Recorder()
     async with contextlib.AsyncExitStack() as stack:
-        federation = Federation(recorder, folder, programs, stack)
+        federation = Federation(recorder, folder, programs, stack, shares_jobs)
         left_out = federation.machine.left_out
         if not old_program:
             left_out[Kind.UPGRADE] = "the last release's program is not available"

@@ -11,6 +11,9 @@ from .topology import Offer
 
 Settings = dict[str, Any]
 YEAR_SECONDS = 365 * 86_400
+JOB_SETTINGS = {"scheduler": "slurm", "walltimeSeconds": YEAR_SECONDS, "orphanSeconds": 86_400}
+#: A change of these replaces the jobs.
+SETUPS: list[object] = [": one", ": two"]
 
 
 def token_entry(user: str) -> Settings:
@@ -41,10 +44,15 @@ def model_entry(offer: Offer, backend: Settings) -> Settings:
     if offer.site == topology.LABEL_SITE:
         entry["dataClasses"] = [topology.LABEL]
     if offer.backend == "job":
-        entry["backend"].update(scheduler="slurm", walltimeSeconds=YEAR_SECONDS, orphanSeconds=86_400)
+        entry["backend"].update({} if "sharedJob" in backend else JOB_SETTINGS)
         entry["servers"] = {"min": offer.servers, "max": offer.servers}
         entry["start"] = {"sites": ["*"], "expectedSeconds": 60}
     return entry
+
+
+def shared_job(offer: Offer) -> Settings:
+    """Each job has room for one server, so that the faults and rules of jobs apply as they are."""
+    return {"name": "gpus", "gpus": 1, "max": offer.servers, **JOB_SETTINGS}
 
 
 def node_changes(settings: Settings) -> dict[str, list[object]]:
@@ -71,8 +79,8 @@ def model_changes(offer: Offer, backend: Settings) -> dict[str, list[object]]:
     }
     if "urls" in backend:
         changes["backend.urls"] = [backend["urls"][::-1]]
-    if offer.backend == "job":
-        changes["backend.setup"] = [": one", ": two"]
+    if "scheduler" in backend:
+        changes["backend.setup"] = SETUPS
     return changes
 
 
@@ -83,6 +91,10 @@ def change(settings: Settings, site: str, chance: random.Random) -> list[str]:
         if chance.random() < 0.7:
             changes = model_changes(topology.offer_of(site, entry["id"]), entry["backend"])
             changed += [f"{entry['id']}.{path}" for path in assign(entry, changes, chance)]
+    for job in settings.get("sharedJobs", []):
+        if chance.random() < 0.3:
+            job["setup"] = next(setup for setup in SETUPS if setup != job.get("setup"))
+            changed.append("sharedJobs")
     chance.shuffle(settings["models"])
     return changed
 
