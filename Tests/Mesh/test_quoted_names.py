@@ -42,6 +42,7 @@ FOREIGN = {
     "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
     "docs/requests.md": ["APIConnectionError"],
     "docs/security.md": ["nftables"],
+    "docs/shared-jobs.md": ["OLLAMA_NUM_PARALLEL", "a100.json", "qwen-8b#3"],
 }
 
 WORD = re.compile(r"(?<![\w-])(?:--)?[A-Za-z_][\w-]*")
