@@ -94,7 +94,8 @@ extension LocalModel {
         let body = #"{"model":\#(jsonQuoted(upstreamModel))}"#
         var response = try await send("/api/generate", body: body, to: server, context)
         if response.status == 400 { response = try await send("/api/embed", body: body, to: server, context) }
-        guard response.status == 200 else { throw Self.error(in: response) }
+        // A proxy before it may lack these routes. The first request then loads the model.
+        guard response.status < 500 else { throw Self.error(in: response) }
         return nil
     }
 
