@@ -162,6 +162,26 @@ def test_a_local_job_ends_before_the_next_and_goes_with_its_last_model(tmp_path)
         assert sites.running() == {}
 
 
+def test_a_cancelled_job_finishes_its_requests_and_is_replaced(tmp_path):
+    with SharedSites(tmp_path, [tenant(tmp_path, "a")]) as sites, concurrent.futures.ThreadPoolExecutor() as users:
+        held = users.submit(sites.answer, "a", f"hold {tmp_path}")
+        wait_for("it is busy", (tmp_path / "a").exists, SECONDS)
+        assert sites.gpu.command("jobs", "cancel", sites.shared()["jobs"][0]["id"]).returncode == 0
+        sites.gpu.await_jobs("draining", name="a")
+        (tmp_path / "released").touch()
+        assert held.result().startswith("a hold") and sites.answer("a") == "a Hello."
+        assert [job["state"] for job in sites.shared()["jobs"]] == ["ended", "serving"]
+
+
+def test_a_shared_job_takes_its_most_models(tmp_path):
+    models = [tenant(tmp_path, f"{'long-name-' * 20}{number}", 0.5) for number in range(256)]
+    with SharedSites(tmp_path, []) as sites:
+        sites.gpu.reload(models=models)
+        assert sites.answer(models[-1]["id"]).endswith("Hello.")
+        sites.gpu.path.write_text(json.dumps({**sites.gpu.settings, "models": [*models, tenant(tmp_path, "more")]}))
+        assert "has 257 models; allowed: at most 256" in run("check", sites.gpu.path).stderr
+
+
 def test_a_successor_brings_the_models_up_before_it_takes_over(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, "used"), tenant(tmp_path, "idle", 0.5)]
     environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path)}

@@ -80,7 +80,8 @@ struct Allocation {
         self.job = job
         self.run = run
         self.inventory = inventory
-        gpuCount = max(min(inventory?.gpus ?? declaredGPUs, declaredGPUs), 0)
+        // Not every scheduler hides the GPUs of a host's other jobs.
+        gpuCount = max([inventory?.gpus, job.gpus].compactMap(\.self).reduce(declaredGPUs, min), 0)
         reserved = Array(repeating: 0, count: gpuCount)
     }
 
@@ -103,7 +104,7 @@ struct Allocation {
 
     /// Whether a waiter could have its GPUs once all earlier ones have had their turns.
     func hasRoomInTime(for waiter: Waiter, now: Double) -> Bool {
-        func stays(_ tenant: Tenant) -> Bool { !waiter.mayEvict(tenant, now: now) && tenant.model != waiter.model }
+        func stays(_ tenant: Tenant) -> Bool { !waiter.mayEvict(tenant, now: now) }
         return (0..<gpuCount).count { share(of: $0, where: stays) + waiter.need.share <= GPUNeed.whole } >= waiter.need.count
     }
 

@@ -17,6 +17,8 @@ struct PlacementRound {
     private let earlierLeavingSince: [String: Double]
     /// For how long the waiters so far are expected to keep all GPUs.
     private var backlogSeconds = 0.0
+    /// Models of one size share a forecast.
+    private var forecasts: [ForecastKey: Forecast] = [:]
 
     init(_ claims: [GPUClaim], _ allocations: [Allocation], jobs: Planner, leavingSince: [String: Double], now: Double) {
         self.claims = claims
@@ -51,7 +53,7 @@ struct PlacementRound {
         let status = jobs.status(now: now)
         for entry in waiting { serve(entry.waiter, entry.server, of: entry.claim, jobStatus: status) }
         divideCosts()
-        for index in claims.indices { forecast(index, jobStatus: status) }
+        for index in claims.indices { setOutlook(of: index, jobStatus: status) }
     }
 
     private func report(of server: Job, in claim: GPUClaim, _ state: JobReport.State) -> JobReport {
@@ -85,9 +87,11 @@ struct PlacementRound {
         guard let inventory = allocation.inventory, !inventory.servers.contains(where: { $0.name == server.name }) else {
             return nil
         }
-        if !allocation.job.isLive || allocation.run.isEnding { return .preempted }
         if server.release?.cancelledAt != nil { return .cancelled }
-        return inventory.ended[server.name].map { .exited($0) }
+        let isJobEnding = !allocation.job.isLive || allocation.run.isEnding
+        if let how = inventory.ended[server.name] { return isJobEnding ? .preempted : .exited(how) }
+        // It has not started, or has only since that report.
+        return isJobEnding && !server.hasAttached ? .preempted : nil
     }
 
     private mutating func add(_ server: Job, of index: Int, _ assignment: GPUAssignment, to place: Int) {
@@ -269,7 +273,7 @@ struct PlacementRound {
 
     // MARK: Models that may be asked for
 
-    private mutating func forecast(_ index: Int, jobStatus: Planner.Status) {
+    private mutating func setOutlook(of index: Int, jobStatus: Planner.Status) {
         let claim = claims[index]
         guard let need = claim.need else { return }
         let places = places(for: claim)
@@ -279,14 +283,31 @@ struct PlacementRound {
             return
         }
         guard !claim.servers.contains(where: \.isPlanned) else { return }
-        let forOwner = bestVacancy(for: Waiter(model: claim.model, need: need, priority: .own), at: places)
-        grants[index].outlook.waitSeconds = Self.coarse(forOwner?.vacancy.turnSeconds ?? backlogSeconds)
+        let key = ForecastKey(need: need, places: places)
+        let forecast = forecasts[key] ?? forecast(for: need, at: places)
+        forecasts[key] = forecast
+        grants[index].outlook.waitSeconds = Self.coarse(forecast.waitSeconds)
         // Guests may well wait for a turn that the site's own users are about to ask for, or for another job.
-        guard !claim.usage.isUsedByOwners(now: now), jobs.memory.demanded >= jobs.settings.servers.max else { return }
-        let guest = Waiter(model: claim.model, need: need, priority: .guest)
-        if !places.contains(where: { allocations[$0].hasRoomInTime(for: guest, now: now) }) {
-            grants[index].outlook.refusalOfGuests = Self.inUseByOthers
-        }
+        let isWorthWaiting = claim.usage.isUsedByOwners(now: now) || jobs.memory.demanded < jobs.settings.servers.max
+        if !forecast.hasRoomForGuests, !isWorthWaiting { grants[index].outlook.refusalOfGuests = Self.inUseByOthers }
+    }
+
+    private struct ForecastKey: Hashable {
+        let need: GPUNeed
+        let places: [Int]
+    }
+
+    private struct Forecast {
+        let waitSeconds: Double
+        let hasRoomForGuests: Bool
+    }
+
+    private func forecast(for need: GPUNeed, at places: [Int]) -> Forecast {
+        let forOwner = bestVacancy(for: Waiter(model: "", need: need, priority: .own), at: places)
+        let guest = Waiter(model: "", need: need, priority: .guest)
+        return Forecast(
+            waitSeconds: forOwner?.vacancy.turnSeconds ?? backlogSeconds,
+            hasRoomForGuests: places.contains { allocations[$0].hasRoomInTime(for: guest, now: now) })
     }
 
     /// Why a model that no job can start now will not get one either.
