@@ -25,6 +25,9 @@ def test_servers_get_their_gpus_out_of_the_jobs(tmp_path):
         assert [(start["share"], start["variables"]) for start in sites.starts()] == [
             (0.25, ["4", "4", "4", None]), (0.75, ["4", "4", "4", None]), (1, ["6,7", "6,7", "6,7", None])]
         [job] = sites.shared()["jobs"]
+        # A server takes requests a moment before its planner has seen it answer.
+        for entry in models:
+            sites.gpu.await_jobs("serving", name=entry["id"])
         lines = sites.gpu.command("jobs").stdout.splitlines()
         assert lines[:4] == [
             "@gpus: wants 1 of at most 1 shared jobs", f"  job {job['id']} GPU 0: a 0.25 (serving), b 0.75 (serving)",
