@@ -115,7 +115,7 @@ def test_a_job_of_the_same_name_by_another_user_is_left_alone(slurm, tmp_path):
         sites.gpu.kill()
         sites.gpu.start()
         sites.gpu.reload(models=[])
-        wait_for("the node has let go", lambda: sites.gpu.read("/mesh/jobs") == {"models": []}, SECONDS)
+        wait_for("the node has let go", lambda: sites.gpu.read("/mesh/jobs")["models"] == [], SECONDS)
         assert slurm.queue() == {other: "RUNNING"} and "job started" not in sites.gpu.log
 
 

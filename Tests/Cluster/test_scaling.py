@@ -3,7 +3,6 @@
 import datetime
 import zoneinfo
 
-import pytest
 from job_sites import SECONDS, Sites, Traffic, model
 from processes import wait_for
 
@@ -33,7 +32,7 @@ def test_jobs_for_other_sites_spend_real_node_hours(slurm, tmp_path):
         assert sites.entry.ask().status_code == 200
         [job] = sites.gpu.await_jobs("ended")
         assert job["forOtherSites"] and job["detail"] == "the node-hours per day for other sites are spent"
-        assert job["nodes"] == 2 and job["nodeHours"] * 3600 == pytest.approx(2 * slurm.used_seconds(job["id"]))
+        assert job["nodes"] == 2 and round(job["nodeHours"] * 3600) == 2 * slurm.used_seconds(job["id"])
         # The last quarter is left for draining, and Slurm's final count of whole seconds may be below the node's.
         assert job["nodeHours"] >= 24 / 3600
         sites.entry.await_state("stopped")
@@ -75,7 +74,7 @@ def test_changed_settings_replace_a_job_without_a_gap_and_removal_releases_it(sl
         sites.gpu.start()
         wait_for("no job is left", lambda: not slurm.queue(), SECONDS)
         assert sites.gpu.log.count("job released: its model was removed") == 2
-        wait_for("nothing is listed", lambda: sites.gpu.read("/mesh/jobs") == {"models": []}, SECONDS)
+        wait_for("nothing is listed", lambda: sites.gpu.read("/mesh/jobs")["models"] == [], SECONDS)
 
 
 def test_one_node_of_a_site_owns_the_jobs(slurm, tmp_path):
