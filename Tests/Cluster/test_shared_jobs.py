@@ -32,6 +32,7 @@ def test_models_swap_and_outlast_a_walltime_and_share_its_hours(cluster, tmp_pat
         assert first["nodeHours"] * 3600 == pytest.approx(cluster.used_seconds(first["id"]), rel=0.02)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not LLAMA_SERVER.exists(), reason="scripts/check-vllm --prepare --all installs llama.cpp")
 def test_six_real_models_take_turns_over_a_walltime(cluster, tmp_path, record_property):
     with SharedSites(tmp_path, llama_tenants(tmp_path), cluster.environment, scheduler=cluster.name,
