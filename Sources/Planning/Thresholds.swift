@@ -139,6 +139,9 @@ package enum Thresholds {
     /// How long a busy model keeps its place: twice its time to load, so that it answers for two thirds of the time.
     static func turnSeconds(loadSeconds: Double) -> Double { max(2 * loadSeconds, minTurnSeconds) }
 
+    /// How long a server's own load may keep other models waiting: at least the five minutes after which Ollama gives up a stalled one.
+    static func hungLoadSeconds(loadSeconds: Double) -> Double { max(3 * loadSeconds, 300) }
+
     /// How long a model may idle within its turn.
     static func pauseSeconds(loadSeconds: Double) -> Double { min(max(loadSeconds / 2, 1), 30) }
 

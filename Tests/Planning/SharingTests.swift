@@ -102,6 +102,14 @@ struct ServerRoomTests {
         #expect(!room.isOpen("a"))
     }
 
+    @Test(arguments: [1, nil] as [Int?]) func aLoadThatHangsMakesRoom(capacity: Int?) {
+        var room = ServerRoom()
+        room.onPoll(loaded: [], capacity: capacity, beganAt: 0, now: 0)
+        #expect(room.nextStep(toLoad: "hangs", now: 0) == .load(replacing: []))
+        #expect(room.nextStep(toLoad: "b", now: 299) == .wait)
+        #expect(room.nextStep(toLoad: "b", now: 300) == .load(replacing: ["hangs"]))
+    }
+
     @Test func aGuestWaitsForTheNextTurnThatAnOwnerAsksFor() {
         var room = busyRoom()
         room.endRequest(for: "a", now: 12)

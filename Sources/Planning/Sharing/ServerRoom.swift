@@ -126,6 +126,7 @@ package struct ServerRoom: Sendable {
             return .refused(refusal)
         }
         if !queue.contains(name) { queue.append(name) }
+        giveUpHungLoads(besides: name, now: now)
         // What fits is learnt from one load at a time.
         let isLearning = !isCapacityKnown && models.values.contains(where: \.isLoading)
         let next = queue.first { isForOwners($0, now: now) } ?? queue.first
@@ -145,6 +146,16 @@ package struct ServerRoom: Sendable {
         models[name]?.phase = hasSucceeded ? .loaded(at: now) : .unloaded
         if hasSucceeded { models[name]?.loadSeconds = now - since }
         displaced = hasSucceeded ? (displaced.names, now) : ([], .infinity)
+    }
+
+    /// A load that hangs makes room like a model whose turn is over, so that it does not stop all others.
+    private mutating func giveUpHungLoads(besides waiting: String, now: Double) {
+        for (name, model) in models where name != waiting {
+            guard case .loading(let since) = model.phase else { continue }
+            if now - since >= Thresholds.hungLoadSeconds(loadSeconds: model.loadSeconds) {
+                models[name]?.phase = .closing(since: now)
+            }
+        }
     }
 
     /// Whether a user of this site waits for the model, so that it may evict what others of them use.
