@@ -37,7 +37,7 @@ class StandIn:
             self.cards[0]["max_model_len"] = CONTEXT_TOKENS
         self.has_parser = self.is_ready = self.is_awake = True
         self.running = self.waiting = 0
-        #: The models that Ollama was told to load, in order. It has the last in memory, unless it keeps none.
+        #: The models that Ollama has loaded, in order. It has the last in memory, unless it keeps none.
         self.loads = [f"{NAME}:latest"]
         self.keeps_models = True
         #: Answers a request instead of the defaults.

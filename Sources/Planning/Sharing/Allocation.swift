@@ -128,7 +128,7 @@ struct Allocation {
         return vacancy
     }
 
-    /// The fullest GPUs come first, which keeps others whole. Pinned shares stay together for the same reason, whoever has to make room.
+    /// The fullest GPUs come first, so that others stay free for large models. A pinned share joins other pinned ones, even if that takes an eviction.
     private func candidates(for waiter: Waiter) -> [Int] {
         let gpus = (0..<gpuCount).map { (gpu: $0, held: share(of: $0) { _ in true }) }
             .sorted { ($1.held, $0.gpu) < ($0.held, $1.gpu) }.map(\.gpu)

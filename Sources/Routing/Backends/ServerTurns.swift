@@ -6,7 +6,7 @@ import Transport
 
 /// The turns of the models at a server that loads them by itself. Any thread may report an event.
 package final class ServerTurns: Sendable {
-    /// How the server is told to load a model.
+    /// The kind of server, which determines the requests that load and unload a model.
     package enum Kind: Sendable {
         case llamaRouter, ollama
     }
