@@ -61,11 +61,24 @@ def sent(sites, body, headers=None):
     return sites.network.take_counts(*link)[0]
 
 
-def held_stream(sites, threads, model="m", stream=True):
+def held_request(sites, threads, model, stream):
     before = len(sites.far.server.held)
     answer = threads.submit(sites.ask, chat(model, stream=stream, user="hold"))
     wait_for("the request runs", lambda: len(sites.far.server.held) > before, SECONDS)
     return answer
+
+
+def begun_stream(sites, threads, model):
+    """Reads a held stream's first event, and returns a future of the rest.
+
+    Until the client has that event, a node retries the request after a failure instead of ending the stream.
+    """
+    client = sites.entry.client
+    request = client.build_request("POST", "/v1/chat/completions", json=chat(model, user="hold"))
+    lines = client.send(request, stream=True).raise_for_status().iter_lines()
+    first_event = next(line for line in lines if line.startswith("data:"))
+    assert "Hello" in first_event
+    return threads.submit("\n".join, lines)
 
 
 @pytest.mark.parametrize("model", ["m", "carried"])
@@ -141,14 +154,16 @@ def test_a_burst_waits_for_no_handshake(sites, threads):
 
 @pytest.mark.parametrize("still_hears", [False, True])
 def test_a_site_vanishes(sites, threads, still_hears):
-    stream, whole = held_stream(sites, threads), held_stream(sites, threads, "twin", stream=False)
+    whole = held_request(sites, threads, "twin", stream=False)
+    stream = begun_stream(sites, threads, "m")
     runs = len(sites.far.server.bodies)
     with sites.network.without(sites.far.host, still_hears):
         answer = sites.ask(chat("twin", stream=False, user=""))
         assert answer.headers["X-Mesh-Site"] == "other"
         assert_left_in_time(sites, answer)
         sites.other.server.release.set()
-        assert "upstream_lost" in stream.result().text and "[DONE]" not in stream.result().text
+        rest = stream.result(SECONDS)
+        assert "upstream_lost" in rest and "[DONE]" not in rest
         assert whole.result().headers["X-Mesh-Site"] == "other"
         wait_for("the site gives its slots up", lambda: not sites.far.server.held, SECONDS)
     sites.await_health()
@@ -157,10 +172,9 @@ def test_a_site_vanishes(sites, threads, still_hears):
 
 
 def test_a_site_behind_a_carrier_vanishes(sites, threads):
-    stream = threads.submit(sites.ask, chat("carried", user="hold"))
-    wait_for("the request runs", lambda: sites.secluded.server.held, SECONDS)
+    stream = begun_stream(sites, threads, "carried")
     with sites.network.without(sites.secluded.host):
-        assert "it is unreachable, and sends nothing" in stream.result().text
+        assert "it is unreachable, and sends nothing" in stream.result(SECONDS)
 
 
 def test_a_node_that_hangs_is_left_although_its_host_acknowledges(sites):
@@ -174,7 +188,7 @@ def test_a_node_that_hangs_is_left_although_its_host_acknowledges(sites):
 
 
 def test_a_slow_server_and_short_breaks_cost_nothing(sites, threads):
-    answers = [held_stream(sites, threads, "twin", stream) for stream in (True, False)]
+    answers = [held_request(sites, threads, "twin", stream) for stream in (True, False)]
     # Together this is longer than every limit on silence.
     for _ in range(2):
         time.sleep(3.5)
@@ -186,8 +200,8 @@ def test_a_slow_server_and_short_breaks_cost_nothing(sites, threads):
 
 
 def test_a_firewall_forgets_all_connections(sites, threads):
-    stream = held_stream(sites, threads)
+    stream = begun_stream(sites, threads, "m")
     sites.network.forget_connections()
     assert sites.ask(chat("m")).headers["X-Mesh-Site"] == "far"
-    assert "upstream_lost" in stream.result().text
+    assert "upstream_lost" in stream.result(SECONDS)
     wait_for("the site gives its slot up", lambda: not sites.far.server.held, SECONDS)
