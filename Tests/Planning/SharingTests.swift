@@ -110,6 +110,22 @@ struct ServerRoomTests {
         #expect(room.nextStep(toLoad: "b", now: 300) == .load(replacing: ["hangs"]))
     }
 
+    @Test(arguments: [false, true]) func aLoadThatWasGivenUpGetsMoreTime(anotherWaits: Bool) {
+        var room = ServerRoom()
+        #expect(room.hungLoadSeconds(of: "slow") == 300)
+        #expect(room.nextStep(toLoad: "slow", now: 0) == .load(replacing: []))
+        if anotherWaits { #expect(room.nextStep(toLoad: "b", now: 300) == .load(replacing: ["slow"])) }
+        room.endLoad(of: "slow", hasSucceeded: false, now: 300)
+        #expect(room.hungLoadSeconds(of: "slow") == 900)
+    }
+
+    @Test func askingAgainDoesNotProlongALoadThatHangs() {
+        var room = ServerRoom()
+        room.onPoll(loaded: [], capacity: 1, beganAt: 0, now: 0)
+        for now in [0.0, 200] { #expect(room.nextStep(toLoad: "hangs", now: now) == .load(replacing: [])) }
+        #expect(room.nextStep(toLoad: "b", now: 300) == .load(replacing: ["hangs"]))
+    }
+
     @Test func aGuestWaitsForTheNextTurnThatAnOwnerAsksFor() {
         var room = busyRoom()
         room.endRequest(for: "a", now: 12)

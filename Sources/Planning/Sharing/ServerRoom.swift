@@ -16,6 +16,7 @@ package struct ServerRoom: Sendable {
         var running = 0
         var usage = ModelUsage()
         var isPinned = false
+        /// How long its last load took, or longer if later ones have failed after a longer time.
         var loadSeconds = 0.0
 
         var isLoaded: Bool { if case .loaded = phase { true } else { false } }
@@ -134,7 +135,7 @@ package struct ServerRoom: Sendable {
         guard let replaced = isOpen(name) ? [] : makeRoom(for: name, now: now) else { return .wait }
         queue.removeAll { $0 == name }
         for other in replaced { models[other]?.phase = .unloaded }
-        if !isOpen(name) {
+        if !isOpen(name), models[name]?.isLoading != true {
             models[name, default: Model()].phase = .loading(since: now)
             displaced = (displaced.names + replaced, .infinity)
         }
@@ -142,19 +143,23 @@ package struct ServerRoom: Sendable {
     }
 
     package mutating func endLoad(of name: String, hasSucceeded: Bool, now: Double) {
-        guard case .loading(let since)? = models[name]?.phase else { return }
+        guard let model = models[name], case .loading(let since) = model.phase else { return }
         models[name]?.phase = hasSucceeded ? .loaded(at: now) : .unloaded
-        if hasSucceeded { models[name]?.loadSeconds = now - since }
+        models[name]?.loadSeconds = hasSucceeded ? now - since : max(now - since, model.loadSeconds)
         displaced = hasSucceeded ? (displaced.names, now) : ([], .infinity)
+    }
+
+    /// After how long a load counts as hung. It grows each time it is reached, so that a slow load gets through.
+    package func hungLoadSeconds(of name: String) -> Double {
+        Thresholds.hungLoadSeconds(loadSeconds: models[name]?.loadSeconds ?? 0)
     }
 
     /// A load that hangs makes room like a model whose turn is over, so that it does not stop all others.
     private mutating func giveUpHungLoads(besides waiting: String, now: Double) {
         for (name, model) in models where name != waiting {
-            guard case .loading(let since) = model.phase else { continue }
-            if now - since >= Thresholds.hungLoadSeconds(loadSeconds: model.loadSeconds) {
-                models[name]?.phase = .closing(since: now)
-            }
+            guard case .loading(let since) = model.phase, now - since >= hungLoadSeconds(of: name) else { continue }
+            models[name]?.phase = .closing(since: now)
+            models[name]?.loadSeconds = now - since
         }
     }
 

@@ -88,12 +88,19 @@ extension LocalModel {
     }
 
     /// Ollama loads a model for a request without input. One that only embeds refuses the first route.
+    ///
+    /// If its runner dies early in a load, Ollama loads nothing else until this request is cancelled.
     private func loadAtOllama(_ server: InferenceServer, _ context: WorkerContext) async throws(LaunchError)
         -> ServerProperties?
     {
         let body = #"{"model":\#(jsonQuoted(upstreamModel))}"#
-        var response = try await send("/api/generate", body: body, to: server, context)
-        if response.status == 400 { response = try await send("/api/embed", body: body, to: server, context) }
+        let name = server.turns.name(of: self) ?? upstreamModel
+        let hungSeconds = server.turns.update { room, _ in room.hungLoadSeconds(of: name) }
+        let timeout = min(UInt64(hungSeconds * 1e9), Self.loadTimeout)
+        var response = try await send("/api/generate", body: body, to: server, context, timeout: timeout)
+        if response.status == 400 {
+            response = try await send("/api/embed", body: body, to: server, context, timeout: timeout)
+        }
         // A proxy before it may lack these routes. The first request then loads the model.
         guard response.status < 500 else { throw Self.error(in: response) }
         return nil
