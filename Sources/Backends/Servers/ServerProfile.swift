@@ -36,7 +36,7 @@ extension ServerPoll {
             profile.metricsPath = "/v1/metrics"
         }
         (profile.engine, profile.isIdentified) = (engine, true)
-        server.cutsPrompts = engine == .ollama
+        server.isOllama = engine == .ollama
     }
 
     /// The JSON that the server has at a path, if any.

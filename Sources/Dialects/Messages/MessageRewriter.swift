@@ -22,6 +22,11 @@ final class MessageRewriter: ResponseRewriter {
             let message = choice["message"], message.pairs != nil
         else { return fail("the server's response is not a chat completion") }
         if MessageStop.isAborted(choice) { return fail("the server aborted its response") }
+        var usage = MessageUsage(chat["usage"]) ?? MessageUsage(input: head.promptTokens, output: 0)
+        if head.hidesOutput {
+            usage.output = 0
+            return head.message([], stop: .atLimit, usage: usage, of: chat).json
+        }
         let calls = message["tool_calls"]?.items ?? []
         var content: [WireValue] = []
         if let reasoning = message.reasoning {
@@ -44,7 +49,6 @@ final class MessageRewriter: ResponseRewriter {
                 ]))
         }
         let stop = MessageStop(choice, callsTools: !calls.isEmpty, stopSequences: head.stopSequences)
-        let usage = MessageUsage(chat["usage"]) ?? MessageUsage(input: head.promptTokens, output: 0)
         return head.message(content, stop: stop, usage: usage, of: chat).json
     }
 
@@ -83,6 +87,8 @@ struct MessageHead {
     var repeatedText = ""
     /// Whether the client wants thoughts only in their signatures.
     var hidesThinking = false
+    /// Whether the client has asked for 0 tokens.
+    var hidesOutput = false
 
     /// Strips `repeatedText` from the first text of a response, because clients append the response to it themselves.
     func withoutRepetition(_ text: String) -> String {
@@ -115,6 +121,8 @@ struct MessageStop: Equatable {
     var reason: String
     /// The client's stop sequence that ended the message.
     var sequence: String?
+
+    static let atLimit = MessageStop(.members(["finish_reason": .string("length")]), callsTools: false, stopSequences: [])
 
     /// Whether the server aborted the response, which must then not look complete.
     static func isAborted(_ choice: WireValue) -> Bool { ["abort", "error"].contains(choice["finish_reason"]?.text) }

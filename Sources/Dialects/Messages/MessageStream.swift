@@ -82,7 +82,7 @@ struct MessageStream {
         if let reported = MessageUsage(chunk["usage"]) { usage = reported }
         begin(of: chunk)
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
-        if let delta = choice["delta"] { take(delta: delta) }
+        if let delta = choice["delta"], !head.hidesOutput { take(delta: delta) }
         if choice["finish_reason"]?.text != nil { last = choice }
     }
 
@@ -219,9 +219,10 @@ struct MessageStream {
         guard let last else { return }
         if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its response")) }
         // Clients read the first block, so emit one even if it is empty.
-        if blocks.isEmpty { begin(.text) }
+        if blocks.isEmpty, !head.hidesOutput { begin(.text) }
         while open < blocks.count { endOpenBlock() }
-        let stop = MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
+        let stop = head.hidesOutput ? .atLimit : MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
+        if head.hidesOutput { usage?.output = 0 }
         write(
             "message_delta",
             [

@@ -90,16 +90,29 @@ extension InferenceRequest {
     @discardableResult
     private func orderMessages() async throws(RoutingFailure) -> Bool {
         guard attempt.form.splices.isEmpty else { return false }
-        let body = try await withParsed(bodyBytes) { (root, memory) throws(RoutingFailure) -> ScannedBody? in
+        let hasChanged = try await rewriteBody { root in
             guard let messages = root["messages"]?.items else { return nil }
             let ordered = ChatNormalizer.strict(messages)
-            return ordered == messages
-                ? nil : try ScannedBody(WireJSON.buffer(of: root.with("messages", .list(ordered))), memory)
+            return ordered == messages ? nil : root.with("messages", .list(ordered))
+        }
+        guard hasChanged else { return false }
+        attempt.adaptation = Adaptation()
+        attempt.adaptation?.tried = .messageOrder
+        return true
+    }
+
+    /// Replaces the body that the server gets.
+    ///
+    /// - Parameter change: returns nil to leave the body as it is.
+    /// - Returns: whether it was replaced.
+    @discardableResult
+    func rewriteBody(_ change: @escaping (WireValue) -> WireValue?) async throws(RoutingFailure) -> Bool {
+        let body = try await withParsed(bodyBytes) { (root, memory) throws(RoutingFailure) -> ScannedBody? in
+            guard let changed = change(root) else { return nil }
+            return try ScannedBody(WireJSON.buffer(of: changed), memory)
         }
         guard let body else { return false }
         replaceBody(body)
-        attempt.adaptation = Adaptation()
-        attempt.adaptation?.tried = .messageOrder
         return true
     }
 

@@ -40,7 +40,7 @@ extension LocalModel {
         guard !servers.isEmpty, servers.allSatisfy({ $0.gateway == nil && $0.nativeRoutes.contains(route) }) else {
             return false
         }
-        if route == .messages, messagesRouteDropsSalt { return false }
+        if route == .messages, messagesRouteDropsSalt || root["max_tokens"]?.integer == 0 { return false }
         // Without a tool parser, vLLM answers a response's tool call as text. With chat completions it says what is missing.
         if root["tools"]?.items?.isEmpty == false, variant.lacks.contains("tools") { return false }
         return route.translatable.map { NativeSchema.accepts(root, $0) } ?? true

@@ -21,7 +21,7 @@ public final class InferenceServer: Sendable {
     private let tokenCount = Locked<Double?>(nil)
     private let isEndExpected = Atomic<Bool>(false)
     private let isGone = Atomic<Bool>(false)
-    private let isCutting = Atomic<Bool>(false)
+    private let isKnownAsOllama = Atomic<Bool>(false)
     private let hasResponded = Atomic<Bool>(false)
     private let learned = Locked<[String: Abilities]>([:])
     private let hasSlept = Atomic<Bool>(false)
@@ -51,10 +51,10 @@ public final class InferenceServer: Sendable {
 
     package func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
 
-    /// Whether the server shortens a prompt that is too long instead of rejecting it, as Ollama does.
-    package var cutsPrompts: Bool {
-        get { isCutting.load(ordering: .relaxed) }
-        set { isCutting.store(newValue, ordering: .relaxed) }
+    /// Whether the server is Ollama, which shortens a prompt that is too long and ignores some output limits.
+    package var isOllama: Bool {
+        get { isKnownAsOllama.load(ordering: .relaxed) }
+        set { isKnownAsOllama.store(newValue, ordering: .relaxed) }
     }
 
     /// Records that the server has begun a response to a user's request.

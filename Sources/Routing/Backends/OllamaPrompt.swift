@@ -60,9 +60,17 @@ struct OllamaPrompt: Equatable {
 }
 
 extension Router {
-    /// Refuses a prompt that Ollama would shorten. Returns nil if it fits, or the server does not say.
+    /// Makes a request's limits hold at Ollama. Returns nil if the request is to be sent.
     @inline(never)
-    func refuseIfCut(
+    func prepareForOllama(
+        _ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer, fields: (any ResponseSink) -> Void
+    ) async -> Attempt? {
+        do throws(RoutingFailure) { try await request.adaptOutputLimitToOllama() } catch { return .failed(error) }
+        return await refuseIfCut(request, model, at: server, fields: fields)
+    }
+
+    /// Refuses a prompt that Ollama would shorten. Returns nil if it fits, or the server does not say.
+    private func refuseIfCut(
         _ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer, fields: (any ResponseSink) -> Void
     ) async -> Attempt? {
         let context = model.variant.contextTokens.value

@@ -147,7 +147,9 @@ extension Router {
         request.attempt.sentAt = request.loop.now
         request.attempt.hasTimedOut = false
         var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
-        if server.cutsPrompts, let refusal = await refuseIfCut(request, model, at: server, fields: fields) { return refusal }
+        if server.isOllama, let refusal = await prepareForOllama(request, model, at: server, fields: fields) {
+            return refusal
+        }
         let attempt = await attempt(request, &call, fields: fields)
         if case .answered = attempt { return attempt }
         return await review(attempt, at: server, of: model, request)
