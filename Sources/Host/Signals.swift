@@ -3,10 +3,15 @@ import Glibc
 
 /// Synchronous signal handling: signals are blocked in every thread and received by the main thread.
 package enum Signals {
+    /// The signal by which a node's other threads wake its main thread. Where it is not blocked, it is ignored.
+    package static let refresh = SIGURG
+
+    package static func requestRefresh() { kill(getpid(), refresh) }
+
     private static var handled: sigset_t {
         var set = sigset_t()
         sigemptyset(&set)
-        for signal in [SIGINT, SIGTERM, SIGHUP, SIGCHLD] { sigaddset(&set, signal) }
+        for signal in [SIGINT, SIGTERM, SIGHUP, SIGCHLD, refresh] { sigaddset(&set, signal) }
         return set
     }
 

@@ -39,6 +39,7 @@ struct Program {
             case .up: try UpCommand.run(invocation)
             case .simulate: try SimulateCommand.run(invocation)
             case .serve: try ServeCommand.run(invocation)
+            case .reload: try ReloadCommand.run(invocation)
             case .status: try StatusCommand.run(invocation)
             case .history: try HistoryCommand.run(invocation)
             case .connect: try ConnectCommand.run(invocation)

@@ -18,6 +18,11 @@ package protocol Capability: Sendable {
     func start()
     /// Does the part of a reload that can fail, and returns the part that cannot. Nothing is applied unless all capabilities succeed.
     func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void
+    /// Applies what has changed in the background, such as a server's model list. Called after `Signals.requestRefresh`, and never during a
+    /// reload.
+    func refresh()
+    /// Where the active configuration does not fit the node's stored data. Reported at the start and after a reload.
+    var warnings: [String] { get }
     /// Stops accepting new work.
     func beginShutdown()
     /// Whether the node can exit without cutting off work of this capability.
@@ -29,6 +34,8 @@ package protocol Capability: Sendable {
 extension Capability {
     package func start() {}
     package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void { {} }
+    package func refresh() {}
+    package var warnings: [String] { [] }
     package func beginShutdown() {}
     package var isIdle: Bool { true }
     package func stop() {}

@@ -55,7 +55,8 @@ struct CommandGroup {
         CommandGroup(
             title: "Run a node",
             rows: [
-                Row([.serve, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
+                Row([.serve, .reload, .logLevel], "run it, and change its settings"),
+                Row([.check, .doctor], "check its configuration, and find its problems"),
                 Row(
                     [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
                     "serve models as jobs, or through Globus Compute"),

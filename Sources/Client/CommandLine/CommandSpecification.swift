@@ -1,6 +1,6 @@
 /// The commands of the program; the raw value is what is typed.
 package enum CommandName: String, CaseIterable, Sendable {
-    case demo, up, simulate, serve, status, top, events, history, models, route, why, receipts, usage
+    case demo, up, simulate, serve, reload, status, top, events, history, models, route, why, receipts, usage
     case usageReport = "usage report"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"
@@ -158,6 +158,12 @@ extension CommandSpecification {
         CommandSpecification(
             name: .serve, summary: "run one node",
             discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),
+        CommandSpecification(
+            name: .reload, summary: "make a running node apply its changed configuration",
+            discussion:
+                "Prints what is applied, and what needs a restart. Exit 2 if the file has errors: nothing changes then. "
+                + needsOperator,
+            options: clientOptions),
         CommandSpecification(
             name: .status, summary: "show problems, then a summary of sites and models",
             discussion:

@@ -24,12 +24,12 @@ package struct NodeClient {
     }
 
     /// Creates a client from `--node` and the caller's credential: `--token-file`, MESHNODE_TOKEN, or the stored login.
-    package init(_ invocation: Invocation) throws(CommandFailure) {
+    package init(_ invocation: Invocation, timeoutSeconds: Double = 10) throws(CommandFailure) {
         let (node, credential) = try CallerCredential.find(invocation)
-        try self.init(node: node, credential: credential)
+        try self.init(node: node, credential: credential, timeoutSeconds: timeoutSeconds)
     }
 
-    private init(node: String, credential: CallerCredential?, timeoutSeconds: Double = 10) throws(CommandFailure) {
+    private init(node: String, credential: CallerCredential?, timeoutSeconds: Double) throws(CommandFailure) {
         guard credential?.isUsable ?? true else {
             throw CommandFailure(exitCode: 2, message: "the token contains invalid characters")
         }

@@ -43,6 +43,7 @@ final class Node {
     private let mesh: MeshShell
     private let ports: Ports
     private let capabilities: [any Capability]
+    private let reloads = ReloadRequests()
     /// The active configuration.
     private var configuration: NodeConfiguration
     /// Keeps other processes out of the state directory.
@@ -71,6 +72,7 @@ final class Node {
         capabilities = list.all
         var registry = list.registry
         ports.register(in: &registry)
+        reloads.register(in: &registry)
         let server = APIServer(api, registry)
         let meshService = ports.openMesh(
             parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes),
@@ -79,6 +81,7 @@ final class Node {
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
         ports.openAPI(server, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })
         for capability in capabilities { capability.start() }
+        for warning in capabilities.flatMap(\.warnings) { log.warning(warning) }
         list.mesh.maintainLinks(meshService)
         log.info(
             "listening: API \(ports.apiURL), mesh \(ports.meshURL), \(environment.workers.count) loops, \(parts.local.backends.models.count) models"
@@ -103,8 +106,13 @@ final class Node {
                 return stop()
             case SIGHUP:
                 manager.notify(.reloading)
-                manager.notify(.ready, reload(path))
+                reloads.answer {
+                    let result = reload(path)
+                    manager.notify(.ready, Self.summary(of: result))
+                    return result
+                }
                 isReady = true
+            case Signals.refresh: for capability in capabilities { capability.refresh() }
             case SIGCHLD: ChildReaper.reapOrphans()
             default: continue
             }
@@ -121,29 +129,28 @@ final class Node {
     // MARK: Reloading
 
     /// Reads the configuration again and applies what needs no restart. An invalid file changes nothing.
-    ///
-    /// - Returns: the result, in a few words for the service manager.
-    private func reload(_ path: String) -> String {
+    private func reload(_ path: String) -> Result<ReloadOutcome, CommandFailure> {
         do throws(CommandFailure) {
             let change = ConfigurationChange(from: configuration, to: try ServeCommand.read(path, validatingFiles: true))
             let next = change.next
             var steps = [try ports.prepareReload(next), try environment.prepareReload()]
             for capability in capabilities { steps.append(try capability.prepareReload(next)) }
-            for warning in next.warnings { log.warning(warning) }
             // A log level that an operator set at run time is preserved, unless the file changes the level.
             if next.log.level != configuration.log.level { log.level = LogLevel(next.log.level) }
             log.setFormat(isJSON: next.log.format == .json)
             for apply in steps { apply() }
             configuration = next
-            return report(change)
+            return .success(report(change))
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }
             log.error("not reloaded: the previous configuration stays active")
-            return "the new configuration has errors, the previous one stays active: \(error.message.prefix(200))"
+            return .failure(error)
         }
     }
 
-    private func report(_ change: ConfigurationChange) -> String {
+    private func report(_ change: ConfigurationChange) -> ReloadOutcome {
+        let warnings = change.next.warnings + capabilities.flatMap(\.warnings)
+        for warning in warnings { log.warning(warning) }
         let nothing = change.waiting.isEmpty ? "nothing has changed" : "nothing else has changed"
         let applied = change.applied.isEmpty ? nothing : change.applied.joined(separator: ", ")
         let waiting = change.waiting.joined(separator: ", ")
@@ -151,7 +158,17 @@ final class Node {
         log.info("reloaded: \(applied)")
         environment.audit.record(
             .operator, actor: "\(environment.me)", subject: "node", detail: "reloads its configuration: \(applied)")
-        return waiting.isEmpty ? "reloaded" : "reloaded; needs a restart: \(waiting)"
+        return ReloadOutcome(applied: change.applied, waiting: change.waiting, warnings: warnings)
+    }
+
+    /// The result of a reload, in a few words for the service manager.
+    private static func summary(of result: Result<ReloadOutcome, CommandFailure>) -> String {
+        switch result {
+        case .success(let outcome):
+            outcome.waiting.isEmpty ? "reloaded" : "reloaded; needs a restart: \(outcome.waiting.joined(separator: ", "))"
+        case .failure(let error):
+            "the new configuration has errors, the previous one stays active: \(error.message.prefix(200))"
+        }
     }
 
     // MARK: Stopping
@@ -159,6 +176,7 @@ final class Node {
     private func stop() {
         log.info("stopping: leaving the mesh, \(api.inFlightCount) requests in flight")
         environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: a signal came")
+        reloads.close()
         for capability in capabilities { capability.beginShutdown() }
         let (workers, mesh, hasLeft) = (environment.workers, mesh, Flag())
         Task {
