@@ -14,17 +14,20 @@ import Transport
 package struct LocalBackends: Sendable {
     /// This site's Globus Compute client; nil if no model runs behind Globus Compute.
     package let globus: GlobusSite?
-    package let backends: ModelBackends
+    package var backends: ModelBackends { active.backends }
     /// The models that this node serves, by id; replaced by a reload.
     package let served: Snapshot<[String: LocalModel]>
+    let lists: ServerLists
+    let active: ActiveConfiguration
 
     package init(_ environment: NodeEnvironment, apiURL: String, proxy: HTTPProxy?) throws(CommandFailure) {
         let (configuration, log) = (environment.configuration, environment.log)
         globus = try configuration.globusCompute.map { (compute) throws(CommandFailure) in
             try GlobusSite(configuration, compute, apiURL: apiURL, log: log)
         }
-        backends = try ModelBackends(configuration, site: globus, proxy: proxy, log: log)
-        served = Snapshot(backends.byID)
+        lists = ServerLists(directory: configuration.stateDirectory)
+        active = try ActiveConfiguration(configuration, lists: lists, site: globus, proxy: proxy, log: log)
+        served = Snapshot(active.backends.byID)
     }
 }
 
@@ -36,11 +39,14 @@ package final class BackendsCapability: Capability {
     private let served: Snapshot<[String: LocalModel]>
     private let offered: Locked<(configured: [LocalModel], leftOut: [String: [String]])>
     private let activeConfiguration: Locked<ActiveConfiguration>
+    private let lists: ServerLists
     private let starts: ModelStartStore
     private let startsForOthers: RemoteStartLimiter
     private let callbacks: CallbackRoutes
     /// Indices of the servers and endpoints that have not been polled yet.
     private let unprobed: Locked<Set<Int>>
+    /// Those among them that have been polled, and whose lists the main thread has yet to apply.
+    private let awaitingRefresh = Locked<Set<Int>>([])
     private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
 
     /// - Parameter onNodeTime: records the node-hours that a model's jobs have used.
@@ -50,7 +56,8 @@ package final class BackendsCapability: Capability {
         let configuration = node.environment.configuration
         (self.node, globus, served, self.onNodeTime) = (node, local.globus, local.served, onNodeTime)
         offered = Locked((local.backends.models, [:]))
-        activeConfiguration = Locked(ActiveConfiguration(configuration: configuration, backends: local.backends))
+        activeConfiguration = Locked(local.active)
+        lists = local.lists
         starts = ModelStartStore(directory: configuration.stateDirectory, log: node.environment.log)
         startsForOthers = RemoteStartLimiter(limit: configuration.limits.startsForOthers)
         unprobed = Locked(Set(0..<local.backends.servers.count + local.backends.endpoints.count))
@@ -72,7 +79,9 @@ package final class BackendsCapability: Capability {
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             health.globusQueueSeconds = self.globus?.maxQueueSeconds
-            for (reason, ids) in self.offered.withLock({ $0.leftOut }).sorted(by: { $0.key < $1.key }) {
+            let leftOut = self.offered.withLock { $0.leftOut }
+                .merging(self.activeConfiguration.withLock { $0.leftOut }, uniquingKeysWith: +)
+            for (reason, ids) in leftOut.sorted(by: { $0.key < $1.key }) {
                 health.addUnofferedModels(ids, because: reason)
             }
             for model in self.router.localModels {
@@ -94,7 +103,7 @@ package final class BackendsCapability: Capability {
     /// Whether every server and endpoint has been polled once.
     package var hasProbedAllBackends: Bool { unprobed.withLock { $0.isEmpty } }
 
-    package func start() { watch(activeConfiguration.withLock { $0.backends }) }
+    package func start() { watch(activeConfiguration.withLock { $0 }) }
 
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
     package var isIdle: Bool {
@@ -116,16 +125,46 @@ package final class BackendsCapability: Capability {
                 message: "\(behindGlobus) needs globusCompute, which is read only at the start: restart the node")
         }
         let old = activeConfiguration.withLock { $0 }
-        let backends = try ModelBackends(next, site: globus, proxy: node.links.proxy, log: log, keeping: old)
-        let authorities = try backends.renewedAuthorities(next)
+        let new = try ActiveConfiguration(next, lists: lists, site: globus, proxy: node.links.proxy, log: log, keeping: old)
+        let authorities = try new.backends.renewedAuthorities(new.configuration)
         return {
             for (source, context) in authorities { source.replace(with: context) }
-            self.serve(backends, next, after: old)
+            self.serve(new, after: old)
+            self.refresh()
         }
     }
 
+    /// Offers what the servers of `discover` entries list now.
+    package func refresh() {
+        // Read first: a poll that is noted later may have a list that this call does not see.
+        let polled = awaitingRefresh.withLock { servers in
+            defer { servers.removeAll() }
+            return servers
+        }
+        if lists.takeChange() { serveListedModels() }
+        guard !polled.isEmpty else { return }
+        Task {
+            await publishModels()
+            unprobed.withLock { $0.subtract(polled) }
+        }
+    }
+
+    private func serveListedModels() {
+        let old = activeConfiguration.withLock { $0 }
+        do {
+            let new = try ActiveConfiguration(
+                old.declared, lists: lists, site: globus, proxy: node.links.proxy, log: log, keeping: old)
+            serve(new, after: old)
+            let (before, after) = (Set(old.backends.byID.keys), Set(new.backends.byID.keys))
+            for id in after.subtracting(before).sorted() { log.info("a model was discovered: model=\(id)") }
+            for id in before.subtracting(after).sorted() { log.info("its server no longer lists a model: model=\(id)") }
+            try lists.save(keeping: Set(new.backends.followed.map(\.url)))
+        } catch { log.warnThrottled("discover", "cannot follow the servers' lists of models: reason=\(error)") }
+    }
+
     /// Switches to the new models after their servers have been probed, so that no model is unavailable in between.
-    private func serve(_ backends: ModelBackends, _ next: NodeConfiguration, after old: ActiveConfiguration) {
+    private func serve(_ new: ActiveConfiguration, after old: ActiveConfiguration) {
+        let (backends, next) = (new.backends, new.configuration)
         let added = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
         installHooks(in: added)
         let replaced = old.backends.byID
@@ -146,10 +185,11 @@ package final class BackendsCapability: Capability {
         var flags: [Flag] = []
         let pollers = backends.servers.enumerated().map { index, server in
             let models = backends.models.filter { $0.runs(on: server) }
-            if let known = old.pollers.first(where: { $0.watches(models, at: server) }) { return known }
+            let urls = backends.followedURLs(of: server)
+            if let known = old.pollers.first(where: { $0.watches(models, at: server, following: urls) }) { return known }
             let flag = Flag()
             flags.append(flag)
-            return poll(server, models, on: workers[index % workers.count]) { flag.raise() }
+            return poll(server, models, on: workers[index % workers.count], follower(of: server, in: new)) { flag.raise() }
         }
         // The service manager gets no notifications during this wait.
         let deadline = mesh_monotonic_ns() + min(nanoseconds(next.health.timeoutSeconds), Readiness.settlingNanoseconds)
@@ -161,7 +201,10 @@ package final class BackendsCapability: Capability {
         for poller in old.pollers where !pollers.contains(where: { $0 === poller }) {
             if backends.servers.contains(where: poller.watches) { poller.stop() } else { poller.retire() }
         }
-        activeConfiguration.withLock { $0 = ActiveConfiguration(configuration: next, backends: backends, pollers: pollers) }
+        activeConfiguration.withLock {
+            $0 = new
+            $0.pollers = pollers
+        }
     }
 
     /// Makes the mesh port serve the configured models and their current adapters.
@@ -190,13 +233,32 @@ package final class BackendsCapability: Capability {
 
     private func markProbed(_ server: Int) { unprobed.withLock { _ = $0.remove(server) } }
 
+    /// A node is not ready before it offers what the first poll has listed.
+    private func markProbedAfterRefresh(_ server: Int) {
+        guard unprobed.withLock({ $0.contains(server) }) else { return }
+        awaitingRefresh.withLock { _ = $0.insert(server) }
+        Signals.requestRefresh()
+    }
+
+    /// Nil if no `discover` entry follows the server.
+    private func follower(of server: InferenceServer, in active: ActiveConfiguration) -> HealthPoller.Follower? {
+        let urls = active.backends.followedURLs(of: server)
+        guard !urls.isEmpty else { return nil }
+        return HealthPoller.Follower(urls: urls, discovered: active.discoveredIDs) { [lists] listed, now in
+            for url in urls { lists.onPoll(of: url, listed: listed, now: now) }
+            if lists.hasChanged { Signals.requestRefresh() }
+        }
+    }
+
     /// Starts monitoring the backends, and publishes changes.
-    private func watch(_ backends: ModelBackends) {
-        let mesh = mesh
+    private func watch(_ active: ActiveConfiguration) {
+        let (mesh, backends) = (mesh, active.backends)
         installHooks(in: backends.models)
         let pollers = backends.servers.enumerated().map { index, server in
-            poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count]) {
-                self.markProbed(index)
+            let follower = follower(of: server, in: active)
+            return poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count], follower)
+            {
+                if follower == nil { self.markProbed(index) } else { self.markProbedAfterRefresh(index) }
             }
         }
         activeConfiguration.withLock { $0.pollers = pollers }
@@ -235,11 +297,12 @@ package final class BackendsCapability: Capability {
     ///
     /// - Parameter onProbed: called after the first probe, and after each probe that changes the catalog.
     private func poll(
-        _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, onProbed: @escaping @Sendable () -> Void
+        _ server: InferenceServer, _ models: [LocalModel], on worker: Worker, _ follower: HealthPoller.Follower? = nil,
+        onProbed: @escaping @Sendable () -> Void
     ) -> HealthPoller {
         let poller = HealthPoller(
             server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
-            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers
+            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers, follower: follower
         ) {
             Task {
                 await self.publishModels()
@@ -274,104 +337,11 @@ extension BackendsCapability: ServerHost {
     }
 }
 
-/// A running node's active configuration, with its backends and health pollers.
-package struct ActiveConfiguration: Sendable {
-    var configuration: NodeConfiguration
-    var backends: ModelBackends
-    var pollers: [HealthPoller] = []
-
-    /// Returns the running model that can be reused for `model`, or nil if a new one must be created.
-    func model(like model: ModelConfiguration) -> LocalModel? {
-        guard let before = configuration.models.first(where: { $0.id == model.id }), before.hasSameBackend(as: model)
-        else {
-            return nil
-        }
-        return backends.models.first { $0.id == model.id }
-    }
-}
-
 extension LocalModel {
     /// Keeps the model available until its jobs have learnt of the reload.
     fileprivate func inheritJobs(from old: LocalModel) {
         guard let oldPool = old.pool, oldPool.supplier != nil, old.upstreamModel == upstreamModel else { return }
         pool?.inheritServers(from: oldPool)
         poolDidChange()
-    }
-}
-
-extension ModelConfiguration {
-    /// Whether both run in the same way. A model's other settings can change while it serves requests.
-    func hasSameBackend(as other: ModelConfiguration) -> Bool {
-        // Jobs follow their new settings one after another, in the same pool.
-        if job != nil, other.job != nil {
-            return (backend.upstreamModel, backend.slots, admission) == (
-                other.backend.upstreamModel, other.backend.slots, other.admission
-            )
-        }
-        return backend == other.backend && admission == other.admission && start == other.start
-    }
-}
-
-extension BackendsCapability {
-    /// Adds the admission metrics of this node's own models.
-    private func addAdmissionMetrics(_ models: [LocalModel], to page: inout MetricsPage) {
-        let gates = models.map { (id: $0.id, state: $0.gate.snapshot) }
-        func gauge(_ name: String, _ help: String, _ value: (AdmissionState) -> Int) {
-            page.family(.gauge, name, help) { series in
-                for gate in gates { series.add(["model": gate.id], value(gate.state)) }
-            }
-        }
-        gauge("meshnode_admission_slots", "Requests that may run at once, from configuration and measurement.") { $0.slots }
-        gauge("meshnode_admission_configured_slots", "Requests that may run at once, as configured or reported.") {
-            $0.configuredSlots
-        }
-        gauge("meshnode_admission_running", "Requests that have a slot.") { $0.running }
-        page.family(.gauge, "meshnode_admission_waiting", "Queued requests, by priority.") { series in
-            for gate in gates {
-                series.add(["model": gate.id, "priority": "interactive"], gate.state.interactive)
-                series.add(["model": gate.id, "priority": "batch"], gate.state.batch)
-            }
-        }
-        page.family(.gauge, "meshnode_admission_expected_wait_seconds", "Expected queue time for a new user's request.") {
-            for gate in gates {
-                if let seconds = gate.state.expectedSeconds { $0.add(["model": gate.id], seconds) }
-            }
-        }
-        page.family(.histogram, "meshnode_admission_wait_seconds", "Queue time of requests that got a slot.") {
-            for gate in gates { $0.add(["model": gate.id], gate.state.statistics.waits) }
-        }
-        page.family(.counter, "meshnode_admission_refused_total", "Requests that got no slot, by cause.") { series in
-            for gate in gates {
-                for cause in Gate.Refusal.allCases {
-                    series.add(["model": gate.id, "cause": cause.rawValue], gate.state.statistics.refused[cause] ?? 0)
-                }
-            }
-        }
-        let members = models.flatMap { model in (model.pool?.members ?? []).map { (model: model, member: $0) } }
-        func perServer(_ name: String, _ help: String, _ value: (LocalModel, ServerPool.Member) -> Int) {
-            page.family(.gauge, name, help) { series in
-                for (model, member) in members {
-                    series.add(["model": model.id, "server": member.name], value(model, member))
-                }
-            }
-        }
-        perServer("meshnode_pool_server_up", "Whether a server of a model's pool answers.") { $1.state == .running ? 1 : 0 }
-        perServer(
-            "meshnode_pool_server_ejected", "Whether a server of a pool is left out because it hangs or keeps failing."
-        ) {
-            $1.isEjected ? 1 : 0
-        }
-        perServer("meshnode_pool_server_running", "Requests that a server of a pool runs for this node.") { $1.running }
-        perServer("meshnode_pool_server_slots", "Requests that a server of a pool may run at once.") {
-            $0.pool?.slots(of: $1) ?? 0
-        }
-        page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
-            for model in models { if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.starts) } }
-        }
-        page.family(.counter, "meshnode_releases_total", "Models stopped because they were idle.") {
-            for model in models {
-                if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.releases) }
-            }
-        }
     }
 }

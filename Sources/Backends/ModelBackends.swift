@@ -11,8 +11,14 @@ package struct ModelBackends: Sendable {
     /// Globus Compute models, grouped by endpoint. Each group shares one health check.
     package let endpoints: [WatchedEndpoint]
 
+    /// The servers that `discover` entries follow, each with the URL that an entry gives for it.
+    package let followed: [(url: String, server: InferenceServer)]
+
     /// The servers, by a key that is equal for equivalent configurations.
     private let serversByKey: [String: InferenceServer]
+
+    /// The URLs under which `discover` entries follow a server.
+    func followedURLs(of server: InferenceServer) -> [String] { followed.filter { $0.server === server }.map(\.url) }
 
     var byID: [String: LocalModel] { Dictionary(models.map { ($0.id, $0) }) { first, _ in first } }
 
@@ -38,6 +44,7 @@ package struct ModelBackends: Sendable {
         var order: [InferenceServer] = []
         var models: [LocalModel] = []
         var globus: [GlobusModel] = []
+        var followed: [(url: String, server: InferenceServer)] = []
         func list(_ server: InferenceServer) { if !order.contains(where: { $0 === server }) { order.append(server) } }
         for model in configuration.models {
             if let existing = running?.model(like: model) {
@@ -60,7 +67,9 @@ package struct ModelBackends: Sendable {
                 list(server)
                 own.append(server)
             }
-            if own.count == 1 {
+            if model.discover != nil {
+                followed += zip(model.backend.urls, own).map { ($0, $1) }
+            } else if own.count == 1 {
                 models.append(Self.model(model, .server(own[0]), configuration))
             } else if model.job != nil || !own.isEmpty {
                 let pool = ServerPool(slots: model.backend.slots, settings: model.gateSettings(configuration))
@@ -70,6 +79,7 @@ package struct ModelBackends: Sendable {
         }
         self.servers = order
         self.models = models
+        self.followed = followed
         serversByKey = servers.filter { entry in order.contains { $0 === entry.value } }
         endpoints = running?.backends.endpoints ?? site.map { Self.endpoints(globus, $0) } ?? []
     }

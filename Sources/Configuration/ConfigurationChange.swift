@@ -53,12 +53,11 @@ package struct ConfigurationSettings {
 }
 
 extension JSON5Value {
-    /// The `id` of an object that has one.
+    /// A model entry's `id`, or the pattern and the server of a `discover` entry.
     fileprivate var name: String {
-        guard case .object(let members) = content,
-            case .string(let id)? = members.first(where: { $0.key == "id" })?.value.content
-        else { return "" }
-        return id
+        if let id = self["id"]?.text { return id }
+        let server = self["backend"]?["url"]?.text ?? self["backend"]?["urls"]?.json
+        return "\(self["discover"]?.text ?? "") at \(server ?? "")"
     }
 }
 

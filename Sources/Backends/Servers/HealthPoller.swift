@@ -14,7 +14,17 @@ final class HealthPoller: Sendable {
     /// The delay of a poll that a request has asked for, in nanoseconds. A dying server may send its error before it stops listening.
     private static let settlingTime: UInt64 = 100_000_000
 
+    /// What `discover` entries need of a server's polls.
+    struct Follower: Sendable {
+        /// The URLs by which they name the server.
+        let urls: [String]
+        /// The models that they have found.
+        let discovered: Set<String>
+        let onPoll: @Sendable (_ listed: [ListedModel]?, _ now: UInt64) -> Void
+    }
+
     private let server: InferenceServer
+    private let follower: Follower?
     private let models: [LocalModel]
     private let interval: UInt64
     private let timeout: UInt64
@@ -30,9 +40,10 @@ final class HealthPoller: Sendable {
     ///   - changed: Called after the first poll and after each that changes the catalog.
     init(
         server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64, workers: [Worker],
-        changed: @escaping @Sendable () -> Void
+        follower: Follower? = nil, changed: @escaping @Sendable () -> Void
     ) {
         self.server = server
+        self.follower = follower
         self.models = models
         self.interval = interval
         self.timeout = timeout
@@ -45,9 +56,9 @@ final class HealthPoller: Sendable {
         worker.spawn { context in await self.watch(context) }
     }
 
-    /// Whether it polls exactly these models at this server.
-    func watches(_ models: [LocalModel], at server: InferenceServer) -> Bool {
-        server === self.server && models.elementsEqual(self.models, by: ===)
+    /// Whether it polls exactly these models at this server, and follows its list under these URLs.
+    func watches(_ models: [LocalModel], at server: InferenceServer, following urls: [String]) -> Bool {
+        server === self.server && models.elementsEqual(self.models, by: ===) && follower?.urls ?? [] == urls
     }
 
     /// Stops before the next poll; returns immediately.
@@ -74,7 +85,8 @@ final class HealthPoller: Sendable {
         guard let gateway = server.gateway else {
             let beganAt = JobClock.now
             var report = await ServerPoll(
-                pool: context.pool, loop: context.loop, server: server, profile: profile, wanted: wanted, timeout: timeout
+                pool: context.pool, loop: context.loop, server: server, profile: profile, wanted: wanted, timeout: timeout,
+                discovered: follower?.discovered
             ).run()
             // A poll without an answer says nothing about the server's make.
             if report.isUp, !isFinished {
@@ -108,6 +120,7 @@ final class HealthPoller: Sendable {
                     server.forget()
                     profile = ServerProfile()
                 }
+                if !isFinished { follower?.onPoll(report.listed, context.loop.now) }
                 if apply(report, now: context.loop.now) || isFirst { changed() }
                 isFirst = false
             }

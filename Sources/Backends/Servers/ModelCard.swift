@@ -101,6 +101,15 @@ struct ModelCard: Decodable, Equatable {
         return [id, String(id.dropLast(Self.ollamaDefaultTag.count))]
     }
 
+    /// Whether Ollama would only pass its requests on to its makers' service.
+    var isInOllamasCloud: Bool { id.hasSuffix(":cloud") || id.hasSuffix("-cloud") }
+
+    /// The model as a `discover` entry sees it. Nil for one in Ollama's cloud, whose prompts would leave the site.
+    func listed(at engine: ServerEngine?) -> ListedModel? {
+        if engine == .ollama, isInOllamasCloud { return nil }
+        return ListedModel(id: id, aliases: names(at: engine).filter { $0 != id }, parent: parent)
+    }
+
     /// What the list alone shows about the model.
     var observation: Observation {
         var observation = Observation(state: .running)

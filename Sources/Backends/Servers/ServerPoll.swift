@@ -19,6 +19,8 @@ struct ServerPoll {
         var loads: [String: ServerLoad] = [:]
         /// Set if the server loads its models by itself.
         var contents: ServerTurns.Contents?
+        /// The server's list of models; nil if it gave none.
+        var listed: [ListedModel]?
 
         func load(of model: String) -> ServerLoad { loads[model] ?? load }
 
@@ -41,6 +43,8 @@ struct ServerPoll {
     let wanted: Set<String>
     /// Timeout of each request, in nanoseconds.
     let timeout: UInt64
+    /// The wanted models that `discover` entries have found; nil if no entry follows the server's list.
+    var discovered: Set<String>?
 
     var deadline: UInt64 { loop.now &+ timeout }
 
@@ -52,7 +56,11 @@ struct ServerPoll {
             guard let cards = list.status == 503 ? [] : listed else {
                 return Report(unlistedState: .failed)
             }
-            guard let first = cards.first else { return try await reportWithoutModels(isStarting: list.status == 503) }
+            guard let first = cards.first else {
+                var report = try await reportWithoutModels(isStarting: list.status == 503)
+                if report.unlistedState == .stopped { report.listed = [] }
+                return report
+            }
             try await identify(by: first)
             if let report = try await reportUnlessReady() { return report }
             return try await report(on: cards)
@@ -82,6 +90,7 @@ struct ServerPoll {
 
     private func report(on cards: [ModelCard]) async throws(TransportError) -> Report {
         var report = Report(unlistedState: .stopped, reason: reportMissing(among: cards))
+        if discovered != nil { report.listed = cards.compactMap { $0.listed(at: profile.engine) } }
         let byID = Dictionary(cards.map { ($0.id, $0) }) { first, _ in first }
         // vLLM lists a model under each of its names, and gives only the first as an adapter's parent.
         func weights(of name: String) -> String { byID[name].flatMap { $0.parent == nil ? $0.root : nil } ?? name }
@@ -123,7 +132,7 @@ struct ServerPoll {
         defer { profile.missing = missing }
         guard !missing.isEmpty else { return nil }
         let names = cards.prefix(8).map { $0.id.prefix(200) }.joined(separator: ", ") + (cards.count > 8 ? ", …" : "")
-        for name in missing.subtracting(profile.missing).sorted() {
+        for name in missing.subtracting(profile.missing).subtracting(discovered ?? []).sorted() {
             server.report("the server does not list \(name), only \(names): set backend.upstreamModel to one of those")
         }
         return "its server lists only \(names)"
@@ -167,8 +176,7 @@ struct ServerPoll {
         let listed = try await json("/api/ps")?["models"]?.items
         let loaded = listed ?? []
         if listed != nil {
-            // Models that it only passes on to its makers' service are never in its memory.
-            let names = ownNames(in: cards.filter { !$0.id.hasSuffix(":cloud") && !$0.id.hasSuffix("-cloud") })
+            let names = ownNames(in: cards.filter { !$0.isInOllamasCloud })
             report.contents = ServerTurns.Contents(
                 .ollama, loaded: Set(loaded.compactMap { $0["name"]?.text }), capacity: nil, names: names)
         }
@@ -246,7 +254,7 @@ package enum ServerProbe: Sendable, Equatable {
 
 extension InferenceServer {
     /// Maximum size of the response to a poll.
-    static let maxResponseBytes = 4 << 20
+    static let maxResponseBytes = 16 << 20
 
     /// The given header field, followed by `Authorization` if there is a key.
     func authorizedFields(_ name: StaticString, _ value: String) -> [(StaticString, String)] {

@@ -9,7 +9,10 @@ import Routing
 package struct ModelConfiguration: Equatable, Sendable {
     package static let maxAliases = 32
 
+    /// For a `discover` entry, its pattern and its server, by which messages name it.
     package var id: String
+    /// A shell pattern. If it is set, the entry is no model itself: it stands for those of its server's models that match.
+    package var discover: String?
     package var aliases: [String] = []
     package var backend: BackendConfiguration
     package var description = ModelDescription()
@@ -73,9 +76,9 @@ package struct ModelConfiguration: Equatable, Sendable {
 
     /// - Parameter names: IDs and aliases share one namespace, because a request may use either.
     private mutating func visit(_ table: SettingsTable, _ names: UniqueNames) {
-        table.order(first: ["id", "aliases", "retires", "successor"])
+        table.order(first: ["id", "discover", "aliases", "retires", "successor"])
         backend.visit(table, path: data.path)
-        table.text("id", &id) { $0.modelName(among: names) }
+        visitName(table, names)
         table.list("aliases", &aliases, atMost: Self.maxAliases) { $0.modelName(among: names) }
         table.text("adapters", &adapters) { $0.adapterPattern() }
         if adapters != nil, backend.kind != .openai, backend.kind != .job {
@@ -93,6 +96,31 @@ package struct ModelConfiguration: Equatable, Sendable {
         table.section("servers", &servers)
         if let fields = table.reading { ServerCount.check(fields, for: backend.kind) }
         Retirement.visit(&retirement, table)
+    }
+
+    /// Declares `id`, or else `discover`.
+    private mutating func visitName(_ table: SettingsTable, _ names: UniqueNames) {
+        var name = discover == nil ? id : nil
+        table.text("id", &name) { $0.modelName(among: names) }
+        table.text("discover", &discover) {
+            $0.string(
+                length: 1...256, allowed: "in place of id, a pattern for the server's models, such as \"*\" or \"llama*\"",
+                where: Names.isModel)
+        }
+        guard let fields = table.reading else { return }
+        guard let discover else {
+            id = name ?? fields["id"].modelName()
+            return
+        }
+        id = "\(discover) at \(backend.urls.first ?? "")"
+        guard fields.holds("discover") else { return }
+        for key in ["id", "aliases", "adapters", "start", "retires", "successor"] where fields.holds(key) {
+            fields[key].fail("is set with discover, which stands for many models; allowed: in an entry of that one model")
+        }
+        if backend.kind != .openai || backend.upstreamModel != nil {
+            fields["discover"].fail(
+                "needs a server's list of models; allowed: with the backend openai, without upstreamModel")
+        }
     }
 }
 

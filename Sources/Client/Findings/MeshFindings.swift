@@ -208,7 +208,7 @@ package struct MeshFindings {
                     .warn(
                         "catalog",
                         "\(node.name) cannot offer \(counted(count, "model")), such as \(node.firstUnofferedModel ?? "")",
-                        "see docs/models.md on adapters and the size of a catalog"))
+                        "see docs/models.md on discover, adapters and the size of a catalog"))
             }
             if let count = node.modelsWithoutScheduler {
                 findings.append(

@@ -54,6 +54,14 @@ package struct JSON5Document: Sendable {
 }
 
 extension JSON5Value {
+    /// The value of an object's member.
+    package subscript(key: String) -> JSON5Value? {
+        guard case .object(let members) = content else { return nil }
+        return members.first { $0.key == key }?.value
+    }
+
+    package var text: String? { if case .string(let text) = content { text } else { nil } }
+
     /// The value as single-line JSON (RFC 8259), for settings that are passed through. `NaN` and `Infinity` become null.
     package var json: String {
         switch content {

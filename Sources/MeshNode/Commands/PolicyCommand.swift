@@ -40,7 +40,10 @@ enum PolicyCommand {
         _ path: String, _ user: String, _ model: String, _ invocation: Invocation
     ) throws(CommandFailure) -> String {
         let configuration = try ServeCommand.load(path)
-        let candidates = configuration.models.filter { $0.id == model || $0.aliases.contains(model) }.map { configured in
+        let entry =
+            configuration.models.first { $0.id == model || $0.aliases.contains(model) }
+            ?? configuration.models.first { $0.discovers([model]) }?.entry(for: model)
+        let candidates = [entry].compactMap(\.self).map { configured in
             Candidate(
                 node: NodeID(site: configuration.site, node: configuration.node), isLocal: true, nodeState: .alive,
                 isDraining: false, variant: configured.variant(of: configuration), load: LiveLoad(),

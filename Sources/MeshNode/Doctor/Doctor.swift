@@ -219,14 +219,14 @@ extension Doctor {
         let now = wallSeconds()
         for server in backends.servers {
             let models = backends.models.filter { $0.runs(on: server) && !$0.variant.isRetired(nowSeconds: now) }
-            if models.isEmpty { continue }
+            if models.isEmpty, !backends.followed.contains(where: { $0.server === server }) { continue }
             let probe = Blocking.run {
                 await worker.run { context in
                     await server.probe(
                         context.pool, deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
-            if case .unreachable = probe, models.allSatisfy({ $0.singleServer?.settings.command != nil }) {
+            if case .unreachable = probe, !models.isEmpty, models.allSatisfy({ $0.singleServer?.settings.command != nil }) {
                 add([.ok("backend", "\(models.map(\.id).listed) is stopped, and start.command starts it on demand")])
                 continue
             }
@@ -253,12 +253,8 @@ extension Doctor {
                         "set upstreamModel of the model's backend to its name there")
                 ]
             }
-            return [
-                .ok(
-                    "backend",
-                    "\(name) answers\(server.hasKey ? ", accepts the key" : "") and lists \(expected.joined(separator: ", "))"
-                )
-            ]
+            let listed = expected.isEmpty ? counted(models.count, "model") : expected.joined(separator: ", ")
+            return [.ok("backend", "\(name) answers\(server.hasKey ? ", accepts the key" : "") and lists \(listed)")]
         case .lists(nil): return [.ok("backend", "\(name) answers\(server.hasKey ? " and accepts the key" : "")")]
         case .refusesKey(let status):
             return [
