@@ -269,7 +269,7 @@ package final class Route: Sendable {
     var isForOperators: Bool { path == "/metrics" || path.hasPrefix("/mesh/") }
 
     /// The value of the path parameter in a request's path, percent-decoded.
-    func argument(in requestPath: String) -> String {
+    package func argument(in requestPath: String) -> String {
         let argument = requestPath.utf8.dropFirst(path.utf8.count).dropLast(tail.utf8.count)
         return decodePercent(argument) ?? String(decoding: argument, as: UTF8.self)
     }

@@ -105,6 +105,8 @@ package final class NodeAPI: Sendable {
         entry = "\(router.me.site)/\(router.me.node)"
     }
 
+    /// The API's URL as clients see it, without a trailing slash.
+    package var url: String { settings.apiURL }
     package var rules: [NamedRule] { policy.current.rules }
     package var projects: ProjectList? { policy.current.projects }
     package var clusters: [String: String] { policy.current.clusters }

@@ -17,6 +17,8 @@ package struct Registry: Sendable {
     package var metrics: [@Sendable (inout MetricsPage) async -> Void] = []
     /// The stores from which `/mesh/purge` deletes a user's data, in this order.
     package var personalData: [any PersonalStore] = []
+    /// Callbacks that end what runs on behalf of a removed user, given the user's subject.
+    package var userRemovals: [@Sendable (_ subject: String) async -> Void] = []
     /// Write-behind queues. Their backlog shows in `/metrics` and `/mesh/health`.
     package var databaseWriters: [any DatabaseWriter] = []
     package var resources: [StoredObjectKind: ResourceHandler] = [:]

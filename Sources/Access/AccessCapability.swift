@@ -22,16 +22,23 @@ package struct AccessCapability: Capability {
 
     package func register(in registry: inout Registry) {
         registerKeys(in: &registry)
+        registerUsers(in: &registry)
         registerLogin(in: &registry)
         registerDiscovery(in: &registry)
         registerPolicy(in: &registry)
         registerIssuers(in: &registry)
         registerBlocks(in: &registry)
         registerAudit(in: &registry)
-        registry.personalData += [access.keys, access.names]
+        registry.personalData += [access.users, access.keys, access.names]
         registry.databaseWriters.append(audit)
         registry.metrics.append {
             $0.gauge("meshnode_api_keys", "API keys stored at this node.", access.keys.list(of: nil).count)
+        }
+    }
+
+    package var warnings: [String] {
+        access.tokenNames.filter { access.users.user(named: $0) != nil }.map {
+            "the token \($0) has the name of a user, and rules cannot tell them apart: rename the token, or remove the user"
         }
     }
 
@@ -48,6 +55,9 @@ package struct AccessCapability: Capability {
 package struct NodeAccess: Sendable {
     let authenticator: AuthenticationChain
     package let keys: KeyStore
+    let users: UserStore
+    /// The rules of the active configuration that may name users.
+    let rules = Snapshot<[AccessRule]>([])
     package let login: LoginInfo?
     package let blocks: BlockStore
     let names: NameStore
@@ -71,11 +81,17 @@ package struct NodeAccess: Sendable {
         let tokens = Snapshot(Self.digests(of: configuration.tokens))
         self.tokens = tokens
         let roles = RoleRules(configuration.access.roles)
+        let users = try orFail {
+            try UserStore(
+                path: configuration.stateDirectory + "/users.db", site: configuration.site, thread: thread,
+                nowSeconds: wallSeconds(), log: log)
+        }
+        self.users = users
         keys = try orFail {
             try KeyStore(
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
-                staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
+                users: users, staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
         }
         let globus = try Self.globus(configuration)
         self.globus = globus
@@ -103,9 +119,14 @@ package struct NodeAccess: Sendable {
         tokens.replace(with: Self.digests(of: configuration.tokens))
         authenticator.replaceTokens(with: StaticTokens(configured: configuration.tokens))
         let access = configuration.access
-        let rules = [access.federation, access.site, access.roles.operator, access.roles.viewer, access.roles.user]
-        globus?.namedUsers.replace(with: Set((rules + configuration.policies.map(\.rule)).flatMap { $0?.users ?? [] }))
+        let general = [access.federation, access.site, access.roles.operator, access.roles.viewer, access.roles.user]
+        let all = (general + configuration.policies.map(\.rule)).compactMap(\.self)
+        globus?.namedUsers.replace(with: Set(all.flatMap(\.users)))
+        rules.replace(with: all + configuration.projects.map(\.members))
     }
+
+    /// The names of the static tokens, sorted.
+    var tokenNames: [String] { tokens.current.keys.sorted() }
 
     package func identification(_ configuration: NodeConfiguration, apiURL: String) -> NodeAPI.Identification {
         let proxies = configuration.trustedProxies

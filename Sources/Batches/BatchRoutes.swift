@@ -148,12 +148,10 @@ extension BatchesCapability {
         switch query.verb {
         case .read: break
         case .cancel:
-            guard job.cancel(now: wallSeconds()) else {
+            guard await manager?.cancel(job) == true else {
                 return .refusal(
                     400, "batch_has_ended", "cannot cancel a batch with the status '\(job.state.status.rawValue)'")
             }
-            // Persist now, so that a crash cannot undo the cancellation. If this fails, the batch's worker writes it shortly after.
-            try? await manager?.store.write(query.id, job.state)
         case .delete:
             guard job.state.status.isFinal else {
                 return .refusal(400, "batch_has_not_ended", "only a batch that has ended can be deleted: cancel it first")

@@ -25,8 +25,10 @@ package struct BatchesCapability: Capability {
         registry.resources[.file] = handleFileQuery
         registry.resources[.batch] = handleBatchQuery
         registry.metrics.append(addBatches)
+        guard let manager else { return }
         // Batches first: their results are files too.
-        if let manager { registry.personalData += [manager, manager.files] }
+        registry.personalData += [manager, manager.files]
+        registry.userRemovals.append(manager.cancelAll)
     }
 
     package func start() { manager?.start(api) }

@@ -154,6 +154,9 @@ static const struct {
     {"user/welcome.js", TEXT {
         #embed "Page/user/welcome.js" suffix(, 0)
     }},
+    {"users.js", TEXT {
+        #embed "Page/users.js" suffix(, 0)
+    }},
     {"watch.js", TEXT {
         #embed "Page/watch.js" suffix(, 0)
     }},

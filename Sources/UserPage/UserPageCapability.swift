@@ -6,6 +6,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Storage
 import Transport
 
 /// The page for users at the node's address. It reads `/v1/*` like any client; here is what only it needs.
@@ -51,6 +52,13 @@ package struct UserPageCapability: Capability {
         registry.route(
             "pageSession", .delete, "/page/session", role: .user, handler: closeSession,
             .init(.page, "End the page's token that is sent", response: ["deleted": .boolean]))
+        registry.route(
+            "pageLink", .post, "/page/link", role: nil, handler: logInWithLink,
+            .init(
+                .page, "Exchange the secret of a link from `users add` for the page's token",
+                text: "It works once. The token lasts for a year, or until its user logs out or is removed.",
+                body: .init(schema: ["secret": .text], example: #"{"secret":"SECRET"}"#), response: .pageSession, status: 201
+            ))
         registerSetup(in: &registry)
     }
 
@@ -118,12 +126,40 @@ package struct UserPageCapability: Capability {
         try await api.sendSession(for: caller, call)
     }
 
+    private struct LinkRequest: Decodable {
+        var secret: String
+
+        static let maxBodyBytes = 1024
+    }
+
+    private func logInWithLink(_ call: HTTPCall) async throws(APIError) {
+        try api.requireUserPage()
+        guard let request = JSONCoding.decode(LinkRequest.self, try await call.body(limit: LinkRequest.maxBodyBytes)) else {
+            throw .invalidParameter("secret", "secret takes what follows #link= in the link")
+        }
+        guard let login = try await api.keys?.users?.logIn(withLink: request.secret, nowSeconds: wallSeconds()) else {
+            throw APIError(
+                403, type: "permission_error", code: "link_ended",
+                "This link has been used, has expired or is incomplete. Ask for a new one: the operator makes it with meshnode users link."
+            )
+        }
+        let address = api.clientAddress(call.exchange)?.host ?? "unknown"
+        audit.record(
+            .operator, actor: login.user.name, subject: "user \(login.user.name)", detail: "link used, from \(address)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("token", login.token)
+                $0.field("expiresAt", Timestamp.text(seconds: login.expiresAt))
+            }, status: 201)
+    }
+
     private func closeSession(_ call: HTTPCall) async throws(APIError) {
         guard let token = sessionToken(of: call) else {
             throw APIError(
-                400, code: "not_a_page_token", "only a token from /page/session or /login/token can be ended here")
+                400, code: "not_a_page_token",
+                "only a token from /page/session, /page/link or /login/token can be ended here")
         }
-        api.keys?.closeSession(token: token)
+        try await api.keys?.closeSession(token: token)
         await call.json(#"{"deleted":true}"#)
     }
 }

@@ -37,7 +37,7 @@ final class BatchJob: Sendable {
         // If no token is stored, use the one currently configured under that name.
         token =
             (state.maker?.token ?? manifest.token).map { SHA256Digest(hex: $0) }
-            ?? identity.flatMap { $0.isStatic ? keys?.staticToken($0.staticName) : nil }
+            ?? identity.flatMap { $0.isStatic ? keys?.currentToken(of: $0) : nil }
         content = Locked(Content(state: state, tally: state.tally ?? BatchTally(), writtenStatus: state.status))
     }
 

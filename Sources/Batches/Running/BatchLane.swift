@@ -274,7 +274,7 @@ extension BatchJob {
         let identity = creator.current.user.identity
         guard let keys else { return Caller(user: creator.current.user, role: .user) }
         var token = token
-        if identity.isStatic, manifest.key == nil, StoredObjectID(id)?.storingNode != me {
+        if identity.isStatic, identity.localUserID == nil, manifest.key == nil, StoredObjectID(id)?.storingNode != me {
             // The batch was taken over from another node, whose static tokens this node may not have yet.
             guard let known = keys.staticToken(identity.staticName) else {
                 throw waitingError(

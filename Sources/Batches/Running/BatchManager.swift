@@ -153,6 +153,18 @@ package final class BatchManager: Sendable {
     /// Releases the slot of a batch that was not created.
     func release(_ manifest: BatchManifest) { jobs.withLock { $0.reserved[manifest.id] = nil } }
 
+    /// - Returns: false if the batch has ended already.
+    func cancel(_ job: BatchJob) async -> Bool {
+        guard job.cancel(now: wallSeconds()) else { return false }
+        // Persist now, so that a crash cannot undo the cancellation. If this fails, the batch's worker writes it shortly after.
+        try? await store.write(job.id, job.state)
+        return true
+    }
+
+    func cancelAll(of subject: String) async {
+        for job in all where job.manifest.owner.subject == subject { _ = await cancel(job) }
+    }
+
     // MARK: Removal
 
     /// Drops a batch that another node has taken over.

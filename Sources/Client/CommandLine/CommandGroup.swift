@@ -56,6 +56,7 @@ struct CommandGroup {
             title: "Run a node",
             rows: [
                 Row([.serve, .reload, .logLevel], "run it, and change its settings"),
+                Row([.usersAdd, .usersLink, .usersList, .usersRemove], "let people in, without an identity provider"),
                 Row([.check, .doctor], "check its configuration, and find its problems"),
                 Row(
                     [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],

@@ -20,6 +20,10 @@ package enum CommandName: String, CaseIterable, Sendable {
     case keysCreate = "keys create"
     case keysList = "keys list"
     case keysRevoke = "keys revoke"
+    case usersAdd = "users add"
+    case usersLink = "users link"
+    case usersList = "users list"
+    case usersRemove = "users remove"
     case federationCreate = "federation create"
     case federationInvite = "federation invite"
     case federationInvites = "federation invites"
@@ -96,6 +100,9 @@ extension CommandSpecification {
     package static let client = PositionalSpecification(
         name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
     static let keyID = PositionalSpecification(name: "ID", summary: "the key's id, as keys list shows it")
+
+    static let userName = PositionalSpecification(
+        name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
 
     package static let federationName = PositionalSpecification(
         name: "NAME", summary: "the federation's name; permanent, as it appears in every certificate")
@@ -307,6 +314,22 @@ extension CommandSpecification {
         CommandSpecification(
             name: .keysRevoke, summary: "revoke an API key immediately", discussion: needsLogin, positionals: [keyID],
             options: [.node, .tokenFile]),
+        CommandSpecification(
+            name: .usersAdd, summary: "add a person, without an identity provider",
+            discussion:
+                "Prints a link that works once, and gives that browser a lasting login to the users' page. See docs/lab.md. "
+                + needsOperator,
+            positionals: [userName], options: [.withKey, .linkLifetime] + clientOptions),
+        CommandSpecification(
+            name: .usersLink, summary: "make another link or key for a person",
+            discussion: "A new link replaces an unused one. \(needsOperator)", positionals: [userName],
+            options: [.withKey, .linkLifetime, .logOut] + clientOptions),
+        CommandSpecification(
+            name: .usersList, summary: "list the people who were added", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .usersRemove, summary: "remove a person, immediately",
+            discussion: "Their keys, logins, requests and batches end. purge deletes their data. \(needsOperator)",
+            positionals: [userName], options: clientOptions),
         CommandSpecification(
             name: .federationCreate, summary: "create a federation: its root, issuer and trust bundle",
             discussion:

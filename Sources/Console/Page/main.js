@@ -19,11 +19,12 @@ import { site } from "./site.js";
 import { sites } from "./sites.js";
 import { tryIt } from "./try.js";
 import { usage } from "./usage.js";
+import { users } from "./users.js";
 
 const PAGES = {
-    "": overview, sites, models, requests, usage, batches, federation, blocks, events: log, try: tryIt, site, model, request,
+    "": overview, sites, models, requests, usage, batches, federation, users, blocks, events: log, try: tryIt, site, model, request,
 };
-const MENU = ["", "sites", "models", "requests", "usage", "batches", "federation", "blocks", "events", "try"];
+const MENU = ["", "sites", "models", "requests", "usage", "batches", "federation", "users", "blocks", "events", "try"];
 /** The parent menu entry of each detail page. */
 const PARENTS = { site: "sites", model: "models", request: "requests" };
 

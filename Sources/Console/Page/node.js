@@ -8,12 +8,13 @@ export const hasToken = () => sessionStorage.getItem(KEY) !== null;
 
 /** @param refusal the error that has ended the previous token */
 export function setToken(token, refusal = null) {
+    const previous = sessionStorage.getItem(KEY);
     if (token) sessionStorage.setItem(KEY, token);
     else sessionStorage.removeItem(KEY);
-    for (const listener of listeners) listener(refusal);
+    for (const listener of listeners) listener(refusal, previous);
 }
 
-/** Calls `listener` when the token changes or is removed. */
+/** Calls `listener` with the refusal and the previous token when the token changes or is removed. */
 export const onToken = listener => listeners.add(listener);
 
 /** An error with a user-facing message. `status` is the HTTP status, or 0 if there was no response. */

@@ -166,7 +166,7 @@ extension FirstCapability {
         }
         guard identity.isStatic, entry == router.me, let keys = api.keys else { return nil }
         // If no token is stored, accept any token configured under that name.
-        if let known = keys.staticToken(identity.staticName), known.bytes == batch.token ?? known.bytes { return nil }
+        if let known = keys.currentToken(of: identity), known.bytes == batch.token ?? known.bytes { return nil }
         return "the token that created this batch is no longer valid"
     }
 }

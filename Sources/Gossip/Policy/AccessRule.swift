@@ -12,8 +12,8 @@ public struct AccessRule: Sendable, Hashable {
     public var groups: [String]
     /// Globus authentication policies (UUIDs) and assurance values (URLs) that must hold, all of them.
     public var policies: [String]
-    /// Individual subjects, `DOMAIN:ISSUER#SUBJECT`, or user names in any letter case. A static token is `static:NAME` or `NAME`; another site's
-    /// is `static:NAME@SITE`.
+    /// Individual subjects, `DOMAIN:ISSUER#SUBJECT`, or user names in any letter case. A static token or a local user is `static:NAME` or `NAME`;
+    /// another site's is `static:NAME@SITE`.
     public var users: [String]
     /// Maximum time since the login at the identity provider; nil for no limit.
     public var authenticatedWithinSeconds: UInt64?
@@ -117,14 +117,22 @@ extension AccessRule {
         return nil
     }
 
-    private func names(_ user: UserIdentity) -> Bool {
+    /// Whether `users` lists the user.
+    public func names(_ user: UserIdentity) -> Bool {
         users.contains { entry in
             if user.provesSubject, entry == user.subject { return true }
-            if user.isStatic { return entry == user.username }
+            if user.isStatic { return Self.names(entry, holder: user) }
             // Such an entry is never a name, or a site could assert a name that spells another user's subject.
             if entry.utf8.contains(UInt8(ascii: "/")) { return user.isOpenID && entry == user.subjectInDomain }
             return user.provesName && Self.isSameName(entry, user.username)
         }
+    }
+
+    /// Whether an entry is the name of a static token or of a local user. The letter case counts only for tokens.
+    private static func names(_ entry: String, holder user: UserIdentity) -> Bool {
+        if entry == user.username { return true }
+        guard user.localUserID != nil else { return false }
+        return isSameName(entry, user.username) || isSameName(entry, UserIdentity.staticPrefix + user.username)
     }
 
     private static func isSameName(_ one: String, _ other: String) -> Bool {

@@ -1,6 +1,7 @@
 /// A user's identity, as established by the entry node and forwarded to other sites.
 public struct UserIdentity: Sendable, Hashable {
-    /// A stable id: the Globus identity's UUID, `ISSUER#SUBJECT` for an OpenID provider's user, or `static:NAME` for a static token.
+    /// A stable id: the Globus identity's UUID, `ISSUER#SUBJECT` for an OpenID provider's user, `static:NAME` for a static token, or
+    /// `static:ID NAME` for a local user.
     public var subject: String
     /// The human-readable name, such as `alice@anl.gov`; the `person` if the name does not count.
     public var username: String
@@ -43,7 +44,7 @@ public struct UserIdentity: Sendable, Hashable {
     /// Whether this is a program, which never logs in: a static token's holder or a service account.
     public var isProgram: Bool { isServiceAccount || isStatic }
 
-    /// Whether it is the holder of a static token of some site's configuration.
+    /// Whether it is the holder of a static token of some site's configuration, or a local user, whom rules treat in the same way.
     public var isStatic: Bool { subject.hasPrefix(Self.staticPrefix) }
 
     /// Whether the user logged in at an OpenID provider other than Globus.
@@ -83,14 +84,25 @@ public struct UserIdentity: Sendable, Hashable {
     /// The user's name in audit entries. It includes an OpenID subject, because the provider may later reassign the name.
     public var auditName: String { isOpenID ? "\(claimedName) (\(subject))" : username }
 
-    /// The static token's name in the configuration.
-    public var staticName: String { String(subject.dropFirst(Self.staticPrefix.count)) }
+    /// The static token's name in the configuration, or the local user's name. Neither has a space.
+    public var staticName: String {
+        let space = subject.utf8.lastIndex(of: UInt8(ascii: " "))
+        return String(space.map { subject[subject.utf8.index(after: $0)...] } ?? subject.dropFirst(Self.staticPrefix.count))
+    }
+
+    /// Set for a person whom an operator has added. It tells them from earlier and later people of the same name.
+    public var localUserID: String? {
+        guard let space = subject.utf8.lastIndex(of: UInt8(ascii: " ")), isStatic else { return nil }
+        return String(subject[..<space].dropFirst(Self.staticPrefix.count))
+    }
 
     /// What the subject of a static token begins with.
     public static let staticPrefix = "static:"
 
-    /// The identity behind a static token of the configuration.
-    public init(staticToken name: String) { self.init(subject: Self.staticPrefix + name, username: name) }
+    /// The identity behind a static token of the configuration or, with an ID, of a local user.
+    public init(staticToken name: String, localUserID: String? = nil) {
+        self.init(subject: Self.staticPrefix + (localUserID.map { "\($0) \(name)" } ?? name), username: name)
+    }
 }
 
 extension UserIdentity {
@@ -120,6 +132,7 @@ extension UserIdentity {
 }
 
 /// The encoded name is always the provider's, so that release 7408211 and earlier, which ignore `provesName`, treat the user as they always have.
+/// A local user's ID is a field of its own, so that releases without it see the holder of a static token.
 extension UserIdentity: Codable {
     private struct Encoded: Codable {
         var subject: String
@@ -131,6 +144,7 @@ extension UserIdentity: Codable {
         var authenticatedAt: UInt64?
         var isServiceAccount: Bool
         var provesName: Bool?
+        var localUserId: String?
     }
 
     public init(from decoder: any Decoder) throws {
@@ -140,13 +154,15 @@ extension UserIdentity: Codable {
             groups: user.groups, policies: user.policies, authenticatedAt: user.authenticatedAt,
             isServiceAccount: user.isServiceAccount)
         if user.provesName == false { discountName() }
+        if let id = user.localUserId, isStatic { subject = Self(staticToken: staticName, localUserID: id).subject }
     }
 
     public func encode(to encoder: any Encoder) throws {
         try Encoded(
-            subject: subject, username: claimedName, identityProvider: identityProvider, domain: claimedDomain,
+            subject: localUserID == nil ? subject : Self.staticPrefix + staticName, username: claimedName,
+            identityProvider: identityProvider, domain: claimedDomain,
             groups: groups, policies: policies, authenticatedAt: authenticatedAt, isServiceAccount: isServiceAccount,
-            provesName: provesName ? nil : false
+            provesName: provesName ? nil : false, localUserId: localUserID
         ).encode(to: encoder)
     }
 }

@@ -76,8 +76,8 @@ public struct Vouching: Sendable, Hashable {
     /// The identity that the serving site's rules evaluate. Call it only if `refusal` returned nil.
     public func seen(_ user: UserIdentity) -> UserIdentity {
         if user.isStatic {
-            if isOwn { return UserIdentity(staticToken: user.staticName) }
-            return UserIdentity(staticToken: "\(user.staticName)@\(site)")
+            let name = isOwn ? user.staticName : "\(user.staticName)@\(site)"
+            return UserIdentity(staticToken: name, localUserID: user.localUserID)
         }
         guard let domain = user.claimedDomain else {
             // Neither a static token nor a domain user: may use what is open to everyone, but matches no rule.

@@ -136,6 +136,12 @@ enum PreservedRows {
             "INSERT OR IGNORE INTO main.revoked SELECT id, expires_at FROM present.revoked",
             "DELETE FROM main.keys WHERE id IN (SELECT id FROM main.revoked)",
         ],
+        "users.db": [
+            "INSERT OR IGNORE INTO main.removed SELECT id, name_digest FROM present.removed",
+            "INSERT OR IGNORE INTO main.ended SELECT digest, expires_at FROM present.ended",
+            "DELETE FROM main.users WHERE id IN (SELECT id FROM main.removed)",
+            "DELETE FROM main.secrets WHERE digest IN (SELECT digest FROM main.ended)",
+        ],
         "blocks.db": [
             """
             INSERT OR REPLACE INTO main.blocks (id, kind, subject, reason, set_by, at, until)

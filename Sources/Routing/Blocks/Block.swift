@@ -122,7 +122,8 @@ public final class BlockSet: Sendable {
     /// The block on a subject, or on any name that it has had.
     public func user(_ identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
         guard !users.isEmpty, let identity else { return nil }
-        let known = [identity.subject, identity.subjectInDomain, identity.claimedName] + (names?.names(of: identity) ?? [])
+        var known = [identity.subject, identity.subjectInDomain, identity.claimedName] + (names?.names(of: identity) ?? [])
+        if identity.localUserID != nil { known.append(UserIdentity.staticPrefix + identity.staticName) }
         return known.lazy.compactMap { Self.activeBlock(self.users[$0.lowercased()], nowSeconds) }.first
     }
 
@@ -132,8 +133,8 @@ public final class BlockSet: Sendable {
     public func key(_ id: String?, of identity: UserIdentity?, nowSeconds: UInt64) -> Block? {
         if keys.isEmpty { return nil }
         if let id, let block = Self.activeBlock(keys[id], nowSeconds) { return block }
-        guard let subject = identity?.subject, subject.hasPrefix(UserIdentity.staticPrefix) else { return nil }
-        return Self.activeBlock(keys[String(subject.dropFirst(UserIdentity.staticPrefix.count))], nowSeconds)
+        guard let identity, identity.isStatic else { return nil }
+        return Self.activeBlock(keys[identity.staticName], nowSeconds)
     }
 
     public func model(_ id: String, nowSeconds: UInt64) -> Block? {
@@ -213,6 +214,16 @@ extension Router {
     /// after 4 s. Call this on each worker after the blocks change.
     public func enforceBlocks(on worker: WorkerContext) async {
         guard let blocks = blocks.current else { return }
+        await endRequests(matching: blocks, on: worker)
+    }
+
+    /// Ends a worker's in-flight requests of a user who has been removed, as a block would.
+    public func endRequests(of user: UserIdentity, on worker: WorkerContext) async {
+        let block = Block(id: "of a removed user", kind: .user, subject: user.subject, reason: "", by: "", at: 0)
+        await endRequests(matching: BlockSet([block]), on: worker)
+    }
+
+    private func endRequests(matching blocks: BlockSet, on worker: WorkerContext) async {
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
         var ended: [(request: InFlightRequest, serial: Int)] = []
         for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: Self.nowSeconds) {

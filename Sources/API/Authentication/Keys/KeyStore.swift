@@ -58,6 +58,7 @@ package final class KeyStore: Sendable {
     package let storage: KeyDatabase
     /// Returns the SHA-256 of the static token currently configured under a name.
     package let staticToken: @Sendable (String) -> SHA256Digest?
+    package let users: UserStore?
     package let log: @Sendable (LogLevel, String) -> Void
 
     /// Opens the database. A damaged file is moved aside and logged.
@@ -69,7 +70,7 @@ package final class KeyStore: Sendable {
     /// - Throws: if the file is unusable; the error says what to do.
     package init(
         path: String, site: String, settings: KeySettings, roles: RoleRules = RoleRules(), thread: StorageThread,
-        nowSeconds: UInt64,
+        nowSeconds: UInt64, users: UserStore? = nil,
         staticToken: @escaping @Sendable (String) -> SHA256Digest?, replacedTokens: Set<String> = [],
         log: @escaping @Sendable (LogLevel, String) -> Void
     ) throws(StorageError) {
@@ -88,6 +89,7 @@ package final class KeyStore: Sendable {
         self.roles = roles
         self.site = site
         self.staticToken = staticToken
+        self.users = users
         self.log = log
         storage = KeyDatabase(database: database, thread: thread)
     }
@@ -139,9 +141,11 @@ package final class KeyStore: Sendable {
         let owner = owner.current
         let identity = owner.user.identity
         if identity.isStatic {
-            return isValid(token, of: identity)
-                ? nil
-                : AuthenticationRefusal(code: "key_owner_gone", "the token that created this is no longer valid")
+            if isValid(token, of: identity) { return nil }
+            let reason =
+                identity.localUserID == nil
+                ? "the token that created this is no longer valid" : "its owner has been removed from this node"
+            return AuthenticationRefusal(code: "key_owner_gone", reason)
         }
         guard nowSeconds < owner.seenAt + UInt64(settings.unseenDays) * 86_400 else {
             return AuthenticationRefusal(
@@ -155,10 +159,16 @@ package final class KeyStore: Sendable {
         return nil
     }
 
+    /// SHA-256 of the static token that is configured under a holder's name now, or a local user's stand-in for it. Nil if they are gone.
+    package func currentToken(of identity: UserIdentity) -> SHA256Digest? {
+        guard let id = identity.localUserID else { return staticToken(identity.staticName) }
+        return users?.user(id: id)?.token
+    }
+
     /// Whether a static token is still the one configured under its name.
     package func isValid(_ token: SHA256Digest?, of identity: UserIdentity) -> Bool {
         guard let token else { return false }
-        return staticToken(identity.staticName) == token
+        return currentToken(of: identity) == token
     }
 
     /// Checks an owner against the role rules, as for their login token.

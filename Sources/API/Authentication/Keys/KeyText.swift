@@ -12,6 +12,23 @@ enum KeyText {
         return (id, "\(prefix)\(site)_\(id)_\(Random.token())")
     }
 
+    /// The tokens of the users' page. Each has its word where a key has its ID, which is hexadecimal.
+    enum PageToken: String {
+        /// Lasts an hour.
+        case session = "page"
+        /// A local user's lasting login.
+        case login
+    }
+
+    static func make(_ kind: PageToken, site: String) -> String { "\(prefix)\(site)_\(kind.rawValue)_\(Random.token())" }
+
+    /// Nil for any other token.
+    static func pageToken(_ token: some Collection<UInt8>) -> PageToken? {
+        guard token.starts(with: prefix.utf8) else { return nil }
+        let parts = token.split(separator: UInt8(ascii: "_"), maxSplits: 3)
+        return parts.count == 4 ? PageToken(rawValue: String(decoding: parts[2], as: UTF8.self)) : nil
+    }
+
     /// The site that issued a key; nil if the token is not a key.
     static func site(_ token: UnsafeRawBufferPointer) -> String? {
         guard token.count <= maxBytes, token.starts(with: prefix.utf8) else { return nil }

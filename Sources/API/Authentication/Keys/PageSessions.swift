@@ -11,8 +11,6 @@ package struct PageSession: Sendable {
     /// Maximum number of sessions of one user, and of all. Beyond the first, the user's oldest session ends.
     static let maxPerUser = 16
     static let maxCount = 16_384
-    /// Stands in the token where a key has its ID, which is hexadecimal.
-    static let marker = "page"
 
     let owner: KeyOwner
     /// SHA-256 of the static token that opened the session, or the ID of the key that did. The session ends with either.
@@ -32,7 +30,7 @@ extension KeyStore {
         let session = PageSession(
             owner: caller.key?.owner ?? follow(identity, seenAt: nowSeconds), token: caller.token, key: caller.key?.id,
             expiresAt: nowSeconds + PageSession.lifetimeSeconds)
-        let text = sessionPrefix + Random.token()
+        let text = KeyText.make(.session, site: site)
         try sessions.withLock { (sessions) throws(APIError) in
             sessions = sessions.filter { $0.value.expiresAt > nowSeconds }
             let own = sessions.filter { $0.value.owner.subject == identity.subject }
@@ -49,11 +47,13 @@ extension KeyStore {
         return (text, session.expiresAt)
     }
 
-    package func isSessionToken(_ token: some Sequence<UInt8>) -> Bool { token.starts(with: sessionPrefix.utf8) }
+    /// Whether a token is a session's or a local user's login.
+    package func isSessionToken(_ token: some Collection<UInt8>) -> Bool { KeyText.pageToken(token) != nil }
 
-    package func closeSession(token: String) { sessions.withLock { $0[SHA256Digest.of(token)] = nil } }
-
-    private var sessionPrefix: String { "\(KeyText.prefix)\(site)_\(PageSession.marker)_" }
+    package func closeSession(token: String) async throws(APIError) {
+        sessions.withLock { $0[SHA256Digest.of(token)] = nil }
+        try await users?.logOut(token: token)
+    }
 
     /// Authenticates a token of this site that is no known key.
     @inline(never)
@@ -63,6 +63,7 @@ extension KeyStore {
                 AuthenticationRefusal(code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
         }
         let ended = Authentication.refused(AuthenticationRefusal(code: "login_ended", "your login has ended: log in again"))
+        if let caller = users?.caller(ofLogin: digest, nowSeconds: nowSeconds) { return .caller(caller) }
         guard let session = sessions.withLock({ $0[digest] }), nowSeconds < session.expiresAt else { return ended }
         let found =
             session.key.map { identify(id: $0, nowSeconds: nowSeconds) }

@@ -16,7 +16,7 @@ const MENU = ["", "keys", "usage", "batches"];
 
 function draw() {
     const title = session.site?.title ?? "MeshNode";
-    const isLoggedIn = hasToken();
+    const isLoggedIn = hasToken() && session.link === null;
     render(isLoggedIn ? pageContent() : welcome(), MENU, route.key === "model" ? "" : route.key);
     document.title = isLoggedIn ? `${route.name || route.page.title} – ${title}` : title;
     morph(document.getElementById("header"), h("header", { id: "header" }, isLoggedIn && [

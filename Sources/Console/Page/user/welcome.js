@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { nodeURL, withQuery } from "../node.js";
 import { errorMessage, field, link, section, table } from "../parts.js";
 import { firstRows, maintenanceNotices, modelState, sortByState } from "./catalog.js";
-import { logInWithToken, rememberPlace, session } from "./session.js";
+import { logInWithLink, logInWithToken, rememberPlace, session } from "./session.js";
 
 const ADDRESS = /(https?:\/\/[^\s<>]*[^\s<>.,;:!?)]|[\w.+-]+@[\w-]+(?:\.[\w-]+)+)/;
 
@@ -27,6 +27,16 @@ const loginButton = login => link(nodeURL(withQuery("/login/page", { issuer: log
     class: "button strong", onclick: rememberPlace,
 });
 
+const linkButton = () => [
+    h("p", {}, "Your link works once. It logs this browser in, so open it on the computer that you want to use."),
+    h("p", { class: "buttons" }, h("button", { type: "button", class: "strong", onclick: logInWithLink }, "Log in")),
+];
+
+const otherWaysIn = logins => logins.length
+    ? [h("p", { class: "buttons" }, logins.map(loginButton)),
+        h("details", {}, h("summary", {}, "I have a token or an API key"), tokenForm(false))]
+    : tokenForm(true);
+
 function status(models) {
     const [rows, more] = firstRows(sortByState(models), "Log in to search them all.");
     return section("Models", maintenanceNotices(models), table("Models and their states", [
@@ -42,10 +52,7 @@ export function welcome() {
         h("h1", { tabindex: -1 }, site.title),
         h("p", { class: "about" }, withLinks(site.about ?? "Use language models from your browser, your scripts and your tools.")),
         h("div", {}, (problem ?? siteProblem) && errorMessage(problem ?? siteProblem)),
-        site.logins.length
-            ? [h("p", { class: "buttons" }, site.logins.map(loginButton)),
-                h("details", {}, h("summary", {}, "I have a token or an API key"), tokenForm(false))]
-            : tokenForm(true),
+        session.link === null ? otherWaysIn(site.logins) : linkButton(),
         contact(),
         site.models && status(site.models));
 }

@@ -1,0 +1,192 @@
+import Base
+import Gossip
+import Host
+import Routing
+import Storage
+import Trust
+
+/// This node's local users, their links and their browsers' logins. Requests read them in memory; changes run one at a time on the storage
+/// thread.
+package actor UserStore {
+    package static let maxUsers = 10_000
+    /// Beyond this many browsers of one user, the oldest login ends.
+    static let maxLoginsPerUser = 16
+    static let loginSeconds: UInt64 = 365 * 86_400
+
+    private struct State {
+        var users: [String: LocalUser] = [:]
+        var secrets: [SHA256Digest: UserSecret] = [:]
+    }
+
+    private let thread: StorageThread
+    package nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+    private let database: Database
+    private nonisolated let state: Locked<State>
+    private nonisolated let site: String
+    private nonisolated let log: Logger
+    /// Users who are removed in memory but still in the database, by name, so that the removal can be retried.
+    private var unsavedRemovals: [String: LocalUser] = [:]
+
+    /// Opens the database. A damaged file is moved aside and logged.
+    package init(path: String, site: String, thread: StorageThread, nowSeconds: UInt64, log: Logger) throws(StorageError) {
+        let database = try DatabaseFile.open(path, migrations: UserTables.migrations, nowSeconds: nowSeconds)
+        if let damaged = database.damagedFile {
+            log.error("the local users are lost: restore a backup, or add them again; damaged=\(damaged)")
+        }
+        try database.execute("PRAGMA secure_delete=ON")
+        try UserTables.prune(database, nowSeconds: nowSeconds)
+        var state = State()
+        for user in try UserTables.users(database) { state.users[user.id] = user }
+        for secret in try UserTables.secrets(database) { state.secrets[secret.digest] = secret }
+        self.state = Locked(state)
+        self.database = database
+        self.site = site
+        self.thread = thread
+        self.log = log
+    }
+
+    // MARK: Reading
+
+    /// All users, by name.
+    package nonisolated var all: [LocalUser] { state.withLock { Array($0.users.values) }.sorted { $0.name < $1.name } }
+
+    package nonisolated func user(id: String) -> LocalUser? { state.withLock { $0.users[id] } }
+
+    /// Finds a user by name, in any letter case.
+    package nonisolated func user(named name: String) -> LocalUser? {
+        let name = name.lowercased()
+        return state.withLock { $0.users.values.first { $0.name == name } }
+    }
+
+    /// The links and logins that have not expired, by the ID of their user.
+    package nonisolated func secrets(nowSeconds: UInt64) -> [String: [UserSecret]] {
+        Dictionary(grouping: state.withLock { $0.secrets.values.filter { nowSeconds < $0.expiresAt } }, by: \.userID)
+    }
+
+    /// The user whose browser has a token; nil if the login has ended.
+    nonisolated func caller(ofLogin digest: SHA256Digest, nowSeconds: UInt64) -> Caller? {
+        find(.login, digest, nowSeconds: nowSeconds).map {
+            Caller(user: RequestUser($0.user.identity), role: .user, token: $0.user.token)
+        }
+    }
+
+    private nonisolated func find(_ kind: UserSecret.Kind, _ digest: SHA256Digest, nowSeconds: UInt64)
+        -> (secret: UserSecret, user: LocalUser)?
+    {
+        state.withLock { state in
+            guard let secret = state.secrets[digest], secret.kind == kind, nowSeconds < secret.expiresAt else { return nil }
+            return state.users[secret.userID].map { (secret, $0) }
+        }
+    }
+
+    /// Whether a user of this name has ever been removed.
+    package func hasRemoved(name: String) throws(APIError) -> Bool {
+        try write { (database) throws(StorageError) in try UserTables.hasRemoved(name: name, database) }
+    }
+
+    // MARK: Users
+
+    /// - Parameter name: as `LocalUser.name(from:)` returns it.
+    package func add(_ name: String, by actor: String, nowSeconds: UInt64) throws(APIError) -> LocalUser {
+        guard user(named: name) == nil else {
+            throw APIError(
+                409, code: "user_exists", parameter: "name",
+                "there is a user \(name) already: choose another name, or let them in again with meshnode users link \(name)"
+            )
+        }
+        guard state.withLock({ $0.users.count }) < Self.maxUsers else {
+            throw APIError(
+                409, code: "too_many_users", "this node has \(Self.maxUsers) users, which is the limit: remove some")
+        }
+        _ = try remove(name)
+        let user = LocalUser(id: Digest.hex(Random.bytes(8)), name: name, createdAt: nowSeconds, createdBy: actor)
+        try write { (database) throws(StorageError) in try UserTables.insert(user, database) }
+        state.withLock { $0.users[user.id] = user }
+        return user
+    }
+
+    /// Removes a user. Their logins and keys stop working at once, even if the disk write fails.
+    ///
+    /// - Returns: nil if there is no such user.
+    package func remove(_ name: String) throws(APIError) -> LocalUser? {
+        guard let user = user(named: name) ?? unsavedRemovals[name.lowercased()] else { return nil }
+        state.withLock { state in
+            state.users[user.id] = nil
+            state.secrets = state.secrets.filter { $0.value.userID != user.id }
+        }
+        unsavedRemovals[user.name] = user
+        try write { (database) throws(StorageError) in try UserTables.delete(user, database) }
+        unsavedRemovals[user.name] = nil
+        return user
+    }
+
+    // MARK: Links and logins
+
+    /// Makes the secret of a link, in place of the user's earlier one.
+    package func makeLink(for user: LocalUser, expiresAt: UInt64) throws(APIError) -> String {
+        let text = Random.token()
+        let link = UserSecret(digest: .of(text), kind: .link, userID: user.id, expiresAt: expiresAt)
+        try replace(secrets(.link, of: user), with: link)
+        return text
+    }
+
+    /// Exchanges the secret of a link for a login.
+    ///
+    /// - Returns: nil if the link is unknown, used or expired.
+    package func logIn(withLink text: String, nowSeconds: UInt64) throws(APIError)
+        -> (user: LocalUser, token: String, expiresAt: UInt64)?
+    {
+        guard let (link, user) = find(.link, .of(text), nowSeconds: nowSeconds) else { return nil }
+        let token = KeyText.make(.login, site: site)
+        let login = UserSecret(digest: .of(token), kind: .login, userID: user.id, expiresAt: nowSeconds + Self.loginSeconds)
+        let oldest = secrets(.login, of: user).sorted { $0.expiresAt > $1.expiresAt }.dropFirst(Self.maxLoginsPerUser - 1)
+        try replace([link] + oldest, with: login)
+        return (user, token, login.expiresAt)
+    }
+
+    /// Ends the login of one browser.
+    package func logOut(token: String) throws(APIError) {
+        guard let login = state.withLock({ $0.secrets[.of(token)] }) else { return }
+        try replace([login], with: nil)
+    }
+
+    /// Ends the logins of all of a user's browsers.
+    package func logOut(_ user: LocalUser) throws(APIError) { try replace(secrets(.login, of: user), with: nil) }
+
+    private func secrets(_ kind: UserSecret.Kind, of user: LocalUser) -> [UserSecret] {
+        state.withLock { $0.secrets.values.filter { $0.userID == user.id && $0.kind == kind } }
+    }
+
+    private func replace(_ old: [UserSecret], with new: UserSecret?) throws(APIError) {
+        try write { (database) throws(StorageError) in
+            for secret in old { try UserTables.delete(secret, database) }
+            if let new { try UserTables.insert(new, database) }
+        }
+        state.withLock { state in
+            for secret in old { state.secrets[secret.digest] = nil }
+            if let new { state.secrets[new.digest] = new }
+        }
+    }
+
+    private func write<Value>(_ body: (borrowing Database) throws(StorageError) -> Value) throws(APIError) -> Value {
+        do throws(StorageError) { return try database.transaction(body) } catch {
+            log.error("the local users cannot be saved: reason=\(error.message)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable", "the change could not be saved: try again",
+                retryAfterSeconds: 5)
+        }
+    }
+}
+
+/// Purging removes the user.
+extension UserStore: PersonalStore {
+    package nonisolated var storeName: String { "users" }
+
+    package func purge(user name: String) throws -> Int {
+        let named = all.first { $0.identity.subject == name }?.name ?? name
+        // The other stores match the name exactly.
+        let removed = named == named.lowercased() ? try remove(named) : nil
+        try database.scrubDeletedData()
+        return removed == nil ? 0 : 1
+    }
+}

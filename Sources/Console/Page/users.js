@@ -1,0 +1,63 @@
+// Users page: the people whom an operator has added to this node.
+
+import { h } from "./dom.js";
+import { actionButton, post } from "./dialog.js";
+import { count, relativeTime } from "./format.js";
+import { call, read } from "./node.js";
+import { field, selectField, table } from "./parts.js";
+import { reload } from "./router.js";
+
+const WAYS_IN = [["link", "a link that logs a browser in"], ["key", "an API key"]];
+const wayIn = () => selectField("They get", "way", WAYS_IN, "link");
+const pathOf = user => `/mesh/users/${encodeURIComponent(user.name)}`;
+
+/** Asks for a link or a key, and shows it. */
+async function letIn(path, body) {
+    const made = await (await post(path, body)).json();
+    reload();
+    return h("div", {},
+        made.warnings.map(warning => h("p", { class: "notice" }, `Note: ${warning}.`)),
+        h("p", {}, made.link ? `Send ${made.name} this link. It works once, and expires ` : `Give ${made.name} this key. It expires `,
+            relativeTime(made.expiresAt), ". Copy it now:"),
+        h("code", { class: "token" }, made.link ?? made.key));
+}
+
+const add = () => ({
+    title: "Add a person", action: "Add", text: "Each person has their own keys, files, usage and quotas at this node.",
+    fields: [field("Name", "name", { required: true, maxlength: 64, placeholder: "jose.garcia" }), wayIn()],
+    perform: ({ name, way }) => letIn("/mesh/users", { name: name.trim(), key: way === "key" }),
+});
+
+const link = user => ({
+    title: `Let ${user.name} in again`, action: "Create", text: "A new link replaces an unused one.", fields: [wayIn()],
+    perform: ({ way }) => letIn(`${pathOf(user)}/link`, { key: way === "key" }),
+});
+
+const remove = user => ({
+    title: `Remove ${user.name}?`, action: "Remove",
+    text: "Their keys, logins, requests and batches end at once. Their files and usage records stay until they are purged.",
+    async perform() {
+        await call(pathOf(user), { method: "DELETE" });
+        await reload();
+    },
+});
+
+export const users = {
+    title: "Users",
+    every: 15,
+    load: async () => (await read("/mesh/users")).users,
+    view: data => [
+        h("h1", { tabindex: -1 }, "Users"),
+        h("p", { class: "lead" }, "People who get into this node without an identity provider."),
+        data && h("p", { class: "buttons" }, actionButton("Add a person", add())),
+        data && table("The people who were added", [
+            { title: "Name", cell: user => user.name },
+            { title: "Added", cell: user => relativeTime(user.createdAt) },
+            { title: "Browsers", isNumber: true, cell: user => count(user.logins) },
+            { title: "Keys", isNumber: true, cell: user => count(user.keys) },
+            { title: "Key last used", cell: user => user.keyLastUsedAt ? relativeTime(user.keyLastUsedAt) : "never" },
+            { title: "Unused link expires", cell: user => user.linkExpiresAt ? relativeTime(user.linkExpiresAt) : "–" },
+            { title: "", cell: user => [actionButton("New link", link(user)), " ", actionButton("Remove", remove(user))] },
+        ], data, { key: user => user.name, empty: "Nobody was added." }),
+    ],
+};
