@@ -24,7 +24,7 @@ extension AccessCapability {
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
-                .keys, "Revoke a key", text: "Users can revoke their own keys, operators any key.",
+                .keys, "Revoke a key", text: "By its id or its name. Users can revoke their own keys, operators any key.",
                 response: ["id": .text, "object": .text, "deleted": .boolean]))
         registry.route(
             "projects", .get, "/v1/projects", role: .user, handler: listProjects,
@@ -90,7 +90,7 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object {
                 $0.field("key", created.text)
-                describe(created.key, &$0)
+                describe(created.key, tokensToday: 0, &$0)
             }, status: 201)
     }
 
@@ -103,20 +103,26 @@ extension AccessCapability {
                 403, type: "permission_error", code: "role_too_low", "only operators may list all keys; omit `all`")
         }
         let found = keys.list(of: all ? nil : caller.user.identity.subject)
+        let hasUnlimitedUse = found.contains { $0.limits.tokensPerDay == nil && $0.used.lastUsedAt > 0 }
+        let tokensToday = hasUnlimitedUse ? await api.registry.current.tokensTodayByKey() : [:]
         await call.json(
             JSONWriter.object { root in
                 root.field("object", "list")
-                root.objects("data", found) { describe($1, &$0) }
+                root.objects("data", found) { describe($1, tokensToday: tokensToday[$1.id] ?? 0, &$0) }
             })
     }
 
     /// `DELETE /v1/keys/{id}`: users can revoke their own keys, operators any key.
     func revokeKey(_ call: HTTPCall) async throws(APIError) {
         let (keys, caller) = try keyStore(call)
-        let id = String(call.path.dropFirst("/v1/keys/".count))
+        let name = call.route?.argument(in: call.path) ?? ""
         let owner = caller.role >= .operate ? nil : caller.user.identity.subject
-        guard let key = try await keys.revoke(id, of: owner) else {
-            throw APIError(404, code: "key_not_found", "you have no key \(id.prefix(64)) here")
+        guard let id = try keys.id(of: name, owner: owner, nowSeconds: wallSeconds()),
+            let key = try await keys.revoke(id, of: owner)
+        else {
+            let isUser = owner == nil && access.users.user(named: name) != nil
+            let hint = isUser ? "; that is a user, whose keys all end with meshnode users remove" : ""
+            throw APIError(404, code: "key_not_found", "you have no key \(name.prefix(64)) here\(hint)")
         }
         audit.record(
             .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
@@ -145,7 +151,8 @@ extension AccessCapability {
             })
     }
 
-    private func describe(_ key: APIKey, _ writer: inout JSONWriter) {
+    /// - Parameter tokensToday: from the accounts. For a key with a limit, the count of that limit is shown instead.
+    private func describe(_ key: APIKey, tokensToday: Int, _ writer: inout JSONWriter) {
         let used = key.used
         writer.field("id", key.id)
         writer.field("object", "key")
@@ -160,9 +167,31 @@ extension AccessCapability {
         let spent = key.limits.tokensPerDay.flatMap {
             router.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
-        writer.field("tokensToday", spent ?? 0)
+        writer.field("tokensToday", spent ?? tokensToday)
         writer.field("networks", orNull: key.limits.networks)
+        writer.field("state", state(of: key).rawValue)
     }
+
+    private func state(of key: APIKey) -> KeyState {
+        let now = wallSeconds()
+        guard let refusal = access.keys.refusal(of: key, nowSeconds: now) else {
+            let (blocks, owner) = (router.blocks.current, key.owner.current.user.identity)
+            let block = blocks?.user(owner, nowSeconds: now) ?? blocks?.key(key.id, of: owner, nowSeconds: now)
+            return block == nil ? .active : .blocked
+        }
+        switch refusal.code {
+        case "key_expired": return .expired
+        case "key_owner_gone": return .ownerRemoved
+        default: return .suspended
+        }
+    }
+}
+
+/// Whether a key works now, or why not.
+private enum KeyState: String, CaseIterable {
+    case active, blocked, expired, ownerRemoved
+    /// Until its owner logs in again, and is admitted.
+    case suspended
 }
 
 extension Schema {
@@ -173,6 +202,7 @@ extension Schema {
                 ("expiresAt", .time),
                 ("lastUsedAt", .maybe(.time)), ("models", .maybe([.text])), ("project", .maybe(.text)),
                 ("tokensPerDay", .maybe(.integer)), ("tokensToday", .integer), ("networks", .maybe([.text])),
+                ("state", .enumeration(KeyState.self)),
             ])
     }
 

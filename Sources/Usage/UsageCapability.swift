@@ -35,6 +35,7 @@ package struct UsageCapability: Capability {
         registerProvenance(in: &registry)
         registry.peerRoutes += [reconciler.route, requests.route, provenance?.route].compactMap(\.self)
         registry.metrics.append(addMetrics)
+        registry.tokensTodayByKey = tokensTodayByKey
         registry.personalData += [ReceiptHistory(ring: recorder.ring, writer: recorder.receipts), recorder.accounts]
         if let requests = recorder.requests { registry.personalData.append(requests) }
         let writers: [(any DatabaseWriter)?] = [recorder.receipts, recorder.requests, recorder.accounts]

@@ -17,6 +17,8 @@ extension AccessCapability {
             "blocks", .post, "/mesh/blocks", role: .operate, handler: block,
             .init(
                 .operators, "Block a peer, a user, a key or a model at this node",
+                text:
+                    "A key goes by its id or its name. `warning` is set if the block matches nothing that this node knows.",
                 body: .init(
                     schema: .blockRequest,
                     example: #"{"kind":"user","subject":"eve@example.org","reason":"stolen laptop","seconds":86400}"#),
@@ -60,7 +62,7 @@ extension AccessCapability {
     private func block(_ call: HTTPCall) async throws(APIError) {
         var request = try BlockRequest(json: try await call.body(limit: BlockRequest.maxBodyBytes))
         try validate(&request, call.caller)
-        await respond(try await addBlock(request, call), call, status: 201)
+        await respond(try await addBlock(request, call), call, status: 201, warning: warning(for: request))
     }
 
     /// `POST /mesh/isolate`: starts or ends isolation, in which this node serves only its own users with its own models.
@@ -112,11 +114,12 @@ extension AccessCapability {
         await blocksChanged()
     }
 
-    private func respond(_ block: Block, _ call: HTTPCall, status: Int) async {
+    private func respond(_ block: Block, _ call: HTTPCall, status: Int, warning: String? = nil) async {
         await call.json(
             JSONWriter.object {
                 describe(block, &$0)
                 if block.kind == .isolation { $0.field("isolated", true) }
+                if let warning { $0.field("warning", warning) }
             }, status: status)
     }
 
@@ -150,6 +153,7 @@ extension AccessCapability {
                 throw lockedOut("that is you")
             }
         case .key:
+            request.subject = try keySubject(request.subject)
             let block = Block(id: "", kind: .key, subject: request.subject, reason: "", by: "", at: 0)
             if BlockSet([block]).key(caller?.key?.id, of: caller?.user.identity, nowSeconds: 0) != nil {
                 throw lockedOut("that is the credential of this request")
@@ -191,7 +195,7 @@ extension Block {
 extension Schema {
     fileprivate static let block: Schema = [
         "id": .text, "kind": .enumeration(BlockKind.self), "subject": .text, "reason": .text, "by": .text, "at": .time,
-        "until": .maybe(.time),
+        "until": .maybe(.time), "warning": .optional(.text),
     ]
 
     fileprivate static let blockRequest: Schema = [

@@ -99,7 +99,7 @@ extension CommandSpecification {
     static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
     package static let client = PositionalSpecification(
         name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
-    static let keyID = PositionalSpecification(name: "ID", summary: "the key's id, as keys list shows it")
+    static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
 
     static let userName = PositionalSpecification(
         name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
@@ -114,7 +114,8 @@ extension CommandSpecification {
     static let blockKind = PositionalSpecification(
         name: "KIND", summary: "peer, user, key or model", choices: ["peer", "user", "key", "model"])
     static let blockSubject = PositionalSpecification(
-        name: "SUBJECT", summary: "SITE or SITE/NODE, a user's name or subject, a key's id or a token's name, a model's id")
+        name: "SUBJECT",
+        summary: "SITE or SITE/NODE, a user's name or subject, a key's id or name, a token's name, a model's id")
     static let blockOrKind = PositionalSpecification(name: "ID", summary: "a block's id, as blocks lists it, or its kind")
     static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after KIND: the blocked subject")
     package static let logLevel = PositionalSpecification(
@@ -373,7 +374,7 @@ extension CommandSpecification {
             name: .block, summary: "block a peer, user, key or model at one node, immediately",
             discussion:
                 "In-flight requests fail within 5 s with an error that names the cause. Persists across restarts. \(needsOperator)",
-            positionals: [blockKind, blockSubject], options: [.blockReason, .duration] + clientOptions),
+            positionals: [blockKind, blockSubject], options: [.requiredBlockReason, .duration] + clientOptions),
         CommandSpecification(
             name: .unblock, summary: "lift a block: unblock ID, or unblock KIND SUBJECT", discussion: needsOperator,
             positionals: [blockOrKind, unblockSubject], lastIsOptional: true, options: clientOptions),

@@ -167,7 +167,11 @@ extension OptionSpecification {
     // MARK: Options of operator commands that act on one node
 
     static let blockReason = OptionSpecification(
-        name: "--reason", value: .text, placeholder: "TEXT", summary: "the reason, shown to other operators")
+        name: "--reason", value: .text, placeholder: "TEXT",
+        summary: "the reason, shown to other operators (required without --off)")
+    static let requiredBlockReason = OptionSpecification(
+        name: "--reason", value: .text, placeholder: "TEXT", summary: "the reason, shown to other operators",
+        isRequired: true)
     package static let duration = OptionSpecification(
         name: "--for", value: .text, placeholder: "TIME", summary: "how long: 90s, 30m, 2h, 7d (default: until lifted)")
     package static let withdrawn = OptionSpecification(

@@ -29,9 +29,27 @@ package enum KeysCommand {
         var tokensPerDay: Int?
         var tokensToday: Int?
         var networks: [String]?
+        var state: String?
     }
 
     struct Keys: Decodable { var data: [Key] }
+
+    /// The response of `/v1/whoami`.
+    struct Identity: Decodable {
+        var role: String
+        /// The ID of the API key that was sent, if one was.
+        var key: String?
+
+        /// Nil for a node that does not say.
+        init?(of client: NodeClient) {
+            guard let body = try? client.get("/v1/whoami"), let found = JSONCoding.decode(Self.self, body) else {
+                return nil
+            }
+            self = found
+        }
+    }
+
+    private struct Revoked: Decodable { var id: String }
 
     package static func create(_ invocation: Invocation) throws(CommandFailure) {
         let request = CreateKeyRequest(
@@ -39,9 +57,15 @@ package enum KeysCommand {
             expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
             project: invocation.text(.project), tokensPerDay: invocation.integer(.tokensPerDay),
             networks: invocation.list(.network))
-        let body = try NodeClient(invocation).post(path, request)
+        let client = try NodeClient(invocation)
+        let body = try client.post(path, request)
         if invocation.flag(.json) { return Output.writeLine(body) }
         let (created, key) = try secret(body)
+        if let owner = created.owner.map({ Quoting.cut($0) }), Identity(of: client)?.role == "operator" {
+            Output.note(
+                "warning: this key belongs to \(owner), and shares its files and usage with all keys of \(owner). "
+                    + "For another person: meshnode users add NAME --key")
+        }
         Output.note(
             "key \(Quoting.cut(created.id)) (\(Quoting.cut(created.name))), expires \(created.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
         )
@@ -61,22 +85,23 @@ package enum KeysCommand {
         let body = try NodeClient(invocation).get(invocation.flag(.all) ? "\(path)?all=true" : path)
         if invocation.flag(.json) { return Output.writeLine(body) }
         var table = Table([
-            "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS",
+            "ID", "NAME", "OWNER", "CREATED", "EXPIRES", "LAST USED", "MODELS", "TOKENS TODAY", "NETWORKS", "STATE",
         ])
         for key in try decode(Keys.self, body).data {
             let limit = key.tokensPerDay.map { " of \($0)" } ?? ""
             table.add([
                 key.id, key.name, key.owner ?? "-", key.createdAt ?? "-", key.expiresAt ?? "-", key.lastUsedAt ?? "never",
                 listText(key.models), short(key.tokensToday) + limit, listText(key.networks),
+                key.state == "ownerRemoved" ? "owner removed" : key.state ?? "-",
             ])
         }
         Output.write(table.isEmpty ? "no keys\n" : table.text)
     }
 
     package static func revoke(_ invocation: Invocation) throws(CommandFailure) {
-        let id = invocation.positional(CommandSpecification.keyID) ?? ""
-        _ = try NodeClient(invocation).get("\(path)/\(percentEncoded(id))", method: "DELETE")
-        Output.write("revoked \(Quoting.cut(id))\n")
+        let name = invocation.positional(CommandSpecification.keyID) ?? ""
+        let body = try NodeClient(invocation).get("\(path)/\(percentEncoded(name))", method: "DELETE")
+        Output.write("revoked \(Quoting.cut(JSONCoding.decode(Revoked.self, body)?.id ?? name))\n")
     }
 
     private static func listText(_ list: [String]?) -> String {

@@ -41,6 +41,14 @@ package struct NodeClient {
         self.timeoutSeconds = timeoutSeconds
     }
 
+    /// The caller's token, if it is an API key.
+    var apiKey: String? {
+        guard let token = credential?.token, token.hasPrefix("mk_"), KeysCommand.Identity(of: self)?.key != nil else {
+            return nil
+        }
+        return token
+    }
+
     /// Returns the response, whatever its status. Throws if there is no response.
     ///
     /// - Parameter json: the request body.

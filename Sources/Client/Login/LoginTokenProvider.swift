@@ -184,6 +184,9 @@ package struct CallerCredential: Sendable {
         let store = try TokenStore.forCurrentUser()
         guard !(try store.read()).federations.isEmpty else {
             if let local = localOperatorCredential(for: node) { return local }
+            if let node, let key = Environment.value(ClientKey.variable) {
+                return (node, CallerCredential(token: SecretText.token(in: Array(key.utf8)), source: .explicit))
+            }
             throw CommandFailure(
                 exitCode: 2,
                 message: "no token: run meshnode login, or put one into MESHNODE_TOKEN or a file named by --token-file")

@@ -171,10 +171,13 @@ struct ClientKey {
     /// - Parameter isLocal: the key of `meshnode connect`. It has its own file, so that clients set up for a node keep working.
     init(directory: String, isLocal: Bool = false) { path = "\(directory)/\(isLocal ? "connect" : "clients").env" }
 
-    /// Returns the stored key if the node still accepts it, or else creates a new one.
-    ///
-    /// - Parameter user: a client with the user's own token, because a key cannot create another key.
+    /// Returns the stored key if the node still accepts it, or else creates a new one. A user who has only a key cannot create another, and
+    /// keeps that one.
     func findOrCreate(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, summary: String) {
+        if let given = user.apiKey {
+            try store(given)
+            return (given, "the one that you gave")
+        }
         let text = try read()
         let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
         if let key = VariableSettings.value(of: Self.variable, in: text),
@@ -263,6 +266,8 @@ struct ToolCallProbe {
     static let timeoutSeconds = 180.0
     /// The output token limit, with room for a model that reasons before it calls the tool.
     private static let maxOutputTokens = 2048
+    /// The limit for a model that has refused the tool, and only has to show that it answers. The Responses API allows no less.
+    private static let maxOutputTokensWithoutTool = 16
     private static let question = "What is the weather in Paris? Ask the tool."
     private static let name = "get_weather"
     private static let toolDescription = "Tells the weather in a city."
@@ -280,7 +285,7 @@ struct ToolCallProbe {
             "type": "object", "properties": ["city": ["type": "string"]],
         ]
         let messages = SettingValue.items([[Setting("role", "user"), Setting("content", .text(Self.question))]])
-        let limit = SettingValue.integer(Self.maxOutputTokens)
+        let limit = SettingValue.integer(offersTool ? Self.maxOutputTokens : Self.maxOutputTokensWithoutTool)
         let function = [Setting("name", .text(Self.name)), Setting("description", .text(Self.toolDescription))]
         switch api {
         case .chat:

@@ -21,7 +21,10 @@ export const blockDialog = (preset = {}) => ({
         !preset.kind && selectField("Type", "kind", KINDS, "user"), !preset.subject && field("Name", "subject", { required: true }),
         reason(), seconds(),
     ],
-    perform: async values => void await post("/mesh/blocks", requestBody({ ...preset, ...values })),
+    async perform(values) {
+        const { warning } = await (await post("/mesh/blocks", requestBody({ ...preset, ...values }))).json();
+        return warning && h("p", { class: "notice" }, `The block is set, but stops nothing yet: ${warning}.`);
+    },
 });
 
 const isolation = isIsolated => isIsolated ? {

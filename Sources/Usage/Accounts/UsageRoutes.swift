@@ -53,6 +53,19 @@ extension UsageCapability {
         try await respond(call, query)
     }
 
+    /// Empty if the accounts cannot be read.
+    func tokensTodayByKey() async -> [String: Int] {
+        var query = UsageQuery(by: [.key])
+        let now = wallSeconds() * 1000
+        query.since = now - now % AccountTables.dayMilliseconds
+        query.limit = UsageQuery.maxRows
+        var tokens: [String: Int] = [:]
+        for sum in (try? await recorder.accounts.sums(query)) ?? [] {
+            if let key = sum.names[0] { tokens[key] = sum.inputTokens + sum.outputTokens }
+        }
+        return tokens
+    }
+
     /// The allowed number of rows in one response.
     static let usageLimitRange = 1...10_000
     /// The same for sums. Pages of them are separate queries whose order may change, so one response must be able to hold all.

@@ -130,7 +130,7 @@ package final class KeyStore: Sendable {
     }
 
     /// Why a known key is currently not accepted; nil if it is.
-    private func refusal(of key: APIKey, nowSeconds: UInt64) -> AuthenticationRefusal? {
+    package func refusal(of key: APIKey, nowSeconds: UInt64) -> AuthenticationRefusal? {
         guard nowSeconds < key.expiresAt else {
             return AuthenticationRefusal(code: "key_expired", "this key has expired; log in and create a new one")
         }
@@ -322,6 +322,27 @@ extension KeyStore {
         state.withLock { Array($0.byID.values) }.filter { subject == nil || $0.owner.subject == subject }
             .sorted { ($0.createdAt, $0.id) > ($1.createdAt, $1.id) }
     }
+
+    /// Finds the ID of a key that is given by its ID or its name. Of several keys with one name, expired ones do not count.
+    ///
+    /// - Parameter subject: the required owner; nil for any.
+    /// - Returns: nil if there is no such key.
+    /// - Throws: 409 if the name is ambiguous.
+    package func id(of name: String, owner subject: String?, nowSeconds: UInt64) throws(APIError) -> String? {
+        if state.withLock({ $0.byID[name] ?? $0.unsavedRevocations[name] }) != nil { return name }
+        let unsaved = state.withLock {
+            $0.unsavedRevocations.values.filter { subject ?? $0.owner.subject == $0.owner.subject }
+        }
+        let named = (list(of: subject) + unsaved).filter { $0.name == name }
+        let live = named.filter { nowSeconds < $0.expiresAt }
+        guard live.count > 1 else { return (live.first ?? named.first)?.id }
+        let choices = live.prefix(Self.maxListedKeys).map { "\($0.id) of \($0.owner.current.user.identity.username)" }
+        throw APIError(
+            409, code: "key_name_ambiguous",
+            "\(live.count) keys are named \(name): give one by its id, such as \(choices.joined(separator: ", "))")
+    }
+
+    private static let maxListedKeys = 8
 
     /// Revokes a key immediately.
     ///

@@ -22,6 +22,8 @@ package enum BlockCommands {
         var by: String
         var at: String
         var until: String?
+        /// Set if a new block matches nothing that the node knows.
+        var warning: String?
     }
 
     private struct Entries: Decodable {
@@ -33,19 +35,30 @@ package enum BlockCommands {
         let request = BlockRequest(
             kind: invocation.positional(CommandSpecification.blockKind),
             subject: invocation.positional(CommandSpecification.blockSubject),
-            reason: try reason(invocation, "block"), seconds: try seconds(invocation, "block"))
+            reason: invocation.text(.requiredBlockReason), seconds: try seconds(invocation, "block"))
         let body = try NodeClient(invocation).post(path, request)
-        try show(body, invocation, "blocked")
+        guard !invocation.flag(.json), let block = JSONCoding.decode(Entry.self, body), let warning = block.warning else {
+            return try show(body, invocation, "blocked")
+        }
+        Output.note("warning: \(Quoting.cut(warning, scalars: 1000))")
+        Output.write(
+            "block \(Quoting.cut(block.id)) matches nothing yet; it applies if that changes, until meshnode unblock lifts it\n"
+        )
     }
 
     package static func isolate(_ invocation: Invocation) throws(CommandFailure) {
         var request = BlockRequest(isolated: !invocation.flag(.off))
         if !invocation.flag(.off) {
-            request.reason = try reason(invocation, "isolate")
+            request.reason = try isolationReason(invocation)
             request.seconds = try seconds(invocation, "isolate")
         }
-        let body = try NodeClient(invocation).post("/mesh/isolate", request)
-        if invocation.flag(.off), !invocation.flag(.json) { return Output.write("no longer isolated\n") }
+        let client = try NodeClient(invocation)
+        if invocation.flag(.off), !invocation.flag(.json) {
+            let wasIsolated = try decode(Entries.self, client.get(path)).isolated
+            _ = try client.post("/mesh/isolate", request)
+            return Output.write(wasIsolated ? "no longer isolated\n" : "the node was not isolated: nothing has changed\n")
+        }
+        let body = try client.post("/mesh/isolate", request)
         try show(body, invocation, "isolated")
     }
 
@@ -54,9 +67,13 @@ package enum BlockCommands {
         let idOrKind = invocation.positional(CommandSpecification.blockOrKind) ?? ""
         var id = idOrKind
         if let subject = invocation.positional(CommandSpecification.unblockSubject) {
-            let active = try decode(Entries.self, client.get(path)).blocks
-            guard let block = active.first(where: { $0.kind == idOrKind && $0.subject.lowercased() == subject.lowercased() })
-            else {
+            let active = try decode(Entries.self, client.get(path)).blocks.filter { $0.kind == idOrKind }
+            var found = active.first { $0.subject.lowercased() == subject.lowercased() }
+            if found == nil, idOrKind == "key" {
+                let named = try decode(KeysCommand.Keys.self, client.get("\(KeysCommand.path)?all=true")).data
+                found = active.first { block in named.contains { $0.name == subject && $0.id == block.subject } }
+            }
+            guard let block = found else {
                 throw CommandFailure(
                     exitCode: 1, message: "no block on \(Quoting.cut(idOrKind)) \(Quoting.cut(subject)) is active there")
             }
@@ -88,10 +105,10 @@ package enum BlockCommands {
         Output.write("\(verb)\(target)\(verb == "unblocked" ? "" : until) (block \(Quoting.cut(block.id)))\n")
     }
 
-    private static func reason(_ invocation: Invocation, _ command: String) throws(CommandFailure) -> String {
+    private static func isolationReason(_ invocation: Invocation) throws(CommandFailure) -> String {
         guard let reason = invocation.text(.blockReason) else {
             throw CommandFailure(
-                exitCode: 2, message: "\(command): --reason TEXT is missing: the reason, shown to other operators")
+                exitCode: 2, message: "isolate: --reason TEXT is missing: the reason, shown to other operators")
         }
         return reason
     }

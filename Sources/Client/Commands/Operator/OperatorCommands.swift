@@ -14,9 +14,14 @@ package enum DrainCommand {
     private static let path = "/mesh/drain"
 
     package static func undrain(_ invocation: Invocation) throws(CommandFailure) {
-        let body = try NodeClient(invocation).get("/mesh/undrain", method: "POST")
+        let client = try NodeClient(invocation)
+        let before = (try? client.get(path)).flatMap { JSONCoding.decode(DrainStatus.self, $0) }
+        let body = try client.get("/mesh/undrain", method: "POST")
         let status = try decode(DrainStatus.self, body)
         if invocation.flag(.json) { return Output.writeLine(body) }
+        if let before, !before.draining, before.maintenance == nil {
+            return Output.write("the node was not draining: nothing has changed\n")
+        }
         Output.write("the node accepts requests again; \(counted(status.inFlight, "request")) in flight\n")
     }
 
@@ -120,8 +125,13 @@ package enum PurgeCommand {
         let user = invocation.text(.purgedUser) ?? ""
         let body = try NodeClient(invocation).post("/mesh/purge", PurgeRequest(user: user))
         if invocation.flag(.json) { return Output.writeLine(body) }
+        let removed = try decode(Purged.self, body).removed
+        if removed.values.allSatisfy({ $0 == 0 }) {
+            Output.note(
+                "warning: the node had nothing of \(Quoting.cut(user)): is the name spelled as meshnode usage shows it?")
+        }
         var table = Table(["WHAT", "REMOVED"])
-        for (storeName, count) in try decode(Purged.self, body).removed.sorted(by: { $0.key < $1.key }) {
+        for (storeName, count) in removed.sorted(by: { $0.key < $1.key }) {
             table.add([storeName, "\(count)"])
         }
         Output.write(table.text)
