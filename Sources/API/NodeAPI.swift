@@ -78,6 +78,8 @@ package final class NodeAPI: Sendable {
     package let entry: String
     /// The access rules; replaced by a reload.
     package let policy = Snapshot(EntryPolicy())
+    /// The keys that may name end users; replaced by a reload.
+    package let endUserKeys = EndUserKeys()
     /// The routes, metrics and stores that the capabilities have registered; empty until the `APIServer` exists.
     package let registry = Snapshot(Registry())
     /// Whether the operator offers the users' page; replaced by a reload.

@@ -15,9 +15,10 @@ package struct AccessCapability: Capability {
     package let access: NodeAccess
     let logins = LoginStates()
 
-    package init(_ node: NodeContext, _ access: NodeAccess) {
+    package init(_ node: NodeContext, _ access: NodeAccess) throws(CommandFailure) {
         (self.node, self.access) = (node, access)
         api.policy.replace(with: EntryPolicy(configuration))
+        api.endUserKeys.replace(with: try configuration.endUserSecrets())
     }
 
     package func register(in registry: inout Registry) {
@@ -37,13 +38,22 @@ package struct AccessCapability: Capability {
     }
 
     package var warnings: [String] {
-        access.tokenNames.filter { access.users.user(named: $0) != nil }.map {
+        let ambiguous = access.tokenNames.filter { access.users.user(named: $0) != nil }
+        let keys = access.keys.list(of: nil)
+        let unknown = api.endUserKeys.names.filter { name in holder(named: name) != name && !keys.contains { $0.id == name }
+        }
+        return ambiguous.map {
             "the token \($0) has the name of a user, and rules cannot tell them apart: rename the token, or remove the user"
         }
+            + unknown.map {
+                "endUsers: \($0) is not the id of a key, nor the name of a token or a user, so it has no effect yet"
+            }
     }
 
-    package func prepareReload(_ next: NodeConfiguration) -> () -> Void {
-        {
+    package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
+        let secrets = try next.endUserSecrets()
+        return {
+            api.endUserKeys.replace(with: secrets)
             access.adopt(next)
             api.policy.replace(with: EntryPolicy(next))
             PolicyDigests.note(next, audit, log)

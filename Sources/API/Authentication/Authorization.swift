@@ -38,8 +38,11 @@ extension NodeAPI {
     }
 
     private func accept(_ found: Authentication, for call: HTTPCall, _ role: Role, _ path: () -> String) throws(APIError) {
-        let caller: Caller
-        do throws(APIError) { caller = try self.caller(of: call.exchange, found) } catch {
+        var caller: Caller
+        do throws(APIError) {
+            caller = try self.caller(of: call.exchange, found)
+            if endUserKeys.hasAny { caller = try endUserKeys.namingEndUser(of: call, caller) }
+        } catch {
             auditRefusal(of: call, error)
             throw error
         }
@@ -74,7 +77,7 @@ extension NodeAPI {
         let identity = caller.user.identity
         let now = wallSeconds()
         guard
-            let block = blocks.user(identity, nowSeconds: now)
+            let block = blocks.user(of: caller.user, nowSeconds: now)
                 ?? blocks.key(caller.key?.id, of: identity, nowSeconds: now)
         else { return }
         audit?.record(

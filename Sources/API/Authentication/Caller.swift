@@ -39,7 +39,7 @@ package final class Caller: Sendable {
     package let token: SHA256Digest?
 
     package init(user: RequestUser, role: Role, key: APIKey? = nil, token: SHA256Digest? = nil) {
-        name = user.identity.username
+        name = user.accountName
         self.role = role
         self.user = user
         self.key = key

@@ -27,12 +27,11 @@ extension NodeAPI {
         do throws(HTTPSyntaxError) {
             body = try await call.readBody(limit: settings.bodyLimit)
         } catch { throw APIError(error) }
-        let identity = caller.user.identity
         let name = IdempotentRequests.Name(
-            caller: identity.subject, apiKey: caller.key?.id, path: exchange.path, key: key)
+            caller: caller.user.accountSubject, apiKey: caller.key?.id, path: exchange.path, key: key)
         let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])
         let digest = await offLoop(.scanning(body.count)) { Digest.sha256(bytes) }
-        switch requests.claim(name, username: identity.username, body: digest, now: exchange.worker.loop.now) {
+        switch requests.claim(name, username: caller.name, body: digest, now: exchange.worker.loop.now) {
         case .full: return false
         case .bodyMismatch:
             throw APIError(

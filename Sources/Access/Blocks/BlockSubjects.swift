@@ -24,7 +24,7 @@ extension AccessCapability {
             guard holder(named: subject) == nil, !keys.contains(where: { $0.id == subject }) else { return nil }
             return "no key, token or user of this node is called \(subject): meshnode keys list --all shows the keys"
         case .user:
-            guard !knowsUser(subject) else { return nil }
+            guard !knowsUser(EndUser.owner(in: subject)) else { return nil }
             let hint =
                 keys.contains { $0.name == subject } ? "; for the key of that name: meshnode block key \(subject)" : ""
             return "this node knows no user \(subject)\(hint)"

@@ -8,6 +8,7 @@ package struct AccessSettings: CapabilitySettings {
     var tokens: [TokenConfiguration] = []
     var authentication = AuthenticationConfiguration()
     var keys = KeyConfiguration()
+    var endUsers: [EndUserConfiguration] = []
 
     package init() {}
 
@@ -15,13 +16,17 @@ package struct AccessSettings: CapabilitySettings {
         TokenConfiguration.visit(&tokens, table)
         table.section("authentication", &authentication)
         table.section("keys", &keys)
+        EndUserConfiguration.visit(&endUsers, table)
     }
 
-    package mutating func reload(from next: Self) { tokens = next.tokens }
+    package mutating func reload(from next: Self) {
+        tokens = next.tokens
+        endUsers = next.endUsers
+    }
 
     package var warnings: [String] { authentication.issuers.flatMap(\.warnings) }
 
-    package var policies: [PolicyText] { tokens.map { $0.policy(as: $0.role) } }
+    package var policies: [PolicyText] { tokens.map { $0.policy(as: $0.role) } + endUsers.map(\.policy) }
 }
 
 extension NodeConfiguration {

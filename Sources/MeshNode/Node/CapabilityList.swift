@@ -39,7 +39,7 @@ struct CapabilityList: Sendable {
         all = [
             federation,
             mesh,
-            AccessCapability(node, parts.access),
+            try AccessCapability(node, parts.access),
             QuotasCapability(node: node, service: parts.quotas),
             backends,
             jobs,

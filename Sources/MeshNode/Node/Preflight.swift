@@ -40,6 +40,7 @@ enum Preflight {
         }
         secret("authentication.globus", configuration.authentication.globus?.secretFile)
         for issuer in configuration.authentication.issuers { secret("issuer \(issuer.name)", issuer.secretFile) }
+        for entry in configuration.endUsers { secret("endUsers", entry.secretFile) }
         secret("globusCompute", configuration.globusCompute?.secretFile)
         if let compute = configuration.globusCompute, compute.internalSecretFile != nil {
             open("globusCompute") { try compute.internalSecret() }

@@ -90,7 +90,7 @@ extension Router {
             failure?.kind == .clientGone
             ? .clientGone : failure != nil || status >= 400 ? .failed : slot.trail.wasInterrupted ? .interrupted : .answered
         var labels = RequestLabels(
-            user: request.user, subject: request.needs.user?.identity.subject ?? request.user, key: request.key,
+            user: request.user, subject: request.needs.user?.accountSubject ?? request.user, key: request.key,
             project: request.project, model: routes.id, route: request.route, entry: me, server: nil, outcome: outcome,
             status: status)
         if outcome != .answered {
@@ -129,7 +129,7 @@ extension Router {
             case .interrupted, .broken, .refused, .failed: .interrupted
             }
         var labels = RequestLabels(
-            user: request.user, subject: request.inFlight.user?.identity.subject ?? request.user, project: request.project,
+            user: request.user, subject: request.inFlight.user?.accountSubject ?? request.user, project: request.project,
             model: model.id,
             variant: model.served.text, route: request.route, entry: peer, server: me, outcome: outcome,
             status: request.sink.status)

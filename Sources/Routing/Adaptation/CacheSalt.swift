@@ -32,7 +32,9 @@ extension Router {
         switch (scope, request.project) {
         case (.site, _): sharers = "site \(site)"
         case (.project, let project?): sharers = "project \(project) \(site)"
-        default: sharers = "user " + (request.inFlight.user?.identity.subjectInDomain ?? "unknown of \(site)")
+        default:
+            let user = request.inFlight.user.map { $0.accountSubject(below: $0.identity.subjectInDomain) }
+            sharers = "user " + (user ?? "unknown of \(site)")
         }
         var message = Array("\(sharers.utf8.count) \(sharers)".utf8)
         if let range = request.form.saltRange, case let own = UnsafeRawBufferPointer(rebasing: request.receivedBytes[range]),

@@ -127,6 +127,13 @@ public final class BlockSet: Sendable {
         return known.lazy.compactMap { Self.activeBlock(self.users[$0.lowercased()], nowSeconds) }.first
     }
 
+    /// The block on a request's user, or on the end user whom it counts for.
+    public func user(of user: RequestUser?, nowSeconds: UInt64) -> Block? {
+        if let block = self.user(user?.identity, nowSeconds: nowSeconds) { return block }
+        guard let user, user.endUser != nil else { return nil }
+        return Self.activeBlock(users[user.accountName.lowercased()], nowSeconds)
+    }
+
     /// The block on an API key, or on the static token behind a local identity. Blocking a static token also blocks its keys.
     ///
     /// - Parameter id: the ID of the API key, or nil for another kind of token.
@@ -152,13 +159,13 @@ public final class BlockSet: Sendable {
 
     /// The block that applies to a request wherever it would run, if any.
     func matchingBlock(
-        user: UserIdentity?, key: String?, model: String, from peer: NodeID?, nowSeconds: UInt64
+        user: RequestUser?, key: String?, model: String, from peer: NodeID?, nowSeconds: UInt64
     ) -> Block? {
         if let peer {
             return self.peer(peer, nowSeconds: nowSeconds) ?? isolation(nowSeconds: nowSeconds)
-                ?? self.user(user, nowSeconds: nowSeconds) ?? self.model(model, nowSeconds: nowSeconds)
+                ?? self.user(of: user, nowSeconds: nowSeconds) ?? self.model(model, nowSeconds: nowSeconds)
         }
-        return self.user(user, nowSeconds: nowSeconds) ?? self.key(key, of: user, nowSeconds: nowSeconds)
+        return self.user(of: user, nowSeconds: nowSeconds) ?? self.key(key, of: user?.identity, nowSeconds: nowSeconds)
             ?? self.model(model, nowSeconds: nowSeconds)
     }
 

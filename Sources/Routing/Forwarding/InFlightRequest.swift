@@ -200,7 +200,7 @@ public final class InFlightRequest {
     func applyBlocks(_ blocks: BlockSet, me: NodeID, nowSeconds: UInt64) -> Bool {
         if endedBy == nil,
             let block = blocks.matchingBlock(
-                user: user?.identity, key: key, model: model, from: peer, nowSeconds: nowSeconds)
+                user: user, key: key, model: model, from: peer, nowSeconds: nowSeconds)
                 ?? parentModel.flatMap({ blocks.model($0, nowSeconds: nowSeconds) })
         {
             endedBy = Interruption(block)

@@ -25,12 +25,14 @@ public final class IdentityAsserter: Sendable {
         /// The groups that are included, if they are a subset of the user's.
         let groups: [String]?
         let project: String?
+        let endUser: EndUser?
         let keyID: String
 
         /// The other fields seldom differ for one user and site.
         func hash(into hasher: inout Hasher) {
             hasher.combine(subject)
             hasher.combine(site)
+            if let endUser { hasher.combine(endUser.id) }
         }
     }
 
@@ -83,18 +85,21 @@ public final class IdentityAsserter: Sendable {
     ///   - link: names the key of the link that carries the assertion. The site has seen that certificate even if it knows no other of this node.
     /// - Returns: nil if the identity exceeds the limits.
     public func assertion(
-        of user: UserIdentity, for site: String, rules: [NamedRule], project: String? = nil, nowSeconds: UInt64,
-        link: String = ""
+        of user: UserIdentity, for site: String, rules: [NamedRule], project: String? = nil, endUser: EndUser? = nil,
+        nowSeconds: UInt64, link: String = ""
     ) -> [UInt8]? {
         let signer = signer(link)
         var disclosed = user
-        var key = Key(subject: user.subject, site: site, groups: nil, project: project, keyID: signer.keyID)
+        var key = Key(
+            subject: user.subject, site: site, groups: nil, project: project, endUser: endUser, keyID: signer.keyID)
         if user.groups.count > IdentityLimits.groups
             || user.groups.reduce(0, { $0 + $1.utf8.count }) > IdentityLimits.groupBytes
         {
             let ruleGroups = Set(rules.flatMap(\.rule.groups))
             disclosed.groups = user.groups.filter(ruleGroups.contains)
-            key = Key(subject: user.subject, site: site, groups: disclosed.groups, project: project, keyID: signer.keyID)
+            key = Key(
+                subject: user.subject, site: site, groups: disclosed.groups, project: project, endUser: endUser,
+                keyID: signer.keyID)
         }
         let known = cache.withLock { $0[key] }
         if let known, known.identity == disclosed, nowSeconds >= known.issuedAt,
@@ -102,7 +107,9 @@ public final class IdentityAsserter: Sendable {
         {
             return known.token
         }
-        guard IdentityLimits.allow(disclosed), let token = sign(disclosed, project, for: site, by: signer, nowSeconds) else {
+        guard IdentityLimits.allow(disclosed),
+            let token = sign(disclosed, project, endUser, for: site, by: signer, nowSeconds)
+        else {
             return nil
         }
         cache.withLock {
@@ -116,11 +123,12 @@ public final class IdentityAsserter: Sendable {
     }
 
     private func sign(
-        _ user: UserIdentity, _ project: String?, for site: String, by signer: IdentityKey, _ nowSeconds: UInt64
+        _ user: UserIdentity, _ project: String?, _ endUser: EndUser?, for site: String, by signer: IdentityKey,
+        _ nowSeconds: UInt64
     ) -> [UInt8]? {
         let claims = IdentityClaims(
             iss: "\(me)", aud: site, federation: federation, iat: nowSeconds,
-            exp: nowSeconds + IdentityLimits.lifetimeSeconds, user: user, project: project)
+            exp: nowSeconds + IdentityLimits.lifetimeSeconds, user: user, project: project, endUser: endUser)
         signed.add(1, ordering: .relaxed)
         do {
             let token = try JWS.sign(
@@ -144,6 +152,8 @@ struct IdentityClaims: Codable, Sendable {
     var user: UserIdentity
     /// The request's project. Nil if it has none or the entry node is an older version.
     var project: String?
+    /// Older versions ignore it, and count the request for `user`.
+    var endUser: EndUser?
 
     func encode() throws -> [UInt8] {
         let encoder = JSONEncoder()
@@ -183,18 +193,6 @@ public enum IdentityLimits {
     }
 }
 
-/// The user of a request. A class, so that all code that needs the identity shares one copy.
-public final class RequestUser: Sendable {
-    public let identity: UserIdentity
-    /// The project that another node asserted. Nil for this node's own users, whose requests name it themselves.
-    public let project: String?
-
-    public init(_ identity: UserIdentity, project: String? = nil) {
-        self.identity = identity
-        self.project = project
-    }
-}
-
 extension Router {
     /// The identity assertion for a candidate's site, signed with the key of the link that carries it. Nil if there is no user or no signing key.
     @inline(never)
@@ -204,7 +202,7 @@ extension Router {
         guard let asserter, let user = request.needs.user else { return nil }
         return asserter.assertion(
             of: user.identity, for: candidate.node.siteName, rules: candidate.variant.access, project: request.project,
-            nowSeconds: Self.nowSeconds, link: stream.contextName)
+            endUser: user.endUser, nowSeconds: Self.nowSeconds, link: stream.contextName)
     }
 
     /// The failure for a response that says the site's operator has blocked this node, the user or the model.

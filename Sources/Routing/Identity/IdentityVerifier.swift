@@ -9,19 +9,18 @@ public final class IdentityVerifier: Sendable {
         let peer: NodeID
         let issuedAt: UInt64
         let expiresAt: UInt64
-        /// The identity as the peer asserted it.
-        let asserted: UserIdentity
-        let project: String?
+        /// The user as the peer asserted it.
+        let asserted: RequestUser
         /// The peer's vouching rights at the last evaluation, and its result.
         let vouching: Vouching
         let userResult: Result<RequestUser, VouchingRefusal>
 
         init(
-            peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: UserIdentity, project: String?, vouching: Vouching,
+            peer: NodeID, issuedAt: UInt64, expiresAt: UInt64, asserted: RequestUser, vouching: Vouching,
             userResult: Result<RequestUser, VouchingRefusal>
         ) {
             (self.peer, self.issuedAt, self.expiresAt) = (peer, issuedAt, expiresAt)
-            (self.asserted, self.project, self.vouching) = (asserted, project, vouching)
+            (self.asserted, self.vouching) = (asserted, vouching)
             self.userResult = userResult
         }
     }
@@ -78,8 +77,7 @@ public final class IdentityVerifier: Sendable {
             // The site's vouching rights have changed since the last evaluation.
             let reevaluated = VerifiedAssertion(
                 peer: peer, issuedAt: known.issuedAt, expiresAt: known.expiresAt, asserted: known.asserted,
-                project: known.project, vouching: vouching,
-                userResult: resolveUser(known.asserted, known.project, vouching, nowSeconds: nowSeconds))
+                vouching: vouching, userResult: resolveUser(known.asserted, vouching, nowSeconds: nowSeconds))
             cache.withLock { if $0[digest] != nil { $0[digest] = reevaluated } }
             return try Self.user(reevaluated.userResult)
         }
@@ -88,12 +86,13 @@ public final class IdentityVerifier: Sendable {
         let audience = peer.federation == nil ? site : "\(federation):\(site)"
         guard claims.aud == audience else { throw .otherAudience }
         guard claims.exp >= claims.iat, claims.exp - claims.iat <= IdentityLimits.lifetimeSeconds,
-            IdentityLimits.allow(claims.user), claims.project.map(Project.isName) ?? true
+            IdentityLimits.allow(claims.user), claims.project.map(Project.isName) ?? true, claims.endUser?.isValid ?? true
         else { throw .malformed }
         try Self.checkTime(issuedAt: claims.iat, expiresAt: claims.exp, nowSeconds)
+        let asserted = RequestUser(claims.user, project: claims.project, endUser: claims.endUser)
         let verified = VerifiedAssertion(
-            peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: claims.user, project: claims.project,
-            vouching: vouching, userResult: resolveUser(claims.user, claims.project, vouching, nowSeconds: nowSeconds))
+            peer: peer, issuedAt: claims.iat, expiresAt: claims.exp, asserted: asserted, vouching: vouching,
+            userResult: resolveUser(asserted, vouching, nowSeconds: nowSeconds))
         cache.withLock {
             if $0.count >= Self.maxCachedAssertions {
                 $0 = $0.filter { nowSeconds <= $0.value.expiresAt + IdentityLimits.leewaySeconds }
@@ -105,11 +104,11 @@ public final class IdentityVerifier: Sendable {
     }
 
     private func resolveUser(
-        _ asserted: UserIdentity, _ project: String?, _ vouching: Vouching, nowSeconds: UInt64
+        _ asserted: RequestUser, _ vouching: Vouching, nowSeconds: UInt64
     ) -> Result<RequestUser, VouchingRefusal> {
-        if let refusal = vouching.refusal(of: asserted) { return .failure(refusal) }
-        let user = names.register(vouching.seen(asserted), from: vouching.site, nowSeconds: nowSeconds)
-        return .success(RequestUser(user, project: project))
+        if let refusal = vouching.refusal(of: asserted.identity) { return .failure(refusal) }
+        let user = names.register(vouching.seen(asserted.identity), from: vouching.site, nowSeconds: nowSeconds)
+        return .success(RequestUser(user, project: asserted.project, endUser: asserted.endUser))
     }
 
     private static func user(_ userResult: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {

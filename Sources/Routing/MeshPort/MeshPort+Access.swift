@@ -52,7 +52,7 @@ extension MeshPort {
         do throws(IdentityRefusal) {
             guard let user = try identify(exchange, peer, nowSeconds) else { throw .missing }
             let block = router.blocks.current?.matchingBlock(
-                user: user.identity, key: nil, model: "", from: peer, nowSeconds: nowSeconds)
+                user: user, key: nil, model: "", from: peer, nowSeconds: nowSeconds)
             guard let block else { return .admitted(user) }
             await refuse(exchange, block, nil)
         } catch {

@@ -166,7 +166,7 @@ struct PeerFields: Equatable {
     ) -> InferenceRequest {
         let request = InferenceRequest(
             inFlight, route: route, body: 0..<0, modelRange: 0..<0, needs: RequestNeeds(model: model), id: requestID,
-            user: user?.identity.username ?? (self.user.isEmpty ? "\(peer)" : self.user), startedAt: startedAt,
+            user: user?.accountName ?? (self.user.isEmpty ? "\(peer)" : self.user), startedAt: startedAt,
             deadline: nanosecondsLeft.map { now &+ $0 } ?? .max)
         request.needs.promptTokens = promptTokens
         request.needs.answerTokens = answerTokens

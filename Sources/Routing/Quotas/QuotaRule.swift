@@ -129,8 +129,9 @@ extension QuotaRequest {
     /// The name under which a user is counted. A site that may vouch only for some domains could assert any subject and use up another user's
     /// share, so the username is used then, or an OpenID subject with its domain. All unidentified users of a site count as one.
     var userName: String {
-        guard let user = user?.identity else { return "unknown of \(peer ?? "")" }
-        return user.provesSubject || user.isOpenID ? user.person : user.username
+        guard let user else { return "unknown of \(peer ?? "")" }
+        let identity = user.identity
+        return user.accountSubject(below: identity.provesSubject || identity.isOpenID ? identity.person : identity.username)
     }
 }
 
@@ -138,13 +139,14 @@ extension QuotaRequest {
 extension QuotaRequest: Hashable {
     public static func == (a: QuotaRequest, b: QuotaRequest) -> Bool {
         a.model == b.model && a.parent == b.parent && a.key == b.key && a.project == b.project && a.peer == b.peer
-            && (a.user === b.user || a.user?.identity == b.user?.identity)
+            && (a.user === b.user || a.user?.identity == b.user?.identity && a.user?.endUser == b.user?.endUser)
     }
 
     /// Subject and model distinguish most requests.
     public func hash(into hasher: inout Hasher) {
         hasher.combine(user?.identity.subject)
         hasher.combine(model)
+        if let endUser = user?.endUser { hasher.combine(endUser.id) }
     }
 }
 

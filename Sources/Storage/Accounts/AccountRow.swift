@@ -57,9 +57,11 @@ public struct AccountRow: Sendable, Equatable, Codable {
 
     /// The lowercased domain of the user name; empty if there is none.
     public var institution: String {
+        // An end user's name is only its program's word. It ends with the name of the key's owner.
+        let name = user.split(separator: " ").last ?? ""
         // A user whose name does not count goes by a subject, which is a URL.
-        guard !user.utf8.contains(UInt8(ascii: "/")), let at = user.lastIndex(of: "@") else { return "" }
-        return user[user.index(after: at)...].lowercased()
+        guard !name.utf8.contains(UInt8(ascii: "/")), let at = name.lastIndex(of: "@") else { return "" }
+        return name[name.index(after: at)...].lowercased()
     }
 }
 

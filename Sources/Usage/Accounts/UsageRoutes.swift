@@ -48,8 +48,8 @@ extension UsageCapability {
     /// `GET /v1/usage`: the caller's own usage at this node.
     func showOwnUsage(_ call: HTTPCall) async throws(APIError) {
         var query = try usageQuery(call.exchange, by: [.model, .day])
-        guard let identity = call.caller?.user.identity else { return }
-        query.owner = ResourceOwner(subject: identity.subject, username: identity.username)
+        guard let user = call.caller?.user else { return }
+        query.owner = ResourceOwner(subject: user.accountSubject, username: user.accountName)
         try await respond(call, query)
     }
 

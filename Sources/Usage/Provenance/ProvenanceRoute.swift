@@ -28,7 +28,9 @@ extension UsageCapability {
                     "\(api.entry) has no record of an answered request \(id): ask the node named in the response's X-Mesh-Entry, which keeps it "
                         + "for a while"))
         }
-        guard let caller = call.caller, caller.role >= .operate || caller.user.identity.subject == requester else {
+        guard let caller = call.caller,
+            caller.role >= .operate || caller.user.identity.subject == EndUser.owner(in: requester)
+        else {
             throw APIError(
                 403, type: "permission_error", code: "not_your_request",
                 "the record of a request is available only to its sender and to operators")

@@ -1,3 +1,4 @@
+import Routing
 import Storage
 
 /// Usage reconciliation: the side that reports to a peer.
@@ -446,7 +447,7 @@ extension AccountRow {
 
     /// The row with its user named as on this node. On other nodes, static token holders are qualified by their site.
     func localized(to me: String) -> AccountRow {
-        guard subject.hasPrefix("static:") else { return self }
+        guard EndUser.owner(in: subject).hasPrefix("static:") else { return self }
         var row = self
         let site = "@" + entry.prefix { $0 != "/" }
         if entry == me {
