@@ -1,6 +1,7 @@
 import API
 import Gossip
 import Host
+import Logins
 import Routing
 
 /// Decides whether the name of a user who has logged in at this node counts, and whether it is theirs.
@@ -11,6 +12,12 @@ struct LoginCheck: Sendable {
 
     func checked(_ found: UserIntrospection) -> UserIntrospection {
         guard case .active(var user) = found else { return found }
+        // An account that has had the plain name here keeps it.
+        if user.provesName, let plain = AmbiguousName.unmarked(user.username, of: user.subject),
+            names.isName(plain, of: user)
+        {
+            user.username = plain
+        }
         if !terms.providers.isEmpty, let issuer = user.issuer, let domain = user.domain,
             !terms.allows(issuer, toSpeakFor: domain)
         {

@@ -88,10 +88,9 @@ package struct IssuerConfiguration: Equatable, Sendable {
             warnings.append(
                 "audience alone admits the tokens of any client that can ask for it. Add allowedClients or requiredScope")
         }
-        if rules.mayAppendDomain, rules.appendsDomain == nil, !ClaimRules.principalClaims.contains(rules.usernameClaim ?? "")
-        {
+        if rules.hasAmbiguousNames {
             warnings.append(
-                "the accounts NAME and NAME@\(rules.domains[0]) get one name, which goes to the first that logs in. Set appendsDomain to "
+                "a new account whose name has \(rules.expectsDomain ? "no" : "a") domain gets a marked name, which matches no rule. Set appendsDomain to "
                     + "true if \(rules.usernameClaim ?? "") has no domain, and to false if it has")
         }
         if rules.domains.contains(Vouching.any), rules.usernameClaim.map(ClaimRules.principalClaims.contains) != false {

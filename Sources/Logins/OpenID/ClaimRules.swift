@@ -20,7 +20,7 @@ public struct ClaimRules: Sendable, Equatable {
     public var requiredScope: String?
     /// The claim with the user name. If nil: the eduPerson principal name, or else a verified e-mail address.
     public var usernameClaim: String?
-    /// Whether the names of `usernameClaim` lack the domain. If nil, those without an `@` do.
+    /// Whether the names of `usernameClaim` lack the domain. If nil, those without an `@` do, and see `AmbiguousName`.
     public var appendsDomain: Bool?
     public var groupClaims = ["eduperson_entitlement", "entitlements", "groups", "isMemberOf"]
     /// Separator for providers that join the values of a claim into one string.
@@ -90,7 +90,7 @@ public struct ClaimRules: Sendable, Equatable {
             return .failure(TokenRefusal(.identity, "\(issuer) names no subject for this token, or two different ones"))
         }
         let sources = [userinfo, token].compactMap(\.self)
-        return username(sources).map { name, domain, provesName in
+        return username(sources, of: qualified(subject)).map { name, domain, provesName in
             let groups = groupClaims.flatMap { values($0, sources) }.map { "\(issuer)#\($0)" }
             // Only URLs: a UUID would pass for a Globus authentication policy.
             let assurance = ["eduperson_assurance", "eduPersonAssurance", "acr"].flatMap { values($0, sources) }
@@ -112,7 +112,9 @@ public struct ClaimRules: Sendable, Equatable {
         return "\(issuer)##\(Digest.hex(Digest.sha256(Array(subject.utf8))))"
     }
 
-    private func username(_ sources: [WireValue]) -> Result<(name: String, domain: String, isProven: Bool), TokenRefusal> {
+    private func username(_ sources: [WireValue], of subject: String) -> Result<
+        (name: String, domain: String, isProven: Bool), TokenRefusal
+    > {
         let verified = sources.filter { [.bool(true), .string("true")].contains($0["email_verified"]) }
         let principal = Self.principalClaims.lazy.compactMap { Self.claim($0, sources) }.first
         var (found, isPrincipal) = (principal ?? Self.claim("email", verified), principal != nil)
@@ -125,6 +127,7 @@ public struct ClaimRules: Sendable, Equatable {
                 TokenRefusal(
                     .identity, "\(issuer) sent no \(wanted) for you: ask this node's operator to check usernameClaim"))
         }
+        let isAmbiguous = hasAmbiguousNames && name.contains("@") != expectsDomain
         if mayAppendDomain, appendsDomain ?? !name.contains("@") { name += "@\(domains[0])" }
         let parts = name.split(separator: "@", omittingEmptySubsequences: false)
         let domain = parts.last?.lowercased() ?? ""
@@ -146,7 +149,9 @@ public struct ClaimRules: Sendable, Equatable {
         guard domains.contains("*") && isUnreserved || domain != "*" && domains.contains(domain) else {
             return .failure(TokenRefusal(.identity, "\(issuer) may not vouch for users of \(domain) at this node"))
         }
-        return .success(("\(parts[0])@\(domain)", domain, isPrincipal || domains.contains(domain)))
+        name = "\(parts[0])@\(domain)"
+        if isAmbiguous { name = AmbiguousName.marked(name, of: subject) }
+        return .success((name, domain, isPrincipal || domains.contains(domain)))
     }
 
     /// Only a user's institution issues these names, and federations check their domains.
@@ -154,6 +159,25 @@ public struct ClaimRules: Sendable, Equatable {
 
     /// Whether a name without a domain can be given one.
     public var mayAppendDomain: Bool { usernameClaim != nil && domains.count == 1 && domains != ["*"] }
+
+    /// Whether names may come both with and without the domain.
+    public var hasAmbiguousNames: Bool {
+        mayAppendDomain && appendsDomain == nil && !Self.principalClaims.contains(usernameClaim ?? "")
+    }
+
+    /// Whether the names of `usernameClaim` usually have a domain. At Entra, all do.
+    public var expectsDomain: Bool {
+        Self.addressClaims.contains(usernameClaim ?? "") || issuer.hasPrefix("https://login.microsoftonline.com/")
+    }
+
+    private static let addressClaims = ["email", "mail", "upn", "voperson_id"]
+
+    /// Whether many providers let users edit `usernameClaim`. OpenID Connect Core §5.7 promises of no claim but `sub` that it is stable.
+    public var hasEditableNames: Bool { Self.editableClaims.contains(usernameClaim ?? "") }
+
+    private static let editableClaims = [
+        "preferred_username", "username", "login", "nickname", "name", "given_name", "family_name", "email", "mail",
+    ]
 
     /// A claim by its name, or by a path such as `realm_access.roles`.
     private static func claim(_ name: String, _ sources: [WireValue]) -> WireValue? {

@@ -61,9 +61,9 @@ enum Preflight {
         return problems + commandProblems(of: configuration).filter { !$0.dependsOnPath }.map(\.text)
     }
 
-    /// Programs that this shell's PATH lacks. The service may have another.
+    /// Programs that this shell's PATH lacks, although the service's may have them, and names that users may be able to edit.
     static func warnings(of configuration: NodeConfiguration) -> [String] {
-        commandProblems(of: configuration).filter(\.dependsOnPath).map(\.text)
+        commandProblems(of: configuration).filter(\.dependsOnPath).map(\.text) + EditableNames.warnings(of: configuration)
     }
 
     private static func commandProblems(of configuration: NodeConfiguration) -> [(text: String, dependsOnPath: Bool)] {

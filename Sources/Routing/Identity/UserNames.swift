@@ -98,6 +98,12 @@ public final class UserNames: Sendable {
         return (seen, hasChanged: true)
     }
 
+    /// Whether a name is recorded as this account's alone.
+    public func isName(_ name: String, of user: UserIdentity) -> Bool {
+        let known = state.withLock { $0.byPerson[user.person] ?? [] }
+        return known.contains { $0.isExclusive && $0.name.lowercased() == name.lowercased() }
+    }
+
     /// All names that a user has had here.
     func names(of user: UserIdentity) -> [String] {
         let people = [user.subject, user.subjectInDomain]
