@@ -13,8 +13,8 @@ package final class NodeAPI: Sendable {
     package struct Settings: Sendable {
         package var federation: String
         package var software: String
-        /// The API's URL as clients see it, without a trailing slash.
-        package var apiURL: String
+        /// The API's URL at the start.
+        let apiURL: String
         /// Maximum size of an inference request's body, in bytes.
         package var bodyLimit: Int
         /// Whether a response is stored unless its request says `store: false`.
@@ -78,6 +78,10 @@ package final class NodeAPI: Sendable {
     package let entry: String
     /// The access rules; replaced by a reload.
     package let policy = Snapshot(EntryPolicy())
+    /// The value of `url`; replaced by a reload.
+    package let advertisedURL: Snapshot<String>
+    /// The roots of a node that certifies its own API port.
+    package let roots: Snapshot<[OfferedRoot]>
     /// The keys that may name end users; replaced by a reload.
     package let endUserKeys = EndUserKeys()
     /// The routes, metrics and stores that the capabilities have registered; empty until the `APIServer` exists.
@@ -93,7 +97,7 @@ package final class NodeAPI: Sendable {
     /// - Parameter onRefusal: called for each inference request that fails before it is routed, and so leaves no record.
     package init(
         _ settings: Settings, _ identification: Identification, router: Router, memory: MemoryBudget,
-        expectsOthers: Bool = false,
+        expectsOthers: Bool = false, roots: Snapshot<[OfferedRoot]> = Snapshot([]),
         responses: ResponseStore? = nil, idempotency: IdempotentRequests? = nil, audit: AuditLog? = nil, log: Logger,
         onRefusal: @escaping @Sendable (RefusedRequest) -> Void = { _ in }
     ) {
@@ -102,13 +106,15 @@ package final class NodeAPI: Sendable {
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, webLogins, isProxy) = (identification.issuers, identification.webLogins, identification.isProxy)
         self.memory = memory
+        self.roots = roots
+        advertisedURL = Snapshot(settings.apiURL)
         hasDataPolicy = settings.data != .none
         readiness = Readiness(router: router, expectsOthers: expectsOthers)
         entry = "\(router.me.site)/\(router.me.node)"
     }
 
     /// The API's URL as clients see it, without a trailing slash.
-    package var url: String { settings.apiURL }
+    package var url: String { advertisedURL.current }
     package var rules: [NamedRule] { policy.current.rules }
     package var projects: ProjectList? { policy.current.projects }
     package var clusters: [String: String] { policy.current.clusters }

@@ -175,6 +175,7 @@ extension AccessCapability {
                 $0.field("key", key)
                 $0.field("expiresAt", Timestamp.text(seconds: expiresAt))
                 $0.field("api", api.url)
+                $0.field(certificate: api.root(for: WebAddress(api.url)?.host))
                 $0.field("warnings", obstacles(for: user))
             }, status: 201)
     }
@@ -213,7 +214,8 @@ extension Schema {
     ]
 
     fileprivate static let invitation: Schema = [
-        "name": .text, "link": .maybe(.text), "key": .maybe(.text), "expiresAt": .time, "api": .text, "warnings": [.text],
+        "name": .text, "link": .maybe(.text), "key": .maybe(.text), "expiresAt": .time, "api": .text,
+        "certificate": certificate, "warnings": [.text],
     ]
 
     fileprivate static let user: Schema = [

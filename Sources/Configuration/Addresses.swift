@@ -33,6 +33,9 @@ package struct HostAndPort: Hashable, Sendable, CustomStringConvertible {
     /// Whether a host is an IP address.
     package static func isAddress(_ host: String) -> Bool { AddressBytes.parse(host) != nil }
 
+    /// Like `host`, but an IPv6 address may lack its brackets.
+    package static func host(inAnyForm text: String) -> String? { host(text) ?? host("[\(text)]") }
+
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// Parses a port from digits only; `Int` would also accept a sign.

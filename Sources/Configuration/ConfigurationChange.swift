@@ -10,6 +10,8 @@ package struct ConfigurationChange {
         next.log = new.log
         // Whether the port uses TLS at all was decided when it was opened.
         if old.tls != nil, new.tls != nil { next.tls = new.tls }
+        // A node that certifies itself can get a new name while it runs.
+        if old.tls?.issuer != nil, new.tls != nil { next.advertise.api = new.advertise.api }
         next.access.federation = new.access.federation
         next.access.site = new.access.site
         next.projects = new.projects

@@ -99,4 +99,10 @@ extension WebAddress {
 extension NodeConfiguration {
     /// The API's URL as far as the file tells it. Only a running node knows a port that the kernel or systemd chose.
     package var apiURL: String { advertise.api ?? "\(tls == nil ? "http" : "https")://\(listen.api)" }
+
+    /// The advertised hosts, and the addresses at which the node listens.
+    package var hostNames: [String] {
+        [advertise.api, advertise.mesh].compactMap { $0.flatMap { WebAddress($0)?.host } }
+            + [listen.api, listen.mesh].filter { !$0.isWildcard }.map(\.address)
+    }
 }

@@ -16,7 +16,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var listen: ListenConfiguration
     package var advertise = AdvertiseConfiguration()
     /// The API port's own certificate. If nil, the port serves plain HTTP, on loopback or behind `trustedProxies` only.
-    package var tls: CertificateConfiguration?
+    package var tls: TLSConfiguration?
     /// Proxies whose `X-Forwarded-For` is trusted.
     package var trustedProxies: [AddressRange] = []
     package var trust: TrustConfiguration

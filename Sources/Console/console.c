@@ -127,6 +127,9 @@ static const struct {
     {"user/catalog.js", TEXT {
         #embed "Page/user/catalog.js" suffix(, 0)
     }},
+    {"user/certificate.js", TEXT {
+        #embed "Page/user/certificate.js" suffix(, 0)
+    }},
     {"user/keys.js", TEXT {
         #embed "Page/user/keys.js" suffix(, 0)
     }},

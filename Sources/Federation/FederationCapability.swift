@@ -1,4 +1,5 @@
 import API
+import Configuration
 import Host
 import NodeCore
 import Routing
@@ -23,7 +24,7 @@ package struct FederationCapability: Capability {
         (self.node, self.meshPort) = (node, meshPort)
         trustService = TrustService(
             trust: node.trust, router: node.api.router, mesh: node.mesh, workers: environment.workers, store: store,
-            issuer: issuer,
+            issuer: issuer, ownNames: environment.configuration.hostNames,
             recovery: recovery, audit: environment.audit, log: environment.log)
         reachability = Reachability(mesh: node.mesh, trustService: trustService)
         let (router, audit, log) = (node.api.router, environment.audit, environment.log)

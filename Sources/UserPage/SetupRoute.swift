@@ -35,7 +35,7 @@ extension UserPageCapability {
         guard let shell = SetupGuide.Shell(rawValue: call.exchange.query("shell") ?? "posix") else {
             throw .invalidParameter("shell", "shell takes posix or powershell")
         }
-        let address = call.exchange.query("address") ?? api.settings.apiURL
+        let address = call.exchange.query("address") ?? api.url
         guard WebAddress(address) != nil, !address.hasSuffix("/") else {
             throw .invalidParameter(
                 "address", "address takes a URL such as https://inference.example.org, without a final slash")
@@ -44,7 +44,7 @@ extension UserPageCapability {
         let usable = routes.candidates.filter { router.permits($0, for: needs) }
         let guides = SetupGuide.all(
             node: address, model: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,
-            shell: shell)
+            root: address.hasPrefix("https:") ? api.root(for: WebAddress(address)?.host) : nil, shell: shell)
         await call.json(
             JSONWriter.object { root in
                 root.field("keyPlaceholder", SetupGuide.keyPlaceholder)

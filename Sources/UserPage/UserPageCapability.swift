@@ -44,6 +44,12 @@ package struct UserPageCapability: Capability {
                 .page, "What the page shows before a login", text: "`models` is null without `page.publicStatus`.",
                 response: .site))
         registry.route(
+            "pageCertificate", .get, OfferedRoot.path, role: nil, handler: sendCertificate,
+            .init(
+                .page, "The root by which to trust this node under the name in the URL",
+                text: "Only a node that certifies itself has one. It can vouch for no other server.",
+                responses: [.init(type: "application/x-pem-file", schema: .text)]))
+        registry.route(
             "pageSession", .post, "/page/session", role: .user, handler: openSession,
             .init(
                 .page, "Exchange a token or key for the page's token",
@@ -88,9 +94,29 @@ package struct UserPageCapability: Capability {
                     item.field("name", login.name)
                     item.field("title", login.title)
                 }
+                root.field(certificate: self.root(for: call))
                 root.key("models")
                 if page.hasPublicStatus { root.array(writePublicStatus) } else { root.value(json: "null") }
             })
+    }
+
+    /// The root for the name by which a client has come. One on loopback gets that of the advertised name.
+    private func root(for call: HTTPCall) -> OfferedRoot? {
+        let address = call.exchange.host.flatMap { WebAddress("https://\($0)") }
+        return api.root(for: (address?.isLoopback == false ? address : WebAddress(api.url))?.host)
+    }
+
+    private func sendCertificate(_ call: HTTPCall) async throws(APIError) {
+        guard let root = root(for: call) else {
+            let names = api.roots.current.flatMap(\.names)
+            let reason = names.isEmpty ? "it does not certify itself" : "its names are \(names.joined(separator: ", "))"
+            throw APIError(404, code: "no_certificate", "this node has no root for this name: \(reason)")
+        }
+        await call.exchange.respond(status: 200, contentType: "application/x-pem-file", body: root.pem) {
+            $0.field("Content-Disposition", "attachment; filename=\"\(root.fileName)\"")
+            $0.field("Cache-Control", "no-store")
+            call.fields($0)
+        }
     }
 
     /// Lists the models' states. A model with an access rule of its own is left out, since even its name may be confidential.
@@ -172,7 +198,7 @@ extension NamedRule {
 extension Schema {
     fileprivate static let site: Schema = [
         "at": .time, "site": .text, "title": .text, "about": .maybe(.text), "contact": .maybe(.text),
-        "logins": [["name": .text, "title": .text]],
+        "logins": [["name": .text, "title": .text]], "certificate": certificate,
         "models": .maybe([
             ["id": .text, "state": modelState, "sites": [["site": .text, "state": modelState, "maintenance": maintenance]]]
         ]),

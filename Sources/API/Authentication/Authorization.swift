@@ -145,7 +145,7 @@ extension NodeAPI {
     private func challenged(_ error: APIError, error code: String? = nil, scope: String? = nil) -> APIError {
         guard login != nil || !issuers.isEmpty else { return error }
         var error = error
-        var challenge = #"Bearer resource_metadata="\#(settings.apiURL)/.well-known/oauth-protected-resource""#
+        var challenge = #"Bearer resource_metadata="\#(url)/.well-known/oauth-protected-resource""#
         if let code { challenge += #", error="\#(code)""# }
         if let scope = scope ?? login?.scope { challenge += #", scope="\#(scope)""# }
         error.challenge = challenge

@@ -85,7 +85,7 @@ extension AccessCapability {
                     list.object {
                         $0.field("site", site)
                         $0.field("scope", "openid")
-                        $0.field("apis", (site == router.me.site ? [api.settings.apiURL] : []) + apis)
+                        $0.field("apis", (site == router.me.site ? [api.url] : []) + apis)
                     }
                 }
             }
@@ -100,7 +100,7 @@ extension AccessCapability {
 
     /// Returns the proof for a token challenge. A wrong challenge is a token guess and is audited as one.
     private func proof(for challenge: String, _ call: HTTPCall) -> String? {
-        let proof = access.authenticator.tokens.current.proof(for: challenge, api: api.settings.apiURL)
+        let proof = access.authenticator.tokens.current.proof(for: challenge, api: api.url)
         if proof == nil {
             audit.record(
                 .refusal, actor: api.clientAddress(call.exchange)?.host ?? "unknown", subject: "API: invalid_challenge",
@@ -112,7 +112,7 @@ extension AccessCapability {
     private func scopesBySite() -> [SiteScope] {
         var claims: [SiteScope] = []
         if let scope = api.login?.scope {
-            claims.append(SiteScope(site: router.me.site, scope: scope, apis: [api.settings.apiURL]))
+            claims.append(SiteScope(site: router.me.site, scope: scope, apis: [api.url]))
         }
         for node in router.view.mesh.nodes where node.id != router.me {
             guard let identity = node.identity, let scope = identity.scope else { continue }
@@ -131,7 +131,7 @@ extension AccessCapability {
             throw APIError(404, code: "no_authorization_server", "this node accepts static tokens and API keys only")
         }
         let json = JSONWriter.object {
-            $0.field("resource", api.settings.apiURL)
+            $0.field("resource", api.url)
             $0.field("authorization_servers", servers)
             if let scope = api.login?.scope { $0.field("scopes_supported", [scope]) }
             $0.field("bearer_methods_supported", ["header"])

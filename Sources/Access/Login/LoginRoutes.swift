@@ -190,7 +190,7 @@ extension AccessCapability {
                 detail: "made at the login page, until \(expires)")
             log.info("key \(created.key.id) created by \(identity.username) at the login page")
             await show(
-                call, 200, LoginPage.created(key: created.text, apiURL: api.settings.apiURL, expires: expires),
+                call, 200, LoginPage.created(key: created.text, apiURL: api.url, expires: expires),
                 endsLogin: true)
         } catch { await show(call, error.status, LoginPage.failed(error.message), endsLogin: true) }
     }
@@ -214,7 +214,7 @@ extension AccessCapability {
 
     /// The login cookie: hidden from scripts and not sent with cross-site POST requests.
     private func cookieText(_ value: String, seconds: UInt64, for destination: LoginStates.Destination) -> String {
-        let isSecure = api.settings.apiURL.hasPrefix("https://")
+        let isSecure = api.url.hasPrefix("https://")
         // Without a path, a cookie from `/login/page` is for `/login` below whatever prefix the browser sees (RFC 6265 §5.1.4).
         let path = destination == .keyForm ? "; Path=/login" : ""
         return

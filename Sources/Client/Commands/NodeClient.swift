@@ -62,7 +62,10 @@ package struct NodeClient {
     /// - Throws: if the node cannot be reached.
     func send(_ request: WebRequest) throws(CommandFailure) -> WebResponse {
         do throws(WebError) { return try BlockingHTTP.send(request) } catch {
-            throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)")
+            let advice =
+                error.code == .tls && BlockingHTTP.rootsFile(for: node) == nil
+                ? "; if the node has a root of its own, name that file in MESHNODE_CA" : ""
+            throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)\(advice)")
         }
     }
 
@@ -112,19 +115,34 @@ package enum BlockingHTTP {
         return try Blocking.run { () async throws(WebError) in try await client.send(request) }
     }
 
-    /// The shared client for the URL's scheme.
-    package static func client(for url: String) -> WebClient { url.hasPrefix("https:") ? secure : plain }
+    /// The shared client for the URL's scheme and roots.
+    package static func client(for url: String) -> WebClient {
+        guard url.hasPrefix("https:") else { return plain }
+        let roots = rootsFile(for: url)
+        return secure.withLock { clients in
+            let client = clients[roots] ?? WebClient(settings(proxies: secureProxies, rootsFile: roots))
+            clients[roots] = client
+            return client
+        }
+    }
 
-    /// There is one client per URL scheme, because the proxy depends on the scheme and a client has only one proxy.
-    private static let secure = WebClient(settings(proxies: ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]))
+    /// The roots by which a server is trusted: MESHNODE_CA, or else those of a node of this machine. Nil for the system's.
+    static func rootsFile(for url: String) -> String? {
+        let origin = url.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
+        return Environment.value("MESHNODE_CA") ?? LocalNode.at(origin)?.address.rootsFile
+    }
+
+    /// By their roots. Each scheme has its own clients, because the proxy depends on the scheme and a client has only one proxy.
+    private static let secure = Locked<[String?: WebClient]>([:])
+    private static let secureProxies = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"]
     /// HTTP_PROXY in capitals is not read: a CGI program's caller can set it (httpoxy).
-    private static let plain = WebClient(settings(proxies: ["http_proxy", "ALL_PROXY", "all_proxy"]))
+    private static let plain = WebClient(settings(proxies: ["http_proxy", "ALL_PROXY", "all_proxy"], rootsFile: nil))
 
-    /// Client settings with the conventional proxy environment variables and the CA roots from MESHNODE_CA.
-    private static func settings(proxies: [String]) -> WebClientSettings {
+    /// Client settings with the conventional proxy environment variables.
+    private static func settings(proxies: [String], rootsFile: String?) -> WebClientSettings {
         var settings = WebClientSettings()
         settings.userAgent = "meshnode/\(Version.text)"
-        settings.caFile = Environment.value("MESHNODE_CA")
+        settings.caFile = rootsFile
         settings.proxy = proxies.lazy.compactMap { Environment.value($0) }.first
         let bypass = Environment.value("NO_PROXY") ?? Environment.value("no_proxy")
         // Loopback addresses bypass the proxy.

@@ -208,17 +208,10 @@ package struct CallerCredential: Sendable {
     /// Finds the operator token of a node set up on this machine, preferring a registration authority. The token is sent only to that node's own
     /// address.
     private static func localOperatorCredential(for node: String?) -> (node: String, CallerCredential)? {
-        let nodes = JoinFolder.nearby.compactMap { folder in
-            (try? NodeConfiguration.loadCore(path: folder.configurationFile)).map { (folder, $0) }
+        guard let local = node.map(LocalNode.at) ?? LocalNode.all.first, let credential = local.operatorCredential else {
+            return nil
         }
-        for (folder, configuration) in nodes.filter({ $0.1.trust.issuer != nil }) + nodes {
-            let url = configuration.apiURL
-            guard node.map({ WebAddress($0)?.origin == WebAddress(url)?.origin }) ?? true,
-                let bytes = try? SecretFile.read(folder.operatorTokenFile)
-            else { continue }
-            Output.note("using \(folder.operatorTokenFile) for \(url)")
-            return (url, CallerCredential(token: SecretText.token(in: bytes), source: .explicit))
-        }
-        return nil
+        Output.note("using \(local.folder.operatorTokenFile) for \(credential.node)")
+        return credential
     }
 }

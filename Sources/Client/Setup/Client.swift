@@ -1,3 +1,4 @@
+import API
 import Configuration
 
 /// What a client is configured to use: a node, a model, and the model's capabilities.
@@ -17,6 +18,8 @@ package struct ClientTarget: Sendable {
     var key: String?
     /// A file with the roots by which the node is trusted; nil if the system's suffice.
     var rootsFile: String?
+    /// For a machine elsewhere: the root that it lacks.
+    var root: OfferedRoot?
     /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
     var isOnThisMachine = true
 
@@ -352,15 +355,32 @@ extension Client {
     static let openAI = Client(
         name: "openai", api: .chat,
         code: { target in
-            """
-            import os
+            let arguments = #"base_url=\#(Quoting.json(target.api)), api_key=os.environ["\#(keyVariable)"]"#
+            guard let root = target.root else {
+                return """
+                    import os
 
-            from openai import OpenAI
+                    from openai import OpenAI
 
-            model = \(Quoting.json(target.model))
-            client = OpenAI(base_url=\(Quoting.json(target.api)), api_key=os.environ["\(keyVariable)"])
+                    model = \(Quoting.json(target.model))
+                    client = OpenAI(\(arguments))
 
-            """
+                    """
+            }
+            return #"""
+                import os
+                import ssl
+
+                from openai import DefaultHttpxClient, OpenAI
+
+                # This certificate can vouch for \#(root.names.joined(separator: ", ")) only.
+                trusted = ssl.create_default_context()
+                trusted.load_verify_locations(cadata="""\#(root.pem)""")
+                model = \#(Quoting.json(target.model))
+                client = OpenAI(\#(arguments),
+                                http_client=DefaultHttpxClient(verify=trusted))
+
+                """#
         })
 
     private static let anthropic = Client(

@@ -23,7 +23,7 @@ package enum SetupCommand {
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
             variable: { Environment.value($0) }, home: home, keyFile: keys.path)
-        let authority = user.node.hasPrefix("https:") ? Environment.value("MESHNODE_CA") : nil
+        let authority = user.node.hasPrefix("https:") ? BlockingHTTP.rootsFile(for: user.node) : nil
         if authority != nil { target.rootsFile = "\(files.directory)/roots.pem" }
         for warning in client.warnings(target) { Output.note(warning) }
         if invocation.flag(.show) { return show(client, target) }

@@ -1,3 +1,4 @@
+import API
 import Configuration
 
 /// The steps by which a user sets up a client by hand, on a machine without `meshnode`. The settings are those of `Client`.
@@ -18,12 +19,13 @@ package struct SetupGuide: Sendable {
     package var warnings: [String] = []
     package var steps: [Step]
 
-    package static func all(node: String, model: String, contextTokens: Int?, capabilities: [String], shell: Shell)
-        -> [SetupGuide]
-    {
+    /// - Parameter root: the root by which the node is trusted; nil if the system's suffice.
+    package static func all(
+        node: String, model: String, contextTokens: Int?, capabilities: [String], root: OfferedRoot? = nil, shell: Shell
+    ) -> [SetupGuide] {
         let target = ClientTarget(
             node: node, model: model, contextTokens: contextTokens, capabilities: capabilities, variable: { _ in nil },
-            home: "~", keyFile: "", key: keyPlaceholder, isOnThisMachine: false)
+            home: "~", keyFile: "", key: keyPlaceholder, root: root, isOnThisMachine: false)
         let request = FirstRequest(target)
         let guides = [request.map { curl($0, target, shell) }, python(request, target, shell)].compactMap(\.self)
         guard request == .chat else { return guides }
@@ -32,7 +34,9 @@ package struct SetupGuide: Sendable {
     }
 
     private static func curl(_ request: FirstRequest, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
-        let options = #"-sS \#(shell.quoted(target.api + request.path)) -H "Content-Type: application/json""#
+        // On Windows, curl would look for a list of revoked certificates.
+        let trust = target.root.map { "--cacert \(shell.file(of: $0)) \(shell == .posix ? "" : "--ssl-no-revoke ")" }
+        let options = #"-sS \#(trust ?? "")\#(shell.quoted(target.api + request.path)) -H "Content-Type: application/json""#
         let body = shell.quoted(request.body(model: target.model).inline)
         let command =
             switch shell {
@@ -42,7 +46,8 @@ package struct SetupGuide: Sendable {
                 "\(body) |\n  curl.exe \(options) -H \"Authorization: Bearer $env:\(ClientKey.variable)\" -d '@-'"
             }
         return SetupGuide(
-            name: "curl", title: "curl", steps: [shell.run([shell.export(ClientKey.variable, keyPlaceholder), command])])
+            name: "curl", title: "curl",
+            steps: [shell.run(shell.save(target.root) + [shell.export(ClientKey.variable, keyPlaceholder), command])])
     }
 
     private static func python(_ request: FirstRequest?, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
@@ -67,9 +72,12 @@ package struct SetupGuide: Sendable {
             return shell.export(setting.key, value == "${\(ClientKey.variable)}" ? keyPlaceholder : value)
         }
         let exports = variables.isEmpty ? [shell.export(client.keyVariable, keyPlaceholder)] : variables
+        // Claude Code is given its roots in its settings only where their path is known.
+        let rootVariable = client.rootVariables.first ?? "NODE_EXTRA_CA_CERTS"
+        let start = target.root.map { shell.command(client.start(target), with: rootVariable, shell.file(of: $0)) }
         return SetupGuide(
             name: client.name, title: title, warnings: client.warnings(target),
-            steps: edits + [shell.run(exports + [client.start(target)])])
+            steps: edits + [shell.run(shell.save(target.root) + exports + [start ?? client.start(target)])])
     }
 
     private static func openWebUI(_ target: ClientTarget) -> SetupGuide {
@@ -79,9 +87,12 @@ package struct SetupGuide: Sendable {
                 text: "Or, before its first start: save as open-webui.env, for docker run --env-file",
                 code: $0.standaloneText)
         }
+        let trust = target.root.map {
+            Step(text: "Append this certificate to the file of roots that SSL_CERT_FILE names for Open WebUI", code: $0.pem)
+        }
         return SetupGuide(
             name: client.name, title: "Open WebUI", warnings: client.warnings(target),
-            steps: [
+            steps: [trust].compactMap(\.self) + [
                 Step(
                     text: "In Admin Panel > Settings > Connections, add an OpenAI connection with this URL", code: target.api
                 ),
@@ -94,6 +105,24 @@ extension SetupGuide.Shell {
     fileprivate func run(_ lines: [String]) -> SetupGuide.Step {
         SetupGuide.Step(
             text: self == .posix ? "Run in a terminal" : "Run in PowerShell", code: lines.joined(separator: "\n") + "\n")
+    }
+
+    /// The quoted path at which `save` puts a root.
+    fileprivate func file(of root: OfferedRoot) -> String { "\"$HOME\(self == .posix ? "/" : "\\")\(root.fileName)\"" }
+
+    /// The lines that write a root to the user's home folder.
+    fileprivate func save(_ root: OfferedRoot?) -> [String] {
+        guard let root else { return [] }
+        return [
+            self == .posix
+                ? "cat > \(file(of: root)) <<'END'\n\(root.pem)END"
+                : "@'\n\(root.pem)'@ | Set-Content -Encoding ascii \(file(of: root))"
+        ]
+    }
+
+    /// A command that has one more variable.
+    fileprivate func command(_ command: String, with name: String, _ quotedValue: String) -> String {
+        self == .posix ? "\(name)=\(quotedValue) \(command)" : "$env:\(name) = \(quotedValue)\n\(command)"
     }
 
     fileprivate func export(_ name: String, _ value: String) -> String {

@@ -125,7 +125,8 @@ extension TrustService {
             do throws(TrustError) {
                 try adopt(
                     try Renewal.issue(
-                        request, like: trust.current.certificate, of: me, by: issuer, revokedAt: revokedAt(me)), key)
+                        request, like: trust.current.certificate, adding: ownNames, of: me, by: issuer,
+                        revokedAt: revokedAt(me)), key)
                 return "this node"
             } catch { throw RenewalFailure(description: "\(error)") }
         }
@@ -254,13 +255,18 @@ enum Renewal {
     ///
     /// - Parameters:
     ///   - previous: The certificate that authenticates the link; its names are copied.
+    ///   - names: Further names, which only an authority may give itself.
     ///   - revokedAt: The new certificate is not backdated before this time.
     static func issue(
-        _ request: CertificateRequest, like previous: Certificate, of node: NodeID, by issuer: Issuer, revokedAt: Int64?
+        _ request: CertificateRequest, like previous: Certificate, adding names: [String] = [], of node: NodeID,
+        by issuer: Issuer, revokedAt: Int64?
     ) throws(TrustError) -> [Certificate] {
         let id = try SPIFFEID(federation: issuer.federation, site: node.site, node: node.node)
+        let added = names.filter { HostAndPort.isAddress($0) || Names.isFederation($0) }
+        let all = (added + previous.dnsNames + previous.addresses).uniqued.prefix(Issuer.maximumNames)
         let leaf = try issuer.issue(
-            id: id, publicKey: request.publicKey, dnsNames: previous.dnsNames, addresses: previous.addresses,
+            id: id, publicKey: request.publicKey, dnsNames: all.filter { !HostAndPort.isAddress($0) },
+            addresses: all.filter(HostAndPort.isAddress),
             now: PeerGate.now, notBefore: revokedAt)
         return [leaf] + issuer.chain
     }

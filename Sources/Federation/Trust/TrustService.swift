@@ -25,6 +25,8 @@ package actor TrustService {
     let mesh: MeshShell
     let workers: [Worker]
     let store: StatementStore
+    /// The host names and addresses at which the configuration has this node.
+    let ownNames: [String]
     private lazy var alarm = Alarm(loop: loop)
     var random = SystemRandomNumberGenerator()
 
@@ -44,7 +46,7 @@ package actor TrustService {
     /// - Parameter issuer: the registration authority that this node runs, if any.
     init(
         trust: MeshTrust, router: Router, mesh: MeshShell, workers: [Worker], store: StatementStore,
-        issuer: RegistrationAuthority?, recovery: Recovery, audit: AuditLog, log: Logger
+        issuer: RegistrationAuthority?, ownNames: [String], recovery: Recovery, audit: AuditLog, log: Logger
     ) {
         self.recovery = recovery
         otherAuthorities = KnownAuthorities(directory: recovery.stateDirectory)
@@ -53,6 +55,7 @@ package actor TrustService {
         self.mesh = mesh
         self.workers = workers
         self.store = store
+        self.ownNames = ownNames
         self.issuer = issuer
         self.audit = audit
         self.log = log

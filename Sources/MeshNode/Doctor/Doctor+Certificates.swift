@@ -74,11 +74,13 @@ extension Doctor {
 
     /// Checks the API port's certificate.
     func checkAPICertificate() -> [Finding] {
-        guard let tls = configuration.tls else {
+        if let issuer = configuration.tls?.issuer { return [checkAPIIssuer(issuer)] }
+        guard let tls = configuration.tls?.files else {
             let exposure =
                 configuration.trustedProxies.isEmpty ? "on loopback" : "behind \(configuration.trustedProxies.count) proxies"
             return [.ok("tls", "the API uses plain HTTP, \(exposure)")]
         }
+        let isNodeCertificate = tls.certificateFile == configuration.trust.certificateFile
         let certificate: Certificate
         do {
             certificate = try Certificate(pemFile: tls.certificateFile)
@@ -98,15 +100,26 @@ extension Doctor {
             ]
         }
         if let host = configuration.advertise.api.flatMap({ WebAddress($0)?.host }), !certificate.isFor(host: host) {
-            return [
-                .fail(
-                    "tls", "\(tls.certificateFile) is not for \(host), the host in advertise.api",
-                    "get one for that name")
-            ]
+            let advice =
+                isNodeCertificate && configuration.trust.issuer != nil
+                ? "restart the node, and run meshnode federation renew: an authority adds the names in its configuration"
+                : "get one for that name"
+            return [.fail("tls", "\(tls.certificateFile) is not for \(host), the host in advertise.api", advice)]
         }
+        if isNodeCertificate { return [.ok("tls", "\(summary); it renews itself")] }
         if remainingSeconds < Self.apiWarningDays * 86_400 {
             return [.warn("tls", summary, "install a new certificate soon")]
         }
         return [.ok("tls", summary)]
+    }
+
+    private func checkAPIIssuer(_ files: CertificateConfiguration) -> Finding {
+        let names: [String]
+        do throws(TrustError) { names = try configuration.tls?.authority()?.scopes.flatMap(\.names) ?? [] } catch {
+            return .fail("tls", error.message, "check tls.issuer")
+        }
+        let summary = "the node certifies itself for \(names.joined(separator: ", ")), by \(files.certificateFile)"
+        guard let host = WebAddress(configuration.apiURL)?.host, !names.contains(host) else { return .ok("tls", summary) }
+        return .fail("tls", "\(summary), but not for \(host)", "run meshnode hostname \(host)")
     }
 }

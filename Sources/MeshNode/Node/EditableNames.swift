@@ -4,6 +4,7 @@ import Configuration
 import Gossip
 import Logins
 import Quotas
+import Routing
 
 /// Finds rules and folders that go by a name which users can often edit at their provider.
 enum EditableNames {

@@ -5,6 +5,7 @@ import CLinux
 import Client
 import Configuration
 import Glibc
+import Gossip
 import Host
 import Jobs
 import NodeCore
@@ -79,9 +80,10 @@ final class Node {
             securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
-        ports.openAPI(server, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })
+        ports.openAPI(server, of: api, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })
         for capability in capabilities { capability.start() }
-        for warning in capabilities.flatMap(\.warnings) { log.warning(warning) }
+        for warning in stateWarnings { log.warning(warning) }
+        announceAddress()
         list.mesh.maintainLinks(meshService)
         log.info(
             "listening: API \(ports.apiURL), mesh \(ports.meshURL), \(environment.workers.count) loops, \(parts.local.backends.models.count) models"
@@ -112,7 +114,9 @@ final class Node {
                     return result
                 }
                 isReady = true
-            case Signals.refresh: for capability in capabilities { capability.refresh() }
+            case Signals.refresh:
+                ports.apiCertificate?.refresh()
+                for capability in capabilities { capability.refresh() }
             case SIGCHLD: ChildReaper.reapOrphans()
             default: continue
             }
@@ -124,6 +128,18 @@ final class Node {
     /// Whether requests would find every model: this node's servers were polled, and other nodes have sent their catalogs.
     private var isSettled: Bool {
         api.notReady == nil || mesh_monotonic_ns() &- api.readiness.startedAt > Readiness.settlingNanoseconds
+    }
+
+    /// Where the active configuration does not fit the node's certificates or stored data.
+    private var stateWarnings: [String] { configuration.certificateWarnings + capabilities.flatMap(\.warnings) }
+
+    /// Makes the API's address known: to the commands of this machine and, if it has changed, to clients and other nodes.
+    private func announceAddress() {
+        let url = ports.sockets.apiURL(configuration)
+        LocalNode.Address(configuration, url: url, port: Int(ports.sockets.api[0].address.port)).save(for: configuration)
+        guard url != api.url else { return }
+        api.advertisedURL.replace(with: url)
+        Task { [mesh] in await mesh.update { $0.api = url } }
     }
 
     // MARK: Reloading
@@ -140,6 +156,7 @@ final class Node {
             log.setFormat(isJSON: next.log.format == .json)
             for apply in steps { apply() }
             configuration = next
+            announceAddress()
             return .success(report(change))
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }
@@ -149,7 +166,7 @@ final class Node {
     }
 
     private func report(_ change: ConfigurationChange) -> ReloadOutcome {
-        let warnings = change.next.warnings + capabilities.flatMap(\.warnings)
+        let warnings = change.next.warnings + stateWarnings
         for warning in warnings { log.warning(warning) }
         let nothing = change.waiting.isEmpty ? "nothing has changed" : "nothing else has changed"
         let applied = change.applied.isEmpty ? nothing : change.applied.joined(separator: ", ")

@@ -1,6 +1,7 @@
 import API
 import Access
 import Backends
+import Base
 import CLinux
 import Configuration
 import Federation
@@ -109,7 +110,7 @@ struct NodeParts {
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
         return NodeAPI(
             settings, access.identification(configuration, apiURL: ports.apiURL), router: router, memory: ports.memory,
-            expectsOthers: expectsOthers,
+            expectsOthers: expectsOthers, roots: ports.apiCertificate?.roots ?? Snapshot([]),
             responses: ResponseStore.open(configuration, on: environment.disk, loop: workers[0].loop, log: log),
             idempotency: configuration.idempotency.keptSeconds > 0
                 ? IdempotentRequests(configuration.idempotency, workers: workers) : nil,

@@ -22,28 +22,27 @@ struct Ports: Sendable {
     let memory: MemoryBudget
     private let refusals = RefusedConnections()
     private let connectionLimit: Limit
-    private let apiSecurity: TLSSource
-    private let apiCertificate: APICertificate?
+    /// Nil if the API has no TLS.
+    let apiCertificate: APICertificate?
 
     private var configuration: NodeConfiguration { environment.configuration }
 
     init(_ environment: NodeEnvironment) throws(CommandFailure) {
         let configuration = environment.configuration
-        let security = TLSSource(try Self.apiTLS(configuration))
-        (self.environment, apiSecurity) = (environment, security)
-        apiCertificate = configuration.tls.map {
-            APICertificate($0, security, loop: environment.workers[0].loop, log: environment.log)
+        self.environment = environment
+        apiCertificate = try Self.apiSecurity(configuration).map {
+            APICertificate($0, stateDirectory: configuration.stateDirectory, log: environment.log)
         }
         sockets = try ListeningSockets(configuration, count: environment.workers.count)
-        apiURL = configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(sockets.api[0].address)"
+        apiURL = sockets.apiURL(configuration)
         meshURL = configuration.advertise.mesh ?? "https://\(sockets.mesh[0].address)"
         memory = MemoryBudget(bytes: configuration.limits.heldBodiesBytes)
         connectionLimit = Limit(configuration.limits.connections)
     }
 
-    static func apiTLS(_ configuration: NodeConfiguration) throws(CommandFailure) -> TLSContext? {
+    private static func apiSecurity(_ configuration: NodeConfiguration) throws(CommandFailure) -> APISecurity? {
         guard let tls = configuration.tls else { return nil }
-        return try orFail { try APICertificate.context(tls) }
+        return try orFail { try APISecurity(tls, stateDirectory: configuration.stateDirectory) }
     }
 
     func register(in registry: inout Registry) {
@@ -71,26 +70,31 @@ struct Ports: Sendable {
     }
 
     /// Starts accepting client connections as soon as `condition` is true. Until then they wait in the kernel's backlog.
-    func openAPI(_ server: APIServer, once condition: @escaping @Sendable () -> Bool) {
+    func openAPI(_ server: APIServer, of api: NodeAPI, once condition: @escaping @Sendable () -> Bool) {
+        // A certificate that the node issues is for the network. Its own machine needs none.
+        let plainHTTP = PlainHTTPPolicy(
+            isServed: { $0.isLoopback && apiCertificate?.isSelfIssued == true }, refusal: PlainHTTPRefusal(api))
         func clients(_ handler: any HTTPHandler) -> HTTPService {
-            service(handler, apiSecurity, drainGrace: Self.drainGraceNanoseconds, admits: Self.admission(configuration))
+            service(
+                handler, apiCertificate?.source ?? TLSSource(nil), plainHTTP: plainHTTP,
+                drainGrace: Self.drainGraceNanoseconds, admits: Self.admission(configuration))
         }
         let users: any HTTPHandler = sockets.admin.isEmpty ? server : UsersPort(server: server)
         open([(sockets.api, clients(users)), (sockets.admin, clients(server))], once: condition)
-        apiCertificate?.start()
+        apiCertificate?.start(on: environment.workers[0])
     }
 
     func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
-        let context = try Self.apiTLS(next)
+        let security = try Self.apiSecurity(next)
         return {
             connectionLimit.value = next.limits.connections
             memory.limit.value = next.limits.heldBodiesBytes
-            if let files = next.tls, let context { apiCertificate?.use(files, context) }
+            if let security { apiCertificate?.use(security) }
         }
     }
 
     private func service(
-        _ handler: any HTTPHandler, _ secured: TLSSource, drainGrace: UInt64 = 0,
+        _ handler: any HTTPHandler, _ secured: TLSSource, plainHTTP: PlainHTTPPolicy? = nil, drainGrace: UInt64 = 0,
         admits: (@Sendable (SocketAddress) -> Bool)? = nil
     ) -> HTTPService {
         var timeouts = HTTPServerTimeouts()
@@ -101,7 +105,8 @@ struct Ports: Sendable {
         timeouts.drainGrace = drainGrace
         let proxies = configuration.trustedProxies
         return HTTPService(
-            handler: handler, securedBy: secured, timeouts: timeouts, maximumConnections: connectionLimit,
+            handler: handler, securedBy: secured, plainHTTP: plainHTTP, timeouts: timeouts,
+            maximumConnections: connectionLimit,
             memory: memory, admits: admits, isShared: { address in proxies.contains { $0.contains(address.host) } },
             onShortage: { [log = environment.log] in
                 log.warnThrottled(

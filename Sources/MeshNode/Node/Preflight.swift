@@ -29,7 +29,7 @@ enum Preflight {
                 try RegistrationAuthority($0, federation: configuration.federation, log: log)
             }
         }
-        open("tls") { try Ports.apiTLS(configuration) }
+        open("tls") { try configuration.tls.map(APISecurity.check) }
         open("proxy") { try configuration.proxy?.httpProxy() }
         open("audit.syslog") { try configuration.audit.syslog.map(SyslogSender.context) }
         open("tracing") { try TraceHeaders(file: configuration.tracing?.headersFile) }
@@ -64,6 +64,7 @@ enum Preflight {
     /// Programs that this shell's PATH lacks, although the service's may have them, and names that users may be able to edit.
     static func warnings(of configuration: NodeConfiguration) -> [String] {
         commandProblems(of: configuration).filter(\.dependsOnPath).map(\.text) + EditableNames.warnings(of: configuration)
+            + configuration.certificateWarnings
     }
 
     private static func commandProblems(of configuration: NodeConfiguration) -> [(text: String, dependsOnPath: Bool)] {

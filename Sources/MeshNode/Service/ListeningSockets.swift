@@ -34,6 +34,11 @@ struct ListeningSockets: Sendable {
         try check(configuration)
     }
 
+    /// The URL that clients are given.
+    func apiURL(_ configuration: NodeConfiguration) -> String {
+        configuration.advertise.api ?? "\(configuration.tls == nil ? "http" : "https")://\(api[0].address)"
+    }
+
     /// Applies the rules for `listen` to inherited sockets as well.
     private func check(_ configuration: NodeConfiguration) throws(CommandFailure) {
         let isSecured = configuration.tls != nil || !configuration.trustedProxies.isEmpty

@@ -26,6 +26,10 @@ static inline long mesh_SSL_CTX_set_mode(SSL_CTX *c, long mode) { return SSL_CTX
 static inline long mesh_SSL_CTX_set_session_cache_mode(SSL_CTX *c, long mode) { return SSL_CTX_set_session_cache_mode(c, mode); }
 static inline void mesh_SSL_CTX_set_read_ahead(SSL_CTX *c, int yes) { SSL_CTX_set_read_ahead(c, yes); }
 static inline int mesh_SSL_set_tlsext_host_name(SSL *s, const char *name) { return (int)SSL_set_tlsext_host_name(s, name); }
+static inline void mesh_SSL_CTX_on_server_name(SSL_CTX *c, int (*callback)(SSL *, int *, void *), void *argument) {
+    SSL_CTX_set_tlsext_servername_callback(c, callback);
+    SSL_CTX_set_tlsext_servername_arg(c, argument);
+}
 static inline long mesh_BIO_get_mem_data(BIO *b, char **p) { return BIO_get_mem_data(b, p); }
 static inline EVP_PKEY *mesh_EVP_EC_gen(const char *curve) { return EVP_EC_gen(curve); }
 static inline int mesh_ERR_lib(unsigned long e) { return ERR_GET_LIB(e); }

@@ -52,8 +52,14 @@ final class HTTPServerConnection {
             return false
         }
         if let tls = security.tls {
+            let deadline = worker.loop.now &+ service.timeouts.head
             do throws(TransportError) {
-                try await stream.startTLS(tls, queue: handshakes, deadline: worker.loop.now &+ service.timeouts.head)
+                if let policy = service.plainHTTP, try await stream.beginsWithHTTP(deadline: deadline) {
+                    if let address, policy.isServed(address) { return true }
+                    await refuse(by: policy.refusal)
+                    return false
+                }
+                try await stream.startTLS(tls, queue: handshakes, deadline: deadline)
             } catch {
                 stream.close()
                 service.handler.refused(error, from: address)
@@ -61,6 +67,17 @@ final class HTTPServerConnection {
             }
         }
         return true
+    }
+
+    /// Has a handler answer one request, and closes the connection.
+    private func refuse(by handler: any HTTPHandler) async {
+        exchange.begin()
+        exchange.closesAfter = true
+        if (try? await readHead()) == true {
+            await handler.handle(exchange)
+            try? await stream.finishFlush()
+        }
+        await stream.closeLingering()
     }
 
     /// Closes a busy connection after its request, and an idle one now or after one more request that may be in transit.

@@ -18,11 +18,26 @@ public struct HTTPServerTimeouts: Sendable {
     public init() {}
 }
 
+/// What a listener with TLS does with clients that speak plain HTTP.
+public struct PlainHTTPPolicy: Sendable {
+    /// Whether a client at this address is served all the same.
+    let isServed: @Sendable (SocketAddress) -> Bool
+    /// Answers the first request of any other client, whose connection is then closed.
+    let refusal: any HTTPHandler
+
+    public init(isServed: @escaping @Sendable (SocketAddress) -> Bool, refusal: any HTTPHandler) {
+        self.isServed = isServed
+        self.refusal = refusal
+    }
+}
+
 /// One listener's settings and handler, shared by all workers.
 public final class HTTPService: Sendable {
     public let handler: any HTTPHandler
     /// The TLS configuration for new connections. Existing connections are unaffected by changes.
     public let secured: TLSSource
+    /// Without one, plain HTTP at a port with TLS is a failed handshake.
+    let plainHTTP: PlainHTTPPolicy?
     public let limits: HTTPLimits
     public let timeouts: HTTPServerTimeouts
     /// Maximum open connections. Lowering it does not close existing ones.
@@ -44,7 +59,8 @@ public final class HTTPService: Sendable {
     private let networks = Locked<[UInt64: Int]>([:])
 
     public init(
-        handler: any HTTPHandler, securedBy source: TLSSource = TLSSource(nil), limits: HTTPLimits = HTTPLimits(),
+        handler: any HTTPHandler, securedBy source: TLSSource = TLSSource(nil), plainHTTP: PlainHTTPPolicy? = nil,
+        limits: HTTPLimits = HTTPLimits(),
         timeouts: HTTPServerTimeouts = HTTPServerTimeouts(), maximumConnections: Limit = Limit(10_000),
         memory: MemoryBudget = MemoryBudget(bytes: 512 << 20), admits: (@Sendable (SocketAddress) -> Bool)? = nil,
         isShared: @escaping @Sendable (SocketAddress) -> Bool = { _ in false },
@@ -57,6 +73,7 @@ public final class HTTPService: Sendable {
         self.isShared = isShared
         self.handler = handler
         secured = source
+        self.plainHTTP = plainHTTP
         self.admits = admits
         self.limits = limits
         self.timeouts = timeouts

@@ -90,6 +90,20 @@ extension Stream {
         }
     }
 
+    /// Waits for a client's first byte, and leaves it in the socket. An HTTP method begins with a capital, a TLS handshake with 22.
+    ///
+    /// - Parameter deadline: monotonic nanoseconds.
+    func beginsWithHTTP(deadline: UInt64) async throws(TransportError) -> Bool {
+        readDeadline = deadline
+        defer { readDeadline = .max }
+        var byte: UInt8 = 0
+        while recv(descriptor, &byte, 1, Int32(MSG_PEEK)) < 0, errno == EAGAIN, !peerHungUp {
+            canRead = false
+            try await waitReadable()
+        }
+        return (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte)
+    }
+
     /// The peer's identity, as returned by the context's custom verifier.
     public var peerIdentity: (any Sendable)? { tls == nil ? formerPeer : tls?.outcome.peer }
 

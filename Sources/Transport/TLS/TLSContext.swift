@@ -43,6 +43,8 @@ public final class TLSContext: @unchecked Sendable {
         public var name = ""
         /// Allows only TLS 1.3 and disables resumption. Used between nodes.
         public var requiresTLS13 = false
+        /// For a server: the contexts whose certificates it presents instead of its own, by host name in lower case or by address.
+        public var byHost: [String: TLSContext] = [:]
 
         public init(role: Role, verification: Verification) {
             self.role = role
@@ -54,6 +56,7 @@ public final class TLSContext: @unchecked Sendable {
     let name: String
     let context: OpaquePointer
     private let verifier: Verifier
+    private let choice: CertificateChoice?
     let checksHostName: Bool
     /// Whether to reject a peer that negotiates no application protocol, since it cannot be a node.
     let requiresApplicationProtocol: Bool
@@ -93,6 +96,8 @@ public final class TLSContext: @unchecked Sendable {
             checksHostName = false
         }
         requiresApplicationProtocol = settings.requiresTLS13 && !settings.applicationProtocols.isEmpty
+        choice = settings.byHost.isEmpty ? nil : CertificateChoice(settings.byHost)
+        choice?.install(in: context)
         configure(settings)
         if FIPSProfile.isOn { try FIPSProfile.apply(to: context) }
         try loadCertificate(settings)

@@ -1,3 +1,4 @@
+import API
 import Base
 import Configuration
 import Host
@@ -25,8 +26,11 @@ package enum UsersCommand {
         var key: String?
         var expiresAt: String
         var api: String
+        var certificate: Root?
         var warnings: [String]
     }
+
+    private struct Root: Decodable { var sha256: String }
 
     private struct User: Decodable {
         var name: String
@@ -66,6 +70,12 @@ package enum UsersCommand {
         let (name, until) = (Quoting.cut(invitation.name), Quoting.cut(invitation.expiresAt))
         let api = Quoting.cut(invitation.api, scalars: maxTextScalars)
         for warning in invitation.warnings { Output.note("warning: \(Quoting.cut(warning, scalars: maxTextScalars))") }
+        if let root = invitation.certificate {
+            let need = invitation.link == nil ? "programs must trust" : "a browser warns until it trusts"
+            Output.note(
+                "\(need) the certificate at \(api)\(OfferedRoot.path); its SHA-256 is \(Quoting.cut(root.sha256, scalars: 64))"
+            )
+        }
         Output.note(
             invitation.link == nil
                 ? "give \(name) this key for \(api)/v1; it is valid until \(until), and is shown only once:"

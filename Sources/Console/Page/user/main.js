@@ -4,6 +4,7 @@ import { h, morph } from "../dom.js";
 import { hasToken } from "../node.js";
 import { pageContent, render, route, startRouter } from "../router.js";
 import { batches } from "./batches.js";
+import { certificate } from "./certificate.js";
 import { keys } from "./keys.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
@@ -23,7 +24,7 @@ function draw() {
         h("a", { class: "name", href: "#/" }, title), h("span", { id: "user" }, session.user?.username),
         h("button", { type: "button", class: "quiet", onclick: logOut }, "Log out"),
     ]));
-    morph(document.getElementById("footer"), h("footer", { id: "footer" }, isLoggedIn && contact()));
+    morph(document.getElementById("footer"), h("footer", { id: "footer" }, isLoggedIn && [contact(), certificate()]));
 }
 
 const ticket = takeTicket();

@@ -4,6 +4,7 @@ import { h } from "../dom.js";
 import { nodeURL, withQuery } from "../node.js";
 import { errorMessage, field, link, section, table } from "../parts.js";
 import { firstRows, maintenanceNotices, modelState, sortByState } from "./catalog.js";
+import { certificate } from "./certificate.js";
 import { logInWithLink, logInWithToken, rememberPlace, session } from "./session.js";
 
 const ADDRESS = /(https?:\/\/[^\s<>]*[^\s<>.,;:!?)]|[\w.+-]+@[\w-]+(?:\.[\w-]+)+)/;
@@ -54,5 +55,6 @@ export function welcome() {
         h("div", {}, (problem ?? siteProblem) && errorMessage(problem ?? siteProblem)),
         session.link === null ? otherWaysIn(site.logins) : linkButton(),
         contact(),
+        certificate(),
         site.models && status(site.models));
 }

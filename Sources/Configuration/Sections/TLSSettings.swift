@@ -1,0 +1,55 @@
+import Trust
+
+/// The API port's certificate: from files that something else renews, or issued by the node itself.
+package struct TLSConfiguration: Equatable, Sendable {
+    /// A PEM chain and its key; nil with `issuer`.
+    package var files: CertificateConfiguration?
+    /// The files of an `APIAuthority`.
+    package var issuer: CertificateConfiguration?
+    /// The names to certify, for an issuer that has none of its own.
+    package var names: [String] = []
+
+    /// Nil without `issuer`.
+    package func authority() throws(TrustError) -> APIAuthority? {
+        guard let issuer else { return nil }
+        return try APIAuthority(certificateFile: issuer.certificateFile, keyFile: issuer.keyFile, names: names)
+    }
+}
+
+extension NodeConfiguration {
+    /// Warns if the node issues its own certificate, and not for the name that it advertises. Reads the issuer's files.
+    package var certificateWarnings: [String] {
+        guard let authority = try? tls?.authority(), let address = WebAddress(apiURL), !authority.covers(address.host) else {
+            return []
+        }
+        return [
+            "the API's certificate is not for \(address.host), so clients refuse it: run meshnode hostname \(address.host)"
+        ]
+    }
+}
+
+extension TLSConfiguration: ConfigurationSection {
+    package static var initial: Self { Self() }
+
+    package mutating func visit(_ table: SettingsTable) {
+        var (certificateFile, keyFile) = (files?.certificateFile, files?.keyFile)
+        table.file("certificateFile", &certificateFile)
+        table.file("keyFile", &keyFile)
+        table.section("issuer", &issuer)
+        table.list("names", &names, atMost: APIAuthority.maxNames) {
+            $0.string(length: 1...253, allowed: "a host name or an address") { HostAndPort.host(inAnyForm: $0) != nil }
+                .lowercased()
+        }
+        guard let fields = table.reading else { return }
+        guard issuer == nil else {
+            for key in ["certificateFile", "keyFile"] where fields.holds(key) {
+                fields[key].fail("conflicts with issuer; allowed: certificateFile and keyFile, or issuer")
+            }
+            return
+        }
+        files = CertificateConfiguration(
+            certificateFile: certificateFile ?? fields["certificateFile"].file(),
+            keyFile: keyFile ?? fields["keyFile"].file())
+        if !names.isEmpty { fields["names"].fail("is set without issuer; allowed: together with it") }
+    }
+}
