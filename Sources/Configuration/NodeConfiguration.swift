@@ -13,6 +13,8 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var federation: String
     package var site: String
     package var node: String
+    /// The oldest first.
+    package var formerNames: [FullNodeName] = []
     package var listen: ListenConfiguration
     package var advertise = AdvertiseConfiguration()
     /// The API port's own certificate. If nil, the port serves plain HTTP, on loopback or behind `trustedProxies` only.
@@ -74,7 +76,8 @@ extension NodeConfiguration {
     private mutating func visit(_ table: SettingsTable) {
         table.order(
             first: [
-                "federation", "site", "node", "listen", "advertise", "tls", "trustedProxies", "trust", "seeds", "proxy",
+                "federation", "site", "node", "formerly", "listen", "advertise", "tls", "trustedProxies", "trust", "seeds",
+                "proxy",
                 "carriers", "parkedPerCarrier", "carrier", "stateDirectory", "tokens", "authentication", "access", "data",
                 "links", "keys",
             ])
@@ -92,6 +95,7 @@ extension NodeConfiguration {
         table.text("federation", &federation) { $0.federation() }
         table.text("site", &site) { $0.label() }
         table.text("node", &node) { $0.label() }
+        FullNodeName.visit(former: &formerNames, table)
         table.comment("Where it listens: clients at api, other nodes at mesh. Port 0 lets the kernel choose.")
             .object("listen", .required) {
                 listen.visit($0, isProtected: tls != nil || !trustedProxies.isEmpty, advertise: advertise)

@@ -18,7 +18,8 @@ struct Program {
         ChildProcess.dieWithParent()
         Signals.block()
         do throws(UsageError) {
-            switch try CommandLineParser.parse(Array(CommandLine.arguments.dropFirst())) {
+            switch try CommandLineParser.parse(Array(CommandLine.arguments.dropFirst()), defaults: SharedNodeDefaults.value)
+            {
             case .help(let text): Output.write(text.hasSuffix("\n") ? text : text + "\n")
             case .version: Output.write("meshnode \(Version.text)\n")
             case .run(let invocation): run(invocation)
@@ -39,6 +40,8 @@ struct Program {
             case .up: try UpCommand.run(invocation)
             case .simulate: try SimulateCommand.run(invocation)
             case .serve: try ServeCommand.run(invocation)
+            case .share: try ShareCommand.run(invocation)
+            case .hostname: try HostnameCommand.run(invocation)
             case .reload: try ReloadCommand.run(invocation)
             case .status: try StatusCommand.run(invocation)
             case .history: try HistoryCommand.run(invocation)
@@ -132,7 +135,7 @@ extension CommandName {
     /// Whether the command waits for signals, or unblocks them itself when it needs to. A signal ends any other command at once.
     fileprivate var startsWithSignalsBlocked: Bool {
         switch self {
-        case .demo, .up, .serve, .simulate, .connect, .top, .emulateInference, .emulateGlobus: true
+        case .demo, .up, .serve, .share, .simulate, .connect, .top, .emulateInference, .emulateGlobus: true
         case .check, .verify, .federationSign, .completions, .manual: true
         default: false
         }

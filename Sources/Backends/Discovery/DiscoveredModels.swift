@@ -75,5 +75,5 @@ extension ModelConfiguration {
 
 extension BackendConfiguration {
     /// The URLs of the servers whose lists a `discover` entry follows.
-    var urls: [String] { if case .openAI(let server) = self { server.urls } else { [] } }
+    package var urls: [String] { if case .openAI(let server) = self { server.urls } else { [] } }
 }

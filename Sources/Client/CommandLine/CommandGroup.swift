@@ -35,9 +35,11 @@ struct CommandGroup {
         rows.flatMap(\.commands).compactMap { name in CommandSpecification.all.first { $0.name == name } }
     }
 
+    fileprivate static let usersTitle = "Use models"
+
     static let all = [
         CommandGroup(
-            title: "Use models",
+            title: usersTitle,
             rows: [
                 Row(
                     [.login, .logout, .token, .keysCreate, .keysList, .keysRevoke], "log in, and get a token or an API key"),
@@ -55,6 +57,7 @@ struct CommandGroup {
         CommandGroup(
             title: "Run a node",
             rows: [
+                Row([.share, .hostname], "serve this machine's models to your network"),
                 Row([.serve, .reload, .logLevel], "run it, and change its settings"),
                 Row([.usersAdd, .usersLink, .usersList, .usersRemove], "let people in, without an identity provider"),
                 Row([.check, .doctor], "check its configuration, and find its problems"),
@@ -89,4 +92,11 @@ struct CommandGroup {
                 Row([.manual, .completions], "manual pages, and completions for your shell"),
             ]),
     ]
+}
+
+extension CommandName {
+    /// Whether the command is for those who use models, and not for operators.
+    var isForUsers: Bool {
+        CommandGroup.all.contains { $0.title == CommandGroup.usersTitle && $0.rows.contains { $0.commands.contains(self) } }
+    }
 }

@@ -10,8 +10,13 @@ package struct CommandLineParser: Sendable {
     static let maxArguments = 256
     static let maxArgumentBytes = 8192
 
+    /// Returns the value of an option that was left out, in place of its usual default.
+    package typealias Defaults = (OptionSpecification, Invocation) -> String?
+
     /// - Parameter arguments: without the program's own name.
-    package static func parse(_ arguments: [String]) throws(UsageError) -> ParsedCommand {
+    package static func parse(_ arguments: [String], defaults: @escaping Defaults = { _, _ in nil }) throws(UsageError)
+        -> ParsedCommand
+    {
         guard arguments.count <= maxArguments, arguments.allSatisfy({ $0.utf8.count <= maxArgumentBytes }) else {
             throw UsageError(
                 description: "at most \(maxArguments) arguments of \(maxArgumentBytes) bytes are allowed")
@@ -31,7 +36,7 @@ package struct CommandLineParser: Sendable {
         }
         let (specification, rest) = try command(arguments)
         guard let specification else { return .help(HelpText.group(first)) }
-        var reader = ArgumentReader(specification)
+        var reader = ArgumentReader(specification, defaults: defaults)
         return try reader.read(rest)
     }
 
@@ -86,9 +91,11 @@ extension CommandLineParser {
     /// Reads the arguments of one command.
     struct ArgumentReader {
         private let specification: CommandSpecification
+        private let defaults: Defaults
         private var invocation: Invocation
 
-        init(_ specification: CommandSpecification) {
+        init(_ specification: CommandSpecification, defaults: @escaping Defaults) {
+            self.defaults = defaults
             self.specification = specification
             invocation = Invocation(command: specification.name)
         }
@@ -176,10 +183,11 @@ extension CommandLineParser {
                 throw failure("\(missing.name) is missing: \(missing.summary)")
             }
             for option in specification.options where invocation.values[option.name] == nil {
-                if option.isRequired {
+                let value = defaults(option, invocation) ?? option.fallback
+                if option.isRequired, value == nil {
                     throw failure("\(option.name) \(option.placeholder) is missing: \(option.summary)")
                 }
-                invocation.values[option.name] = option.fallback
+                invocation.values[option.name] = value
             }
         }
 
@@ -310,9 +318,12 @@ package enum NodeName {
     }
 
     /// This machine's name, without its domain.
-    static var machine: String? {
+    package static var machine: String? { hostName.map { String($0.prefix { $0 != "." }) } }
+
+    /// This machine's name as the kernel has it, with or without a domain.
+    package static var hostName: String? {
         var bytes = [CChar](repeating: 0, count: 256)
         guard gethostname(&bytes, 255) == 0 else { return nil }
-        return String(decoding: bytes.prefix { $0 != 0 && $0 != 0x2E }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        return String(decoding: bytes.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 }

@@ -1,6 +1,7 @@
 /// The commands of the program; the raw value is what is typed.
 package enum CommandName: String, CaseIterable, Sendable {
-    case demo, up, simulate, serve, reload, status, top, events, history, models, route, why, receipts, usage
+    case demo, up, simulate, share, hostname, serve, reload, status, top, events, history, models, route, why, receipts,
+        usage
     case usageReport = "usage report"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"
@@ -101,6 +102,7 @@ extension CommandSpecification {
         name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
     static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
 
+    package static let hostName = PositionalSpecification(name: "NAME", summary: "a host name or an address of this machine")
     static let userName = PositionalSpecification(
         name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
 
@@ -163,6 +165,17 @@ extension CommandSpecification {
                 """,
             positionals: [scenario], lastRepeats: true,
             options: [.simulationSeed, .simulationSeeds, .recordedRequests, .json, .trace]),
+        CommandSpecification(
+            name: .share, summary: "serve this machine's models to your network",
+            discussion:
+                "Finds Ollama, vLLM or llama.cpp. The first time, it founds a federation of one in ~/.local/state/meshnode, where "
+                + "your other commands find it. Nobody gets in before users add. See docs/lab.md.",
+            options: [.server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .systemd]),
+        CommandSpecification(
+            name: .hostname, summary: "give a shared node another host name or address",
+            discussion:
+                "New links use it. It gets a root of its own, which those who use it must trust; the earlier names keep working.",
+            positionals: [hostName], options: [.config]),
         CommandSpecification(
             name: .serve, summary: "run one node",
             discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),

@@ -65,6 +65,7 @@ enum HelpText {
     }
 
     static func summary(_ option: OptionSpecification) -> String {
+        if option == .config { return "\(option.summary) (required, unless share has set up a node)" }
         if option.isRequired { return "\(option.summary) (required)" }
         return option.fallback.map { "\(option.summary) (default: \($0))" } ?? option.summary
     }

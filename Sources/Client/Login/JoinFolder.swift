@@ -58,11 +58,14 @@ extension JoinFolder {
     package static let packagedDirectory = "/etc/meshnode"
 
     /// Nodes set up on this machine that the caller operates: the package's, and those in the working directory or its subdirectories.
+    /// The shared one is not among them.
     static var nearby: [JoinFolder] {
         let owned = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
             var status = stat()
             return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()
         }
-        return ([JoinFolder(packagedDirectory)] + owned).filter { access($0.operatorTokenFile, R_OK) == 0 }
+        return ([JoinFolder(packagedDirectory)] + owned).filter {
+            access($0.operatorTokenFile, R_OK) == 0 && $0.path != shared?.path
+        }
     }
 }

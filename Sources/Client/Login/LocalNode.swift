@@ -11,7 +11,7 @@ package struct LocalNode: Sendable {
         /// The URL that others use.
         package var advertised: String
         /// The same, or one on loopback.
-        var url: String
+        package var url: String
         /// The file with the roots of its certificate; nil if the system's are needed, or none.
         var rootsFile: String?
 
@@ -65,10 +65,13 @@ package struct LocalNode: Sendable {
         isAuthority = configuration?.trust.issuer != nil
     }
 
-    /// All of them, registration authorities first.
+    /// The node of `meshnode share`.
+    package static var shared: LocalNode? { JoinFolder.shared.flatMap(LocalNode.init) }
+
+    /// All of them: the shared one, then registration authorities, then the others.
     static let all: [LocalNode] = {
         let nodes = JoinFolder.nearby.compactMap(LocalNode.init)
-        return nodes.filter(\.isAuthority) + nodes.filter { !$0.isAuthority }
+        return [shared].compactMap(\.self) + nodes.filter(\.isAuthority) + nodes.filter { !$0.isAuthority }
     }()
 
     /// The node at a URL.

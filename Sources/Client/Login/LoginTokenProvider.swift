@@ -175,14 +175,24 @@ package struct CallerCredential: Sendable {
     /// Whether the token is only visible ASCII, so that it cannot end a header line.
     var isUsable: Bool { Names.isVisible(token) }
 
-    /// Returns the node to query and its token, taken from `--token-file`, MESHNODE_TOKEN, or the stored login.
+    /// Returns the node to query and its token, taken from `--token-file`, MESHNODE_TOKEN, the stored login, or a node of this machine.
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {
         let node = invocation.text(.node)
         if let token = try explicitToken(invocation) {
-            return (node ?? defaultNode, CallerCredential(token: token, source: .explicit))
+            return (node ?? LocalNode.shared?.address.url ?? defaultNode, CallerCredential(token: token, source: .explicit))
         }
         let store = try TokenStore.forCurrentUser()
-        guard !(try store.read()).federations.isEmpty else {
+        let hasLogin = !(try store.read()).federations.isEmpty
+        // One who is logged in elsewhere still operates their shared node, but uses models as the person who has logged in.
+        if let shared = LocalNode.shared, node.map(shared.address.matches) ?? !(hasLogin && invocation.command.isForUsers),
+            let credential = shared.operatorCredential
+        {
+            return credential
+        }
+        guard hasLogin else {
+            if node == nil, let folder = JoinFolder.shared {
+                _ = try orFail(exitCode: 2) { try NodeConfiguration.loadCore(path: folder.configurationFile) }
+            }
             if let local = localOperatorCredential(for: node) { return local }
             if let node, let key = Environment.value(ClientKey.variable) {
                 return (node, CallerCredential(token: SecretText.token(in: Array(key.utf8)), source: .explicit))

@@ -13,7 +13,7 @@ enum CheckCommand {
         for option in [OptionSpecification.asUser, .policyModel, .domain, .node] where invocation.text(option) != nil {
             throw CommandFailure(exitCode: 2, message: "check: \(option.name) requires --policy")
         }
-        guard let path = invocation.positional(CommandSpecification.file) else {
+        guard let path = invocation.positional(CommandSpecification.file) ?? JoinFolder.shared?.configurationFile else {
             throw CommandFailure(exitCode: 2, message: "check: FILE is missing: \(CommandSpecification.file.summary)")
         }
         let file: CheckedFile

@@ -69,7 +69,7 @@ extension Doctor {
         ]
         for case (let field, let address?) in listeners {
             let isMesh = field == "listen.mesh"
-            guard let bindError = Self.tryToBind(address) else {
+            guard let bindError = address.bindProblem else {
                 add([.ok("port", "\(field) \(address) is free\(address.port == 0 ? ": the kernel chooses" : "")")])
                 continue
             }
@@ -90,14 +90,6 @@ extension Doctor {
             }
         }
         return isRunning
-    }
-
-    /// Returns the error from binding the address, or nil if it can be bound.
-    private static func tryToBind(_ address: ListenAddress) -> String? {
-        do throws(TransportError) {
-            try ListeningSocket.bind(try address.socketAddress, count: 1).close()
-            return nil
-        } catch { return error.message }
     }
 
     private static func advice(_ bindError: String, _ address: ListenAddress) -> String {

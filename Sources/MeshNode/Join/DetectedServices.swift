@@ -14,6 +14,11 @@ struct DetectedServices: Sendable {
         var models: [String]?
         /// Why its models are not known.
         var problem: String?
+
+        var summary: String {
+            guard let models else { return problem ?? "" }
+            return models.isEmpty ? "no models" : models.joined(separator: ", ") + (models.count == maxModels ? ", …" : "")
+        }
     }
 
     var servers: [Server] = []
@@ -25,7 +30,7 @@ struct DetectedServices: Sendable {
     /// Ports that inference servers use by default: vLLM, llama.cpp, Ollama, SGLang, TGI, LM Studio.
     static let defaultPorts = [8000, 8080, 11434, 30000, 3000, 1234]
     private static let maxModels = 64
-    private static let maxResponseBytes = 4 << 20
+    private static let maxResponseBytes = 16 << 20
 
     /// Probes this machine.
     ///
@@ -47,7 +52,7 @@ struct DetectedServices: Sendable {
 
     static let unreachable = "nothing answers there yet"
 
-    private static func baseURL(_ url: String) throws(CommandFailure) -> String {
+    static func baseURL(_ url: String) throws(CommandFailure) -> String {
         guard WebAddress(url) != nil else {
             throw CommandFailure(
                 exitCode: 2, message: "--server: \(Quoting.excerpt(url)) is not a URL such as http://HOST:PORT/v1")
@@ -58,6 +63,12 @@ struct DetectedServices: Sendable {
     private struct Models: Decodable {
         struct Model: Decodable { var id: String }
         var data: [Model]
+        enum CodingKeys: CodingKey { case data }
+
+        /// Ollama without models has null for the list.
+        init(from decoder: any Decoder) throws {
+            data = try decoder.container(keyedBy: CodingKeys.self).decode([Model]?.self, forKey: .data) ?? []
+        }
     }
 
     private static func probe(_ url: String) throws(CommandFailure) -> Server {

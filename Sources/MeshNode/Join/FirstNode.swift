@@ -21,14 +21,9 @@ struct FirstNode {
         let node = try NodeName.of(invocation)
         let local = NodeAddresses.outboundAddress
         let addresses = try NodeAddresses(invocation, local: local)
-        let response: JoinResponse
-        do throws(TrustError) {
-            response = try certify(node, folder, names: NodeAddresses.names(invocation) + [local], invocation)
-            let ledger = TrustLedger(federation: authority.federation, roots: [authority.root])
-            for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
-            try folder.write(response, ledger)
-            try copyIssuer(to: folder)
-        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+        let response = try certify(
+            node, in: folder, names: NodeAddresses.names(invocation) + [local],
+            domains: invocation.list(.vouchedDomain) ?? [])
         try NodeSetup(
             folder: folder, response: response, addresses: addresses,
             detected: try DetectedServices.probeMachine(servers: invocation.list(.server)), relays: [],
@@ -36,8 +31,24 @@ struct FirstNode {
         ).finish(invocation)
     }
 
-    private func certify(
-        _ node: String, _ folder: JoinFolder, names: [String], _ invocation: Invocation
+    /// Writes the node's key, its certificate and its copy of the issuer.
+    ///
+    /// - Parameter domains: those whose users the site may vouch for.
+    func certify(_ node: String, in folder: JoinFolder, names: [String], domains: [String]) throws(CommandFailure)
+        -> JoinResponse
+    {
+        do throws(TrustError) {
+            let response = try admit(node, folder, names: names, domains: domains.map { $0.lowercased() })
+            let ledger = TrustLedger(federation: authority.federation, roots: [authority.root])
+            for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
+            try folder.write(response, ledger)
+            try copyIssuer(to: folder)
+            return response
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+    }
+
+    private func admit(
+        _ node: String, _ folder: JoinFolder, names: [String], domains: [String]
     ) throws(TrustError) -> JoinResponse {
         let externalNames = names.filter { !SharedNames.isLoopback($0) }
         let certificate = try authority.issuer.issue(
@@ -45,7 +56,6 @@ struct FirstNode {
             publicKey: try folder.key().publicKey(),
             dnsNames: externalNames.filter { !HostAndPort.isAddress($0) } + ["localhost"],
             addresses: Array(Set(externalNames.filter { HostAndPort.isAddress($0) })).sorted() + ["127.0.0.1", "::1"])
-        let domains = (invocation.list(.vouchedDomain) ?? []).map { $0.lowercased() }
         return try authority.admit(
             Admission(site: site, domains: domains, nodes: 1), node: node, with: certificate, seeds: [])
     }

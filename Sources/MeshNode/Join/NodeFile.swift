@@ -18,11 +18,14 @@ struct NodeFile {
     var operatorDigest: String
     /// Whether this is the first node, which admits the others.
     var isAuthority = false
+    /// Whether it is the node of `meshnode share`, which certifies its own API and follows its servers' lists.
+    var isShared = false
 
     /// Renders JSON5. Relative paths are resolved against the file's folder.
     func render() -> String {
         var out = ConfigurationWriter()
-        out.comment("The node \(node) of the site \(site) in the federation \(federation), as join has set it up.")
+        let origin = "The node \(node) of the site \(site) in the federation \(federation), as join has set it up."
+        out.comment(isShared ? "The node of meshnode share. After a change, run meshnode reload." : origin)
         out.comment("meshnode check validates this file; docs/reference/configuration.md explains every field.")
         out.object(nil) { out in
             out.field("federation", .text(federation))
@@ -53,6 +56,9 @@ struct NodeFile {
         if addresses.api.isLoopback {
             out.comment("To offer the API beyond this machine, listen on another address and give it a certificate:")
             out.comment("tls: { certificateFile: \"api.pem\", keyFile: \"api.key\" },")
+        } else if isShared {
+            out.comment("The node certifies its API itself, by a root that can vouch for this machine's names only.")
+            out.field("tls", .json(JoinFolder.apiRootSettings))
         } else {
             out.comment("The API port presents the node's own certificate, which chains to the federation's root (ca.pem);")
             out.comment("use a publicly trusted one if users connect from elsewhere.")
@@ -93,7 +99,7 @@ struct NodeFile {
     private func renderUsers(_ out: inout ConfigurationWriter) {
         out.line()
         out.comment("Who may call this node's API. The operator's token is in operator.token: keep it secret.")
-        out.comment("For this site's users: authentication.globus, docs/access.md. Users of other sites need nothing here.")
+        out.comment("For this site's users: meshnode users add, or docs/access.md. Users of other sites need nothing here.")
         out.list("tokens", [operatorDigest]) { out, digest in
             out.field("name", .text("operator"))
             out.field("role", .text("operator"))
@@ -129,6 +135,7 @@ struct NodeFile {
         out.comment(
             "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
         out.comment("access: { … } says who may use it (docs/access.md); slots bounds how many requests run at once.")
+        guard !isShared else { return renderDiscovery(&out) }
         let offered = Self.models(detected)
         if offered.isEmpty {
             out.comment("No inference server was found on this machine. One is offered like this:")
@@ -140,10 +147,25 @@ struct NodeFile {
         }
         out.list("models", offered, endingWith: detected.scheduler.map(jobEntry) ?? []) { out, model in
             out.field("id", .text(model.id))
-            out.object("backend") { out in
-                out.field("kind", .text("openai"))
-                out.field("url", .text(model.url))
-            }
+            // Ollama accepts a name without this tag, and its users leave it out.
+            let short = model.id.hasSuffix(":latest") ? String(model.id.dropLast(":latest".count)) : ""
+            if !short.isEmpty, !offered.contains(where: { $0.id == short }) { out.field("aliases", .texts([short])) }
+            renderBackend(model.url, &out)
+        }
+    }
+
+    private func renderDiscovery(_ out: inout ConfigurationWriter) {
+        out.comment("discover is a pattern for the models that the server lists, now or later (docs/models.md).")
+        out.list("models", detected.servers.map(\.url).uniqued) { out, url in
+            out.field("discover", .text("*"))
+            renderBackend(url, &out)
+        }
+    }
+
+    private func renderBackend(_ url: String, _ out: inout ConfigurationWriter) {
+        out.object("backend") { out in
+            out.field("kind", .text("openai"))
+            out.field("url", .text(url))
         }
     }
 
@@ -223,7 +245,7 @@ struct NodeAddresses: Sendable, Equatable {
     }
 
     /// The first free port from `first` upwards.
-    private static func freePort(_ address: String, from first: Int) -> Int {
+    static func freePort(_ address: String, from first: Int) -> Int {
         (first..<first + maxPortAttempts).first { isFree(address, $0) } ?? first
     }
 

@@ -16,6 +16,8 @@ struct NodeSetup {
     let relays: [String]
     let proxy: ProxyConfiguration?
     var isAuthority = false
+    /// Whether it is the node of `meshnode share`.
+    var isShared = false
 
     /// The machine-readable report.
     struct Report: Encodable {
@@ -36,21 +38,26 @@ struct NodeSetup {
     /// Writes the configuration after all other files, and validates it as `meshnode check` does.
     ///
     /// - Throws: exit code 1 if a file cannot be written, or exit code 2 with the validation errors.
-    func finish(_ invocation: Invocation) throws(CommandFailure) {
-        let unit = SystemdUnit(
-            federation: response.federation, site: response.site, node: response.node, folder: folder,
-            needsPrivileges: detected.scheduler == "PBS")
+    func write() throws(CommandFailure) {
         try orFail {
             let digest = Digest.hex(Digest.sha256(Array(try folder.operatorToken().utf8)))
             let file = NodeFile(
                 federation: response.federation, site: response.site, node: response.node, addresses: addresses,
                 seeds: response.seeds, relays: relays, proxy: proxy, detected: detected, operatorDigest: digest,
-                isAuthority: isAuthority)
-            if invocation.flag(.systemd) { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
+                isAuthority: isAuthority, isShared: isShared)
             try SecretFile.write(folder.configurationFile, Array(file.render().utf8))
         }
         _ = try ServeCommand.read(folder.configurationFile, validatingFiles: true)
         try PackagedService.transferOwnership(folder)
+    }
+
+    /// Writes the unit, if one is wanted, and the configuration. Then it prints the report.
+    func finish(_ invocation: Invocation) throws(CommandFailure) {
+        let unit = SystemdUnit(
+            federation: response.federation, site: response.site, node: response.node, folder: folder,
+            needsPrivileges: detected.scheduler == "PBS")
+        if invocation.flag(.systemd) { try orFail { try PublicFile.write(unit.path, Array(unit.render().utf8)) } }
+        try write()
         if PackagedService.isInstalled, folder.path != PackagedService.directory {
             Output.note(
                 "the package's service runs the node in \(PackagedService.directory), not this one: \(isAuthority ? "--node-directory" : "--directory") sets a node up there"
@@ -79,7 +86,7 @@ struct NodeSetup {
     }
 
     /// The command for this program: its bare name if it was invoked that way, otherwise its path.
-    fileprivate static var program: String {
+    static var program: String {
         let invokedAs = CommandLine.arguments.first ?? ""
         return invokedAs.contains("/") || invokedAs.isEmpty ? ChildProcess.executablePath : invokedAs
     }
@@ -90,8 +97,7 @@ struct NodeSetup {
         out += "\(report.certificateExpires) and renews itself\n"
         var table = Table(["", ""])
         for server in detected.servers {
-            let summary = server.models.map { $0.isEmpty ? "no models" : $0.joined(separator: ", ") } ?? server.problem ?? ""
-            table.add(["  found \(server.url)", summary])
+            table.add(["  found \(server.url)", server.summary])
         }
         if detected.servers.isEmpty {
             table.add(["  no inference server found", "add it under models in node.json5"])
@@ -131,7 +137,8 @@ struct NodeSetup {
 
 extension JoinFolder {
     var startCommand: String {
-        path == PackagedService.directory && PackagedService.isInstalled
+        if path == JoinFolder.forSharing?.path { return "\(NodeSetup.program) share" }
+        return path == PackagedService.directory && PackagedService.isInstalled
             ? PackagedService.startCommand : "\(NodeSetup.program) serve --config \(configurationFile)"
     }
 }

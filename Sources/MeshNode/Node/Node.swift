@@ -17,10 +17,18 @@ import Transport
 enum ServeCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let path = invocation.text(.config) ?? ""
-        let (configuration, manager) = (try load(path), ServiceManager())
+        try serve(try load(path), from: path)
+    }
+
+    /// - Parameter onListening: called once the ports are open.
+    static func serve(_ configuration: NodeConfiguration, from path: String, onListening: () -> Void = {})
+        throws(CommandFailure)
+    {
+        let manager = ServiceManager()
         try PackagedService.refuseRoot(in: configuration.stateDirectory)
         Descriptors.raiseLimit()
         let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
+        onListening()
         node.run(path, under: manager)
     }
 

@@ -33,12 +33,13 @@ enum PackagedService {
 
     /// Transfers ownership of the files that root just wrote to the service's user. Symbolic links are not followed, because that user could have
     /// created them.
-    static func transferOwnership(_ folder: JoinFolder) throws(CommandFailure) {
+    static func transferOwnership(_ folder: JoinFolder, also others: [String] = []) throws(CommandFailure) {
         guard geteuid() == 0, let (user, group) = owner(of: folder.path) else { return }
-        let paths = [
-            folder.keyFile, folder.certificateFile, folder.rootsFile, folder.configurationFile, folder.operatorTokenFile,
-            folder.issuerFile, folder.issuerKeyFile, folder.stateDirectory,
-        ]
+        let paths =
+            [
+                folder.keyFile, folder.certificateFile, folder.rootsFile, folder.configurationFile, folder.operatorTokenFile,
+                folder.issuerFile, folder.issuerKeyFile, folder.stateDirectory, folder.apiRootFile, folder.apiRootKeyFile,
+            ] + others
         let state = open(folder.stateDirectory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         defer { close(state) }
         for (base, path) in (state < 0 ? [] : [(state, StatementStore.fileName)]) + paths.map({ (AT_FDCWD, $0) }) {

@@ -9,6 +9,30 @@ struct JSONSettings {
 
     /// - Throws: if the text is not a JSON object (comments are allowed), or has a duplicate key.
     static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
+        try edit(text) { $0.merge(settings, into: $1, $2) }
+    }
+
+    /// Gives one member of some objects a value, written in JSON5.
+    ///
+    /// - Parameter objects: picks them from the document.
+    static func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value], of text: [UInt8])
+        throws(SettingsError) -> [UInt8]
+    {
+        try edit(text) { editor, root, _ in
+            for object in objects(root) {
+                guard case .object(let members) = object.content else { continue }
+                if let existing = object[key] {
+                    editor.edits.replace(existing.range, with: json.unicodeScalars)
+                } else {
+                    editor.append(["\(key): \(json),"], to: object, after: members.last?.value)
+                }
+            }
+        }
+    }
+
+    private static func edit(_ text: [UInt8], _ change: (inout JSONSettings, _ root: JSON5Value, [JSON5Member]) -> Void)
+        throws(SettingsError) -> [UInt8]
+    {
         let isEmpty = text.allSatisfy { $0 == 0x20 || $0 == 0x0A || $0 == 0x0D || $0 == 0x09 }
         let text = isEmpty ? Array("{}\n".utf8) : text
         let (document, source): (JSON5Document, JSON5Source)
@@ -26,7 +50,7 @@ struct JSONSettings {
         if let first = members.first?.value, first.position.line > document.root.position.line {
             merger.indentUnit = merger.indentation(at: first.range.lowerBound)
         }
-        merger.merge(settings, into: document.root, members)
+        change(&merger, document.root, members)
         var merged = String.UnicodeScalarView()
         merged.append(contentsOf: merger.edits.apply(to: source.scalars))
         return Array(String(merged).utf8)

@@ -1,0 +1,119 @@
+import Client
+import Configuration
+import Glibc
+import Host
+import NodeCore
+import Trust
+
+/// The first `meshnode share`: founds a federation of one, and writes its node. An interrupted setup can be run again.
+struct SharedNodeSetup {
+    let folder: JoinFolder
+    let invocation: Invocation
+
+    /// Checks all that can fail for a reason of the user's before it writes anything.
+    func run() throws(CommandFailure) {
+        let detected = try detectServers()
+        let (addresses, names) = try addresses()
+        try orFail { try SecretFile.makeDirectory(folder.path) }
+        let lock = try FileLock.take("\(folder.path)/setup.lock", seconds: Self.lockSeconds)
+        defer { withExtendedLifetime(lock) {} }
+        guard !folder.isComplete else { return }
+
+        let earlier = try? SPIFFEID(of: try Certificate(pemFile: folder.certificateFile))
+        let site = invocation.text(.sharedSite) ?? earlier?.site ?? MachineNames.label
+        let firstNode = FirstNode(
+            authority: try orFail { try authority(of: site) }, directory: folder.federationDirectory, site: site)
+        let response = try firstNode.certify(earlier?.node ?? MachineNames.label, in: folder, names: [], domains: [])
+        if !addresses.api.isLoopback { try folder.makeAPIRoot(for: names) }
+        try NodeSetup(
+            folder: folder, response: response, addresses: addresses, detected: detected, relays: [],
+            proxy: NodeSetup.environmentProxy(), isAuthority: true, isShared: true
+        ).write()
+        for server in detected.servers { Output.write("found \(server.url): \(server.summary)\n") }
+        Output.write("set up \(site) in \(folder.path); its settings are in node.json5\n")
+        Output.write("the passphrase of the federation's root key is in \(folder.passphraseFile)\n")
+    }
+
+    private static let lockSeconds = 30
+
+    // MARK: Checks
+
+    /// Without `--server`, only servers that list their models are taken: other programs use the same ports.
+    private func detectServers() throws(CommandFailure) -> DetectedServices {
+        var detected = try DetectedServices.probeMachine(servers: invocation.list(.server))
+        guard invocation.list(.server) == nil else { return detected }
+        let others = detected.servers.compactMap { server in server.problem.map { "; at \(server.url), \($0)" } }
+        detected.servers.removeAll { $0.models == nil }
+        guard detected.servers.isEmpty else { return detected }
+        let ports = DetectedServices.defaultPorts.map(String.init).joined(separator: ", ")
+        throw CommandFailure(
+            exitCode: 1,
+            message: "no inference server was found at this machine's ports \(ports)\(others.joined()). Start one, such as "
+                + "with ollama serve, or name it: meshnode share --server http://HOST:PORT")
+    }
+
+    /// - Returns: also the names for which the API's root is to vouch.
+    private func addresses() throws(CommandFailure) -> (NodeAddresses, names: [String]) {
+        var invocation = invocation
+        for (option, address, port) in [
+            (OptionSpecification.sharedAPI, "0.0.0.0", NodeAddresses.defaultAPIPort),
+            (.sharedMesh, "127.0.0.1", NodeAddresses.defaultMeshPort),
+        ] {
+            if let given = invocation.text(option).flatMap({ ListenAddress($0) }) {
+                guard let problem = given.bindProblem else { continue }
+                throw CommandFailure(exitCode: 1, message: "\(problem): give another \(option.name), or leave it out")
+            }
+            if option == .sharedMesh, invocation.text(.advertiseMesh) != nil { continue }
+            invocation.values[option.name] = "\(address):\(NodeAddresses.freePort(address, from: port))"
+        }
+        var addresses = try NodeAddresses(invocation, local: NodeAddresses.outboundAddress)
+        guard !addresses.api.isLoopback else { return (addresses, []) }
+        let given = invocation.text(.advertiseAPI).flatMap { WebAddress($0)?.host }
+        let listening = addresses.api.isWildcard ? nil : addresses.api.address
+        let names = ([given, listening].compactMap(\.self) + MachineNames.all).uniqued
+        guard let first = names.first else {
+            throw CommandFailure(
+                exitCode: 1,
+                message:
+                    "this machine has no name and no address on a network: connect it, or use --listen-api 127.0.0.1:8101")
+        }
+        if given == nil, listening == nil {
+            addresses.advertisedAPI = "https://\(HostAndPort(host: first, port: addresses.api.port))"
+        }
+        return (addresses, names)
+    }
+
+    // MARK: Keys
+
+    private func authority(of site: String) throws -> FederationAuthority {
+        let directory = folder.federationDirectory
+        guard access("\(directory)/federation.json", F_OK) != 0 else {
+            return try FederationAuthority.load(directory: directory)
+        }
+        // Nothing trusts a federation that was not finished.
+        removeTree(directory)
+        let passphrase = Digest.hex(Random.bytes(32))
+        try SecretFile.write(folder.passphraseFile, Array("\(passphrase)\n".utf8))
+        // Many machines have the same name, and two federations that are to be linked or joined must not.
+        return try FederationAuthority.create(
+            federation: "\(site.prefix(48))-\(Digest.hex(Random.bytes(3)))", directory: directory,
+            root: .generated(passphrase: Array(passphrase.utf8)))
+    }
+}
+
+extension JoinFolder {
+    /// Makes the API's own root, unless the folder has one for these names: users may trust that already.
+    func makeAPIRoot(for names: [String]) throws(CommandFailure) {
+        let existing = try? APIAuthority(certificateFile: apiRootFile, keyFile: apiRootKeyFile, names: [])
+        guard names.first.map({ existing?.covers($0) }) != true else { return }
+        try orFail {
+            let key = try PrivateKey.generate()
+            let root = try APIAuthority.makeRoot(for: names, key: key, now: PeerGate.now)
+            try key.write(pemFile: apiRootKeyFile)
+            try root.write(pemFile: apiRootFile)
+        }
+    }
+
+    /// The value of `tls` that uses it.
+    static let apiRootSettings = #"{ issuer: { certificateFile: "\#(apiRootName)", keyFile: "\#(apiRootKeyName)" } }"#
+}
