@@ -19,6 +19,8 @@ package final class NodeAPI: Sendable {
         package var bodyLimit: Int
         /// Whether a response is stored unless its request says `store: false`.
         package var storesResponsesByDefault = false
+        /// What this node was called before it joined its federation.
+        package var formerNames: [NodeID] = []
         /// The policy on where the data of this node's users may be sent.
         package var data: DataPolicy
         /// Seconds since 1970.
@@ -119,6 +121,15 @@ package final class NodeAPI: Sendable {
     package var projects: ProjectList? { policy.current.projects }
     package var clusters: [String: String] { policy.current.clusters }
     package var inFlightCount: Int { inFlight.load(ordering: .relaxed) }
+
+    /// Whether this node has or had a name. The IDs of its older objects have a former one.
+    package func wasCalled(_ name: NodeID) -> Bool { name == router.me || settings.formerNames.contains(name) }
+
+    /// The site that a client means. This site's former name still stands for it, unless another site has that name.
+    func site(called name: String) -> String {
+        guard settings.formerNames.contains(where: { $0.site == name }) else { return name }
+        return router.view.mesh.nodes.contains { $0.id.siteName == name } ? name : router.me.site
+    }
 
     /// Why the node is not ready for requests; nil once it is.
     package var notReady: String? {

@@ -100,6 +100,7 @@ package struct NodeAccess: Sendable {
         keys = try orFail {
             try KeyStore(
                 path: configuration.stateDirectory + "/keys.db", site: configuration.site,
+                formerSites: configuration.formerNames.map(\.site),
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
                 users: users, staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
         }

@@ -56,7 +56,7 @@ package struct BatchesCapability: Capability {
 
     /// The directory of a node's files and batches. Several nodes may share the configured parent directory.
     package static func folder(of configuration: NodeConfiguration) -> String {
-        configuration.batches.directory.map { "\($0)/\(configuration.site)_\(configuration.node)" }
+        configuration.batches.directory.map { "\($0)/\(configuration.firstName.site)_\(configuration.firstName.node)" }
             ?? "\(configuration.stateDirectory)/batches"
     }
 

@@ -136,7 +136,8 @@ package final class JobsCapability: Capability {
 
     /// The beginning of the names of a model's jobs. It is the same after the loss of all state, and differs from that of any other node.
     private func prefix(of model: String) -> String {
-        let owner = "\(configuration.federation)/\(node.environment.me) \(configuration.stateDirectory) \(model)"
+        let name = configuration.firstName
+        let owner = "\(name.federation)/\(name.id) \(configuration.stateDirectory) \(model)"
         let readable = model.utf8.suffix(32).map { Names.isLetter($0) || Names.isDigit($0) ? $0 : UInt8(ascii: "-") }
         return "meshnode-\(String(decoding: readable, as: UTF8.self))-\(Attachment.digest(owner).prefix(8))-"
     }

@@ -327,7 +327,7 @@ extension NodeAPI {
     private func siteFields(_ client: RequestBytes) throws(APIError) -> RequestNeeds {
         var needs = RequestNeeds(model: "")
         if let text = client.text(.meshSite) {
-            let sites = text.split(separator: ",").map { String($0.trimmed) }
+            let sites = text.split(separator: ",").map { site(called: String($0.trimmed)) }
             guard !sites.isEmpty, sites.count <= 64, sites.allSatisfy({ !$0.isEmpty }) else {
                 throw APIError(
                     400, code: "invalid_header", parameter: "Mesh-Site",

@@ -22,7 +22,7 @@ extension NodeAPI {
         let name = router.policies.aliases[name] ?? name
         if let found = try successor(of: name, at: nil) { return found }
         if let at = name.lastIndex(of: "@") {
-            let (model, site) = (String(name[..<at]), String(name[name.index(after: at)...]))
+            let (model, site) = (String(name[..<at]), site(called: String(name[name.index(after: at)...])))
             let routes = view.routes[model]
             let isAtSite = routes?.candidates.contains { $0.node.siteName == site } == true
             let replacement = isAtSite ? nil : try successor(of: model, at: site)

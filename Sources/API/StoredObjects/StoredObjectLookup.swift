@@ -23,14 +23,17 @@ extension NodeAPI {
         let (proof, memory) = (proof(call, id), call.client.memory)
         let query = StoredObjectQuery(
             verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })
-        if id.storingNode == router.me {
+        if wasCalled(id.storingNode) {
             let localResponse = await handle(
                 query, id,
                 StoredObjectRequester(
                     user: caller.user.identity, entry: router.me, isOurs: true, proof: proof, memory: memory,
                     token: caller.token ?? caller.key?.token))
             guard localResponse.status == 404 else { return localResponse }
-            return await querySiblings(of: id, query, caller.user, call.worker) ?? localResponse
+            // Another node may have this one's former name.
+            if id.storingNode == router.me || router.view.mesh[id.storingNode] == nil {
+                return await querySiblings(of: id, query, caller.user, call.worker) ?? localResponse
+            }
         }
         let response: BufferedHTTPResponse
         let reservation = Reservation(memory)

@@ -366,9 +366,9 @@ extension CommandSpecification {
             name: .federationJoin, summary: "join a federation with an invitation",
             discussion:
                 "Generates the key locally, obtains a certificate, writes node.json5 from what it detects on this machine, and checks it. "
-                + "If interrupted, run it again to resume. With an offline authority, use --csr-out, then --cert-in.",
+                + "A node in use keeps its settings, users and data. If interrupted, run it again to resume. With an offline authority, use --csr-out, then --cert-in.",
             positionals: [invitation], lastIsOptional: true,
-            options: [.nodeName, .joinDirectory] + OptionSpecification.nodeSetupOptions + [
+            options: [.nodeName, .joinDirectory, .offerModels] + OptionSpecification.nodeSetupOptions + [
                 .requestOut, .certificateIn, .pin, .joiningSite, .joiningFederation, .json,
             ]),
         CommandSpecification(

@@ -55,7 +55,10 @@ extension OptionSpecification {
     package static let nodeDirectory = OptionSpecification(
         name: "--node-directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")
     package static let joinDirectory = OptionSpecification(
-        name: "--directory", value: .text, placeholder: "DIR", summary: "the node's folder (default: ./SITE)")
+        name: "--directory", value: .text, placeholder: "DIR",
+        summary: "the node's folder (default: that of share, or ./SITE)")
+    package static let offerModels = OptionSpecification(
+        name: "--offer-models", value: .flag, summary: "for a node in use: let other sites' users use its models")
     package static let vouchedDomain = OptionSpecification(
         name: "--domain", value: .text, placeholder: "DOMAIN",
         summary: "an identity provider domain whose users the site may vouch for; repeatable", isList: true)

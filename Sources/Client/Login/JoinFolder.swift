@@ -7,10 +7,12 @@ import Trust
 package struct JoinFolder {
     /// The folder's absolute path.
     package let path: String
+    /// Begins the names of the key, the certificate and the roots. A node that changes its federation keeps those of the old one.
+    package var identityPrefix = ""
 
-    package var keyFile: String { path + "/node.key" }
-    package var certificateFile: String { path + "/node.pem" }
-    package var rootsFile: String { path + "/ca.pem" }
+    package var keyFile: String { "\(path)/\(identityPrefix)node.key" }
+    package var certificateFile: String { "\(path)/\(identityPrefix)node.pem" }
+    package var rootsFile: String { "\(path)/\(identityPrefix)ca.pem" }
     package var stateDirectory: String { path + "/state" }
     package var configurationFile: String { path + "/node.json5" }
     package var operatorTokenFile: String { path + "/operator.token" }

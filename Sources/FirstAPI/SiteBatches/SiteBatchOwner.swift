@@ -125,7 +125,7 @@ extension FirstCapability {
         let exchange = call.exchange
         guard let id = StoredObjectID(String(exchange.path.dropFirst(SiteBatches.reportPath.utf8.count))),
             id.kind == .siteBatch,
-            id.storingNode == router.me, let batches = siteBatches
+            api.wasCalled(id.storingNode), let batches = siteBatches
         else {
             api.callbackCounters.unknown.add(1, ordering: .relaxed)
             return await exchange.refuse(404, "unknown_batch", "this node has no batch with this id")

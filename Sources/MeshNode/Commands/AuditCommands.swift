@@ -70,13 +70,12 @@ enum AuditVerifyCommand {
             heads += witnessed
         }
         let report = try orFail { try AuditVerification.check(directory: configuration.stateDirectory, witnessed: heads) }
-        guard report.federation == configuration.federation, report.site == configuration.site,
-            report.node == configuration.node
-        else {
+        let ownNames = (configuration.formerNames + [configuration.fullName]).map(\.auditOwner)
+        if let other = report.owners.first(where: { !ownNames.contains($0) }) {
             throw CommandFailure(
-                exitCode: 1, message: "the audit log belongs to \(report.site)/\(report.node) in \(report.federation)")
+                exitCode: 1, message: "the audit log belongs to \(other.site)/\(other.node) in \(other.federation)")
         }
-        let name = "\(report.site)/\(report.node)"
+        let name = "\(configuration.site)/\(configuration.node)"
         if invocation.flag(.json) {
             Output.write(
                 try encode(

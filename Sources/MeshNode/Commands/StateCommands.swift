@@ -23,6 +23,8 @@ struct StateLocation {
     /// The configuration file and all files that it refers to. Empty without `--config`.
     var files: [String] = []
     var node: BackupManifest.Node?
+    /// What the node was called before it joined its federation.
+    var formerNodes: [BackupManifest.Node] = []
 
     var name: String { node.map { "\($0.site)/\($0.node)" } ?? directory }
 
@@ -40,6 +42,9 @@ struct StateLocation {
             directory = node.stateDirectory
             self.files = [ConfigurationFile.absolute(config)] + files
             self.node = BackupManifest.Node(federation: node.federation, site: node.site, node: node.node)
+            formerNodes = node.formerNames.map {
+                BackupManifest.Node(federation: $0.federation, site: $0.site, node: $0.node)
+            }
         case (nil, let state?):
             directory = Self.absolute(state)
         default:
@@ -60,7 +65,8 @@ enum RestoreCommand {
         }
         let location = try StateLocation(invocation)
         let manifest = try BackupManifest.loadVerified(source)
-        if let expected = location.node, let found = manifest.node, expected != found {
+        if let expected = location.node, let found = manifest.node, expected != found, !location.formerNodes.contains(found)
+        {
             throw CommandFailure(
                 exitCode: 1,
                 message:

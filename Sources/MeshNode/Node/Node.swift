@@ -71,6 +71,7 @@ final class Node {
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
         PendingRestore.run(in: configuration.stateDirectory, log: log)
+        try FederationChange.complete(configuration, log: log)
         environment = try NodeEnvironment(configuration, log: log)
         for warning in configuration.warnings { log.warning(warning) }
         let parts = try NodeParts(environment)

@@ -107,6 +107,7 @@ struct NodeParts {
         var settings = NodeAPI.Settings(
             federation: configuration.federation, software: Version.text, apiURL: ports.apiURL,
             bodyLimit: configuration.limits.bodyBytes, data: configuration.data)
+        settings.formerNames = configuration.formerNames.map(\.id)
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
         return NodeAPI(
             settings, access.identification(configuration, apiURL: ports.apiURL), router: router, memory: ports.memory,

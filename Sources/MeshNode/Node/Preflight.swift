@@ -35,8 +35,8 @@ enum Preflight {
         open("tracing") { try TraceHeaders(file: configuration.tracing?.headersFile) }
         open("stateDirectory") {
             try AuditFiles.checkOwner(
-                of: configuration.stateDirectory, federation: configuration.federation, site: configuration.site,
-                node: configuration.node)
+                of: configuration.stateDirectory, is: configuration.fullName.auditOwner,
+                or: configuration.formerNames.map(\.auditOwner))
         }
         secret("authentication.globus", configuration.authentication.globus?.secretFile)
         for issuer in configuration.authentication.issuers { secret("issuer \(issuer.name)", issuer.secretFile) }

@@ -2,10 +2,16 @@ import Glibc
 import Trust
 
 /// The node that owns an audit log. It determines the genesis hash.
-struct AuditOwner: Sendable, Equatable {
-    let federation: String
-    let site: String
-    let node: String
+public struct AuditOwner: Sendable, Equatable {
+    public let federation: String
+    public let site: String
+    public let node: String
+
+    public init(federation: String, site: String, node: String) {
+        self.federation = federation
+        self.site = site
+        self.node = node
+    }
 
     var genesis: SHA256Digest { AuditChain.genesis(federation: federation, site: site, node: node) }
 }
@@ -87,6 +93,47 @@ struct AuditFile: ~Copyable {
         try statement.bind(4, Int64(clamping: head.sequence))
         try statement.bind(5, head.hash.hex)
         try statement.run()
+    }
+
+    /// Archives an open file, and prepares a successor that starts from its last entry's hash. If interrupted at any point, the next `open`
+    /// recovers.
+    static func archive(
+        _ database: borrowing Database, in directory: String, start: ChainHead, head: ChainHead,
+        successorsOwner owner: AuditOwner
+    ) throws(StorageError) {
+        try makeSuccessor(of: database, at: "\(directory)/\(nextName)", owner, after: head)
+        // Checkpoint the WAL into the main file, which is read-only from now on.
+        try database.execute("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA journal_mode=DELETE")
+        let path = "\(directory)/\(name)"
+        guard head != start else {
+            guard unlink(path) == 0 else { throw .fileOperation("remove", path) }
+            return
+        }
+        let archivePath = AuditArchive.path(directory, first: start.sequence + 1, last: head.sequence)
+        guard rename(path, archivePath) == 0 else {
+            throw StorageError(.file, "cannot archive \(path): \(String(cString: strerror(errno)))")
+        }
+        chmod(archivePath, 0o400)
+    }
+
+    private static func makeSuccessor(
+        of database: borrowing Database, at path: String, _ owner: AuditOwner, after head: ChainHead
+    )
+        throws(StorageError)
+    {
+        unlink(path)
+        let descriptor = Glibc.open(path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else {
+            throw StorageError(.file, "cannot create \(path): \(String(cString: strerror(errno)))")
+        }
+        close(descriptor)
+        let next = try Database(path: path)
+        for (index, migration) in migrations.enumerated() {
+            try next.execute(migration)
+            try next.execute("PRAGMA user_version=\(index + 1)")
+        }
+        try begin(next, owner, after: head)
+        for witness in try AuditWitness.all(database) { try witness.insert(next) }
     }
 
     /// The file's owner and the chain head that precedes its first entry.
@@ -191,12 +238,26 @@ struct AuditArchive: Sendable, Equatable {
 /// Blocking queries on the audit log of a state directory, which a running node may be writing to.
 public enum AuditFiles {
     /// Throws if the log belongs to another node. A missing or corrupt log passes, because the node starts a new one.
-    public static func checkOwner(of directory: String, federation: String, site: String, node: String) throws(StorageError)
-    {
+    ///
+    /// - Parameter former: the node's earlier names.
+    public static func checkOwner(of directory: String, is owner: AuditOwner, or former: [AuditOwner]) throws(StorageError) {
+        guard let found = currentOwner(in: directory), !former.contains(found) else { return }
+        try found.check(is: owner, path: "\(directory)/\(AuditFile.name)")
+    }
+
+    /// Continues a node's log under its new name. Does nothing unless the log has one of the former names, and must not be open.
+    public static func handOver(in directory: String, from former: [AuditOwner], to owner: AuditOwner) throws(StorageError) {
+        guard let found = currentOwner(in: directory), found != owner, former.contains(found) else { return }
+        let database = try Database(path: "\(directory)/\(AuditFile.name)", creates: false)
+        let start = try AuditFile.chain(database).start
+        try AuditFile.archive(
+            database, in: directory, start: start, head: try AuditFile.head(database, start), successorsOwner: owner)
+    }
+
+    private static func currentOwner(in directory: String) -> AuditOwner? {
         let path = "\(directory)/\(AuditFile.name)"
-        guard access(path, R_OK | W_OK) == 0, let found = try? AuditFile.chain(Database(path: path, creates: false)).owner
-        else { return }
-        try found.check(is: AuditOwner(federation: federation, site: site, node: node), path: path)
+        guard access(path, R_OK | W_OK) == 0 else { return nil }
+        return try? AuditFile.chain(Database(path: path, creates: false)).owner
     }
 
     /// Whether any file has an entry of the given kind and subject after the given time.

@@ -56,19 +56,10 @@ actor AuditStore {
 
     // MARK: Files
 
-    /// Archives the full file and continues in a new one that starts from the last entry's hash. If interrupted at any point, the next open
-    /// recovers.
+    /// Archives the full file and continues in a new one.
     private func rotate() throws(StorageError) -> [String] {
-        let path = "\(directory)/\(AuditFile.name)"
         if !mustReopen {
-            try makeNext()
-            // Checkpoint the WAL into the main file, which is read-only from now on.
-            try database.execute("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA journal_mode=DELETE")
-            let archivePath = AuditArchive.path(directory, first: start.sequence + 1, last: head.sequence)
-            guard rename(path, archivePath) == 0 else {
-                throw StorageError(.file, "cannot archive \(path): \(String(cString: strerror(errno)))")
-            }
-            chmod(archivePath, 0o400)
+            try AuditFile.archive(database, in: directory, start: start, head: head, successorsOwner: owner)
             mustReopen = true
         }
         let opened = try AuditFile.open(directory, owner, nowSeconds: mesh_realtime_ns() / 1_000_000_000)
@@ -77,23 +68,6 @@ actor AuditStore {
         database = opened.database
         mustReopen = false
         return removeOldest()
-    }
-
-    private func makeNext() throws(StorageError) {
-        let path = "\(directory)/\(AuditFile.nextName)"
-        unlink(path)
-        let descriptor = open(path, O_CREAT | O_EXCL | O_RDWR | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else {
-            throw StorageError(.file, "cannot create \(path): \(String(cString: strerror(errno)))")
-        }
-        close(descriptor)
-        let next = try Database(path: path)
-        for (index, migration) in AuditFile.migrations.enumerated() {
-            try next.execute(migration)
-            try next.execute("PRAGMA user_version=\(index + 1)")
-        }
-        try AuditFile.begin(next, owner, after: head)
-        for witness in try AuditWitness.all(database) { try witness.insert(next) }
     }
 
     private func removeOldest() -> [String] {

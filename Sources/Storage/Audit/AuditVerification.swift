@@ -10,9 +10,8 @@ public struct AuditVerification: Sendable, Equatable {
         public var message: String
     }
 
-    public var federation: String
-    public var site: String
-    public var node: String
+    /// The names under which the log was written, the oldest first.
+    public var owners: [AuditOwner]
     /// The head that precedes the oldest entry. A sequence above 0 means that older files were deleted.
     public var start: ChainHead
     public var head: ChainHead
@@ -36,15 +35,14 @@ public struct AuditVerification: Sendable, Equatable {
         if access(path, F_OK) == 0 { files.append(path) }
         guard let first = files.first else { throw StorageError(.file, "there is no audit log in \(directory)") }
         let (owner, start) = try AuditFile.chain(try Database(path: first, creates: false))
-        var report = AuditVerification(
-            federation: owner.federation, site: owner.site, node: owner.node, start: start, head: start)
+        var report = AuditVerification(owners: [owner], start: start, head: start)
         if start.sequence == 0, start.hash != owner.genesis {
             report.fault = Fault(
                 sequence: 1, message: "the log does not start with the genesis hash of \(owner.site)/\(owner.node)")
         }
         var unmatchedHeads = Dictionary(grouping: witnessed, by: \.sequence)
         report.witnesses = witnessed.count
-        for file in files where report.fault == nil { try report.verifyFile(file, owner, &unmatchedHeads) }
+        for file in files where report.fault == nil { try report.verifyFile(file, &unmatchedHeads) }
         guard report.fault == nil, let missing = unmatchedHeads.keys.filter({ $0 > report.head.sequence }).min() else {
             return report
         }
@@ -56,11 +54,12 @@ public struct AuditVerification: Sendable, Equatable {
     }
 
     private mutating func verifyFile(
-        _ path: String, _ owner: AuditOwner, _ unmatchedHeads: inout [UInt64: [ChainHead]]
+        _ path: String, _ unmatchedHeads: inout [UInt64: [ChainHead]]
     ) throws(StorageError) {
         let database = try Database(path: path, creates: false)
         let (found, fileStart) = try AuditFile.chain(database)
-        guard found == owner, fileStart == head else {
+        if owners.last != found { owners.append(found) }
+        guard fileStart == head else {
             fault = Fault(
                 sequence: head.sequence + 1, message: "\(path) does not continue from the end of the previous file")
             return

@@ -52,6 +52,8 @@ package final class KeyStore: Sendable {
     /// The role rules for logged-in users. They do not apply to holders of static tokens.
     package let roles: RoleRules
     package let site: String
+    /// The names that the site had before. Its older keys have them.
+    private let formerSites: [String]
     package let state: Locked<State>
     /// The logins at the users' page, by the SHA-256 of their tokens.
     let sessions = Locked<[SHA256Digest: PageSession]>([:])
@@ -69,7 +71,8 @@ package final class KeyStore: Sendable {
     ///   - replacedTokens: the names of static tokens that have changed since the last start.
     /// - Throws: if the file is unusable; the error says what to do.
     package init(
-        path: String, site: String, settings: KeySettings, roles: RoleRules = RoleRules(), thread: StorageThread,
+        path: String, site: String, formerSites: [String] = [], settings: KeySettings, roles: RoleRules = RoleRules(),
+        thread: StorageThread,
         nowSeconds: UInt64, users: UserStore? = nil,
         staticToken: @escaping @Sendable (String) -> SHA256Digest?, replacedTokens: Set<String> = [],
         log: @escaping @Sendable (LogLevel, String) -> Void
@@ -88,6 +91,7 @@ package final class KeyStore: Sendable {
         self.settings = settings
         self.roles = roles
         self.site = site
+        self.formerSites = formerSites
         self.staticToken = staticToken
         self.users = users
         self.log = log
@@ -100,7 +104,7 @@ package final class KeyStore: Sendable {
         guard let site = KeyText.site(token) else {
             return .refused(AuthenticationRefusal(code: "invalid_key", "this looks like an API key, but is malformed"))
         }
-        guard site == self.site else {
+        guard site == self.site || formerSites.contains(site) else {
             return .refused(
                 AuthenticationRefusal(
                     code: "key_of_other_site",

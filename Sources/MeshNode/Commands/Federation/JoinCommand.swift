@@ -21,26 +21,29 @@ enum JoinCommand {
     private static func join(_ invocation: Invocation) throws(CommandFailure) {
         let text = try tokenText(invocation)
         let token = try orFail(exitCode: 2) { try InviteToken(text) }
-        let folder = JoinFolder(invocation.text(.joinDirectory) ?? token.site)
+        let target = try JoinTarget(invocation, federation: token.federation, site: token.site)
+        let folder = target.folder
         let expiredID = (try? Certificate(pemFile: folder.certificateFile)).flatMap {
             $0.notAfter <= PeerGate.now ? try? SPIFFEID(of: $0) : nil
         }
         let rejoiningNode = expiredID.flatMap { $0.federation == token.federation && $0.site == token.site ? $0.node : nil }
-        guard !folder.isComplete || rejoiningNode != nil else {
+        guard !folder.isComplete || rejoiningNode != nil || target.move != nil else {
             throw CommandFailure(
                 exitCode: 1,
                 message:
                     "\(folder.configurationFile) already exists: start it with \(folder.startCommand). To regenerate it, "
                     + "for example with --server, move it away and run this again")
         }
-        let node = if let rejoiningNode { rejoiningNode } else { try NodeName.of(invocation) }
+        let node = if let rejoiningNode { rejoiningNode } else { try target.nodeName(invocation) }
         // A repeated join gets the first attempt's certificate, and the same command must complete it even if the machine's name has changed.
         let acceptsEarlierName =
             rejoiningNode == nil && invocation.text(.nodeName) == nil && access(folder.keyFile, F_OK) == 0
         // Validate first, so that a command-line error does not use up the invitation.
         _ = try NodeAddresses(invocation, local: "127.0.0.1")
-        let detected = try DetectedServices.probeMachine(servers: invocation.list(.server))
-        let proxy = NodeSetup.environmentProxy()
+        try target.move?.check(as: FullNodeName(federation: token.federation, site: token.site, node: node))
+        let detected =
+            target.move == nil ? try DetectedServices.probeMachine(servers: invocation.list(.server)) : DetectedServices()
+        let proxy = target.move?.previous.proxy ?? NodeSetup.environmentProxy()
         let outcome: JoinClient.Outcome
         do {
             let key = try folder.key()
@@ -50,11 +53,14 @@ enum JoinCommand {
                 token: token, request: request, node: node, acceptsEarlierName: acceptsEarlierName,
                 names: NodeAddresses.names(invocation), proxy: try proxy?.httpProxy())
             outcome = try client.run()
-            try folder.write(outcome.response, outcome.ledger)
+            try folder.write(outcome.response, outcome.ledger, statementsFile: target.statementsFile)
         } catch let error as JoinFailure {
             throw CommandFailure(
                 exitCode: 1, message: error.message + (error.isRetryable ? "; the same command tries again" : ""))
         } catch { throw CommandFailure(exitCode: 1, message: "\(error)") }
+        if let move = target.move {
+            return try move.finish(outcome.response, local: outcome.localAddress, statementsFile: target.statementsFile)
+        }
         guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
             folder: folder, response: outcome.response,
@@ -84,8 +90,8 @@ enum JoinCommand {
         guard let site = invocation.text(.joiningSite), let federation = invocation.text(.joiningFederation) else {
             throw CommandFailure(exitCode: 2, message: "--csr-out needs --federation NAME and --site SITE")
         }
-        let node = try NodeName.of(invocation)
-        let folder = JoinFolder(invocation.text(.joinDirectory) ?? site)
+        let target = try JoinTarget(invocation, federation: federation, site: site)
+        let (folder, node) = (target.folder, try target.nodeName(invocation))
         try orFail {
             let id = try SPIFFEID(federation: federation, site: site, node: node)
             let names = NodeAddresses.names(invocation)
@@ -104,13 +110,15 @@ enum JoinCommand {
         let response = try orFail(exitCode: 2) {
             let bytes = try FileArgument.read(file, maxInputBytes: JoinResponse.maximumBytes)
             guard let decoded = JSONCoding.decode(JoinResponse.self, bytes), Names.isLabel(decoded.site),
+                Names.isFederation(decoded.federation),
                 !decoded.roots.isEmpty
             else {
                 throw TrustError(.malformedEncoding, "\(file) is not what meshnode federation sign writes")
             }
             return decoded
         }
-        let folder = JoinFolder(invocation.text(.joinDirectory) ?? response.site)
+        let target = try JoinTarget(invocation, federation: response.federation, site: response.site)
+        let folder = target.folder
         do {
             guard access(folder.keyFile, F_OK) == 0 else {
                 throw CommandFailure(exitCode: 1, message: "\(folder.keyFile) does not exist: run join --csr-out first")
@@ -122,11 +130,14 @@ enum JoinCommand {
                 root: root, federation: response.federation, site: response.site, authority: (response.site, response.node),
                 address: "by-hand:1")
             try JoinCheck(token: token).validate(response, ledger, key: try key.publicKey())
-            try folder.write(response, ledger)
+            try folder.write(response, ledger, statementsFile: target.statementsFile)
         } catch let error as JoinFailure {
             throw CommandFailure(exitCode: 1, message: error.message)
         } catch let error as CommandFailure { throw error } catch {
             throw CommandFailure(exitCode: 1, message: "\(error)")
+        }
+        if let move = target.move {
+            return try move.finish(response, local: NodeAddresses.outboundAddress, statementsFile: target.statementsFile)
         }
         guard !folder.isComplete else { return try finishReplacing(folder) }
         try NodeSetup(
@@ -164,11 +175,14 @@ extension JoinFolder {
 
     /// Writes the node's certificate, trusted roots and statements.
     ///
-    /// - Parameter ledger: the verified roots and statements.
-    func write(_ response: JoinResponse, _ ledger: TrustLedger) throws(TrustError) {
+    /// - Parameters:
+    ///   - ledger: the verified roots and statements.
+    ///   - statementsFile: by default, the one that a node in this folder reads.
+    func write(_ response: JoinResponse, _ ledger: TrustLedger, statementsFile: String? = nil) throws(TrustError) {
         let chain = try EncodedCertificates.decode(response.certificates, atMost: JoinResponse.maxCertificates)
         guard let leaf = chain.first else { throw TrustError(.unusableCertificate, "no certificate was given") }
-        try SecretFile.makeDirectory(stateDirectory)
+        let statementsFile = statementsFile ?? self.statementsFile
+        try SecretFile.makeDirectory(ConfigurationFile.directory(of: statementsFile))
         try PublicFile.write(rootsFile, ledger.bundle.roots.flatMap(\.pem))
         try PublicFile.write(statementsFile, StatementStore.content(ledger.held.map(\.token)))
         try leaf.write(pemFile: certificateFile, issuers: Array(chain.dropFirst()))
