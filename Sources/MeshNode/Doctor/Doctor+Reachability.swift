@@ -21,7 +21,8 @@ extension Doctor {
         let seeds = Array((relays + configuration.seeds.filter { !relays.contains($0) }).prefix(Self.maximumSeeds))
         let known = knownPeers
         let addresses = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.maximumPeers)
-        if seeds.isEmpty {
+        // An authority needs none, because the nodes that it invites have it as their seed.
+        if seeds.isEmpty, configuration.trust.issuer == nil {
             add([
                 .warn(
                     "seed", "no seeds: this node stays alone unless another node lists it as a seed",
