@@ -163,6 +163,8 @@ SETTINGS = [
     ("models", '"first"', 'models: [{ id: "m", EXAMPLE }]'),
     ("models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
     ("models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "discover:", "models: [EXAMPLE]"),
+    ("clients", "endUsers", "EXAMPLE"),
     ("models", "retires", "models: [EXAMPLE]"),
     ("jobs", '"slurm"', "models: [EXAMPLE]"),
     ("jobs", '"pbs"', "models: [EXAMPLE]"),
@@ -174,8 +176,9 @@ SETTINGS = [
 @pytest.mark.parametrize(("name", "marker", "around"), SETTINGS, ids=[f"{row[0]}: {row[1]}" for row in SETTINGS])
 def test_settings_are_valid(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, name: str, marker: str, around: str):
     monkeypatch.setenv("VLLM_API_KEY", "a-key")
-    (tmp_path / "first.token").touch(mode=0o600)
-    (tmp_path / "first.token").write_text("a-token")
+    for secret in ("first.token", "webui.secret"):
+        (tmp_path / secret).touch(mode=0o600)
+        (tmp_path / secret).write_text("a-token")
     path = write_configuration(tmp_path, Authority("tests", tmp_path / "ca").issue("other", "o1"), "tests")
     settings = around.replace("EXAMPLE", PAGES[f"docs/{name}.md"].example(marker).text)
     path.write_text(f"{path.read_text().removesuffix('}')}, {settings}}}")
