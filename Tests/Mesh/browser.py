@@ -22,10 +22,12 @@ CALL_SECONDS = 30
 class Browser:
     """Chromium with a folder of its own. Use as a context manager: the end checks that no process is left."""
 
-    def __init__(self, folder: pathlib.Path):
+    def __init__(self, folder: pathlib.Path, prefix: list[str] | None = None):
+        """`prefix` stands before its command line."""
         folder.mkdir(parents=True, exist_ok=True)
         self.process = subprocess.Popen(
-            [PROGRAM, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
+            [*(prefix or []), PROGRAM,
+             "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
              "--disable-extensions", "--disable-background-networking", "--disable-component-update", "--disable-sync",
              "--remote-debugging-port=0", f"--user-data-dir={folder}", "about:blank"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)

@@ -30,7 +30,7 @@ def completion(**more: object) -> dict:
 
 
 class StandIn:
-    def __init__(self, make: str = "vllm"):
+    def __init__(self, make: str = "vllm", port: int | None = None):
         self.make = make
         self.cards: list[dict] = [{"id": f"{NAME}:latest"} if make == "ollama" else {"id": NAME}]
         if make in ("vllm", "sglang"):
@@ -49,7 +49,8 @@ class StandIn:
         self.late_polls = 0
         self.released = threading.Event()
         self.idle: set[socket.socket] = set()
-        self.server = ThreadingHTTPServer(("127.0.0.1", free_port()), type("Bound", (Handler,), {"owner": self}))
+        address = ("127.0.0.1", port or free_port())
+        self.server = ThreadingHTTPServer(address, type("Bound", (Handler,), {"owner": self}))
         self.server.daemon_threads = True
         self.server.handle_error = lambda *_: None
         self.url = f"http://127.0.0.1:{self.server.server_address[1]}/v1"
@@ -141,7 +142,7 @@ class Handler(JSONHandler):
         if self.path not in ("/v1/chat/completions", "/v1/audio/speech"):
             return self.answer(404, {"detail": "Not Found"})
         body = json.loads(raw)
-        if not any(card["id"].removesuffix(":latest") == body["model"] for card in owner.cards):
+        if not any(body["model"] in (card["id"], card["id"].removesuffix(":latest")) for card in owner.cards):
             return self.refuse(404, f"The model `{body['model']}` does not exist.")
         if body.get("tools") and not owner.has_parser:
             return self.refuse(400, NO_PARSER)

@@ -171,6 +171,40 @@ def test_check_warns_of_unsafe_forms(tmp_path, stub, settings, words):
     assert result.returncode == 0 and words in result.stderr
 
 
+@pytest.mark.parametrize(("claim", "usual", "imitation"), [
+    ("preferred_username", "alice", "alice@lab.example"), ("preferred_username", "alice", "Alice@LAB.example"),
+    ("email", "alice@lab.example", "alice")])
+def test_an_imitation_that_comes_first_does_not_get_the_name(tmp_path, stub, claim, usual, imitation):
+    with node_with(tmp_path, stub, usernameClaim=claim) as (place, _, whoami), place.running():
+        names = [whoami(sub=subject, email_verified=True, **{claim: name}).json()["username"].lower()
+                 for subject, name in (("mallory", imitation), ("alice", usual))]
+    assert names[0].startswith("alice+") and names[1] == "alice@lab.example"
+
+
+def test_a_stored_name_keeps_its_owner(tmp_path, stub):
+    with node_with(tmp_path, stub, usernameClaim="login", appendsDomain=False) as (place, _, whoami):
+        with place.running():
+            assert whoami(sub="1", login="ada@lab.example").json()["username"] == "ada@lab.example"
+            wait_for("it is saved", lambda: any(
+                b"ada@lab" in file.read_bytes() for file in tmp_path.rglob("names.db*")), 30)
+        settings = json.loads(place.configuration.read_text())
+        del settings["authentication"]["issuers"][0]["appendsDomain"]
+        place.configuration.write_text(json.dumps(settings))
+        with place.running():
+            assert "ada@lab.example" not in whoami(sub="2", login="ada").text
+            assert whoami(sub="1", login="ada@lab.example").json()["username"] == "ada@lab.example"
+
+
+@pytest.mark.parametrize(("claim", "rule", "is_warned"), [
+    ("preferred_username", {"users": ["ada@lab.example"]}, True), ("preferred_username", {"domains": ["lab.example"]}, False),
+    ("voperson_id", {"users": ["ada@lab.example"]}, False)])
+def test_check_warns_of_rules_that_go_by_an_editable_claim(tmp_path, stub, claim, rule, is_warned):
+    with node_with(tmp_path, stub, usernameClaim=claim, appendsDomain=True) as (place, _, _):
+        place.configuration.write_text(json.dumps(json.loads(place.configuration.read_text()) | {"access": {"site": rule}}))
+        result = run("check", place.configuration)
+    assert (result.returncode, "users can often edit" in result.stderr) == (0, is_warned)
+
+
 def log_in(tmp_path, place):
     process = User(tmp_path).start("login", "--no-browser", "--node", place.api)
     page = httpx.URL(next(line.strip() for line in process.stdout if line.startswith("http")))

@@ -1,6 +1,8 @@
 """A node before real Ollama, which lists `smol` as `smol:latest` and cuts long prompts without saying so."""
 
+import contextlib
 import hashlib
+import pathlib
 from collections.abc import Callable, Iterator
 
 import httpx
@@ -16,12 +18,13 @@ CONTEXT_TOKENS = 128
 LONG_TEXT = "7" * (CONTEXT_TOKENS + 20)
 
 
-@pytest.fixture(scope="module")
-def ollama(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    folder, address = tmp_path_factory.mktemp("ollama"), f"127.0.0.1:{free_port()}"
+@contextlib.contextmanager
+def serving_ollama(folder: pathlib.Path, port: int, context_tokens: int) -> Iterator[str]:
+    """With one model. Yields its URL."""
+    address = f"127.0.0.1:{port}"
     url = f"http://{address}"
     environment = {"HOME": str(folder), "OLLAMA_NO_CLOUD": "1", "OLLAMA_HOST": address,
-                   "OLLAMA_CONTEXT_LENGTH": str(CONTEXT_TOKENS)}
+                   "OLLAMA_CONTEXT_LENGTH": str(context_tokens)}
     with running([INSTALLED / "ollama/bin/ollama", "serve"], url, folder, environment):
         weights = next((ROOT / ".build-real-llm").rglob("*.gguf")).read_bytes()
         digest = f"sha256:{hashlib.sha256(weights).hexdigest()}"
@@ -29,6 +32,12 @@ def ollama(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         httpx.post(f"{url}/api/create", timeout=SECONDS, json={
             "model": UPSTREAM_MODEL, "files": {"model.gguf": digest}, "parameters": {"num_thread": 1}, "stream": False,
         }).raise_for_status()
+        yield url
+
+
+@pytest.fixture(scope="module")
+def ollama(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with serving_ollama(tmp_path_factory.mktemp("ollama"), free_port(), CONTEXT_TOKENS) as url:
         yield url
 
 
@@ -63,3 +72,11 @@ def test_a_history_that_would_be_cut_is_refused(mesh: Federation):
                {"role": "user", "content": "Hello."}]
     answer = mesh.ask(CHAT, request(CHAT, 1, messages=history))
     assert answer.status_code == 400, answer.text
+
+
+def test_output_limits_hold(mesh: Federation):
+    story = "Tell a long story."
+    answer = mesh.ask(CHAT, request(CHAT, 1, story) | {"max_tokens": None, "max_completion_tokens": 3}).json()
+    assert (answer["usage"]["completion_tokens"], answer["choices"][0]["finish_reason"]) == (3, "length")
+    message = mesh.ask(MESSAGES, request(MESSAGES, 0, story)).json()
+    assert (message["content"], message["usage"]["output_tokens"]) == ([], 0)

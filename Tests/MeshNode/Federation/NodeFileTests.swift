@@ -71,7 +71,7 @@ import Trust
         #expect(addresses.advertisedAPI == "https://10.1.0.5:8443")
         #expect(addresses.mesh.description == "0.0.0.0:443" && addresses.advertisedMesh?.host == "mesh.lab.gov")
         let node = try load(try file { $0.addresses = addresses })
-        #expect(node.tls?.certificateFile.hasSuffix("/node.pem") == true)
+        #expect(node.tls?.files?.certificateFile.hasSuffix("/node.pem") == true)
         #expect(node.advertise.mesh == "https://mesh.lab.gov:443")
     }
 

@@ -89,8 +89,8 @@ private let cases: [Case] = [
 func eachKindMatchesTheRightRequests(_ index: Int) {
     let one = cases[index]
     let blocks = BlockSet([one.block])
-    let own = blocks.matchingBlock(user: robot, key: nil, model: "m", from: nil, nowSeconds: now)
-    let served = blocks.matchingBlock(user: robot, key: nil, model: "m", from: peer, nowSeconds: now)
+    let own = blocks.matchingBlock(user: RequestUser(robot), key: nil, model: "m", from: nil, nowSeconds: now)
+    let served = blocks.matchingBlock(user: RequestUser(robot), key: nil, model: "m", from: peer, nowSeconds: now)
     #expect(own?.kind.failure == one.own)
     #expect(served?.kind.failure == one.served)
     #expect(blocks.matchingBlock(sendingTo: peer, nowSeconds: now)?.kind.failure == one.sent)

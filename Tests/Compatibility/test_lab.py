@@ -1,0 +1,20 @@
+"""A lab's workstation in the federation of a released program, which knows no people by name."""
+
+import pytest
+from lab import SECONDS, Lab, stand_in_ollama
+from processes import wait_for
+
+
+@pytest.mark.timeout(300)
+def test_a_person_uses_the_models_of_a_release(tmp_path, released):
+    with Lab(tmp_path) as lab, stand_in_ollama(lab, "smol"):
+        workstation = lab.workstation
+        lab.start_facility(released)
+        workstation.start("share")
+        key = workstation.run("users", "add", "alice", "--key")
+        workstation.run("federation", "join", "-", "--offer-models", stdin=lab.invitation())
+        workstation.stop()
+        workstation.start("share")
+        assert lab.await_answer(key, "big").headers["x-mesh-site"] == "hpc"
+        lab.await_answer(key, "smol")
+        wait_for("the release uses a discovered model", lambda: lab.ask_at_facility("smol").is_success, SECONDS)
