@@ -185,7 +185,8 @@ package struct UserPageCapability: Capability {
                 400, code: "not_a_page_token",
                 "only a token from /page/session, /page/link or /login/token can be ended here")
         }
-        try await api.keys?.closeSession(token: token)
+        api.keys?.closeSession(token: token)
+        try await api.keys?.users?.logOut(token: token)
         await call.json(#"{"deleted":true}"#)
     }
 }

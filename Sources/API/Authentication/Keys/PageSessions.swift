@@ -50,10 +50,7 @@ extension KeyStore {
     /// Whether a token is a session's or a local user's login.
     package func isSessionToken(_ token: some Collection<UInt8>) -> Bool { KeyText.pageToken(token) != nil }
 
-    package func closeSession(token: String) async throws(APIError) {
-        sessions.withLock { $0[SHA256Digest.of(token)] = nil }
-        try await users?.logOut(token: token)
-    }
+    package func closeSession(token: String) { sessions.withLock { $0[SHA256Digest.of(token)] = nil } }
 
     /// Authenticates a token of this site that is no known key.
     @inline(never)
