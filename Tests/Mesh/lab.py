@@ -53,12 +53,32 @@ class Machine:
         return self.home / ".local/state/meshnode"
 
     def prefix(self, **files: str) -> list[str]:
-        return ["nsenter", f"--net=/run/netns/{self.host.name}", "unshare", "--uts", "--mount", sys.executable, "-S",
-                "-c", ENTER, self.name, json.dumps(self.files | files)]
+        return [
+            "nsenter",
+            f"--net=/run/netns/{self.host.name}",
+            "unshare",
+            "--uts",
+            "--mount",
+            sys.executable,
+            "-S",
+            "-c",
+            ENTER,
+            self.name,
+            json.dumps(self.files | files),
+        ]
 
     def execute(self, *command: object, stdin: str = "", **variables: str) -> subprocess.CompletedProcess:
-        return ended(subprocess.run([*self.prefix(), *map(str, command)], input=stdin, capture_output=True, text=True,
-                                    timeout=SECONDS, cwd=self.home, env=self.environment | variables))
+        return ended(
+            subprocess.run(
+                [*self.prefix(), *map(str, command)],
+                input=stdin,
+                capture_output=True,
+                text=True,
+                timeout=SECONDS,
+                cwd=self.home,
+                env=self.environment | variables,
+            )
+        )
 
     def attempt(self, *arguments: object, stdin: str = "", **variables: str) -> subprocess.CompletedProcess:
         return self.execute(PROGRAM, *arguments, stdin=stdin, **variables)
@@ -73,11 +93,17 @@ class Machine:
         """Starts a node, and returns what it has printed by the time that it is ready."""
         with self.log.open("wb") as output:
             self.process = subprocess.Popen(
-                [*self.prefix(), program, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                cwd=self.home, env=self.environment)
+                [*self.prefix(), program, *map(str, arguments)],
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                cwd=self.home,
+                env=self.environment,
+            )
         last_line = "users add NAME" if arguments[0] == "share" else "listening"
-        wait_for("the node listens", lambda: self.process.poll() is not None or last_line in self.log.read_text(),
-                 SECONDS)
+        wait_for(
+            "the node listens", lambda: self.process.poll() is not None or last_line in self.log.read_text(), SECONDS
+        )
         assert self.process.poll() is None, self.log.read_text()
         return self.log.read_text()
 
@@ -102,7 +128,8 @@ class Lab(contextlib.ExitStack):
         self.folder, self.hosts_file = folder, folder / "hosts"
         _, hosts = self.enter_context(namespace.hosts(3))
         self.workstation, self.laptop, self.facility = machines = [
-            Machine(host, name, folder, self.hosts_file) for host, name in zip(hosts, ["gpu1", "laptop", "login"])]
+            Machine(host, name, folder, self.hosts_file) for host, name in zip(hosts, ["gpu1", "laptop", "login"])
+        ]
         for machine in machines:
             self.callback(machine.kill)
         self.aliases = [WORKSTATION, "gpu1"]
@@ -120,16 +147,27 @@ class Lab(contextlib.ExitStack):
         namespace.run(*host.command("ip", "address", "add", f"{host.address}/28", "dev", "eth0"))
         self.write_hosts()
 
-    def ask(self, path: str, token: str | None = None, name: str = WORKSTATION, root: pathlib.Path | None = None,
-            method: str | None = None, **more: object) -> httpx.Response:
+    def ask(
+        self,
+        path: str,
+        token: str | None = None,
+        name: str = WORKSTATION,
+        root: pathlib.Path | None = None,
+        method: str | None = None,
+        **more: object,
+    ) -> httpx.Response:
         """A request from the laptop, which trusts one file of roots: by default, the workstation's."""
         trusted = ssl.create_default_context(cafile=root or self.workstation.shared / "api-root.pem")
         trusted.verify_flags |= ssl.VERIFY_X509_STRICT
         headers = {"Host": f"{name}:{PORT}", **(bearer(token) if token else {}), **more.pop("headers", {})}
         with self.laptop.host.entered(), httpx.Client(verify=trusted, timeout=SECONDS) as client:
             return client.request(
-                method or ("POST" if more else "GET"), f"https://{self.workstation.host.address}:{PORT}{path}",
-                headers=headers, extensions={"sni_hostname": name}, **more)
+                method or ("POST" if more else "GET"),
+                f"https://{self.workstation.host.address}:{PORT}{path}",
+                headers=headers,
+                extensions={"sni_hostname": name},
+                **more,
+            )
 
     def await_answer(self, key: str, model: str, **more: object) -> httpx.Response:
         def ask() -> httpx.Response:
@@ -146,14 +184,37 @@ class Lab(contextlib.ExitStack):
         """Starts another federation, whose site `hpc` has the simulated model `big`."""
         facility, ready = self.facility, self.folder / "big.ready"
         server = subprocess.Popen(
-            [*facility.prefix(), PROGRAM, "emulate", "inference", "--port", "8000", "--ready-file", ready, "--model",
-             "big", "--time-to-first-token-seconds", "0"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            [
+                *facility.prefix(),
+                PROGRAM,
+                "emulate",
+                "inference",
+                "--port",
+                "8000",
+                "--ready-file",
+                ready,
+                "--model",
+                "big",
+                "--time-to-first-token-seconds",
+                "0",
+            ],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         self.callback(server.wait)
         self.callback(server.kill)
         wait_for("the facility's server", ready.exists, SECONDS)
         created = facility.execute(
-            program, "federation", "create", "science", "--site", "hpc", "--listen-mesh", f"{facility.host.address}:8201",
-            MESHNODE_PASSPHRASE="a passphrase of the tests")
+            program,
+            "federation",
+            "create",
+            "science",
+            "--site",
+            "hpc",
+            "--listen-mesh",
+            f"{facility.host.address}:8201",
+            MESHNODE_PASSPHRASE="a passphrase of the tests",
+        )
         assert created.returncode == 0, created.stderr
         facility.start("serve", "--config", "hpc/node.json5", program=program)
 
@@ -163,8 +224,12 @@ class Lab(contextlib.ExitStack):
     def ask_at_facility(self, model: str) -> httpx.Response:
         token = (self.facility.home / "hpc/operator.token").read_text().strip()
         with self.facility.host.entered():
-            return httpx.post(f"http://127.0.0.1:{PORT}/v1/chat/completions", json=question(model),
-                              headers=bearer(token), timeout=SECONDS)
+            return httpx.post(
+                f"http://127.0.0.1:{PORT}/v1/chat/completions",
+                json=question(model),
+                headers=bearer(token),
+                timeout=SECONDS,
+            )
 
 
 @contextlib.contextmanager

@@ -32,10 +32,12 @@ class LoneNode(Node):
         self.path.write_text(json.dumps(json.loads(self.path.read_text()) | changes))
         return self.attempt("reload")
 
-    def call(self, token: str, path: str, method: str | None = None, headers: dict | None = None,
-             **more: object) -> httpx.Response:
-        return self.client.request(method or ("POST" if more else "GET"), path, headers=bearer(token) | (headers or {}),
-                                   **more)
+    def call(
+        self, token: str, path: str, method: str | None = None, headers: dict | None = None, **more: object
+    ) -> httpx.Response:
+        return self.client.request(
+            method or ("POST" if more else "GET"), path, headers=bearer(token) | (headers or {}), **more
+        )
 
     def chat(self, token: str, model: str = "m", headers: dict | None = None, **fields: object) -> httpx.Response:
         return self.call(token, "/v1/chat/completions", json=question(model, **fields), headers=headers)
@@ -54,8 +56,9 @@ def entry(server: StandIn, name: str = "m", **settings: object) -> dict:
 
 
 @contextlib.contextmanager
-def lone_node(folder: pathlib.Path, make: str = "vllm", environment: dict[str, str] | None = None,
-              **settings: object) -> Iterator[LoneNode]:
+def lone_node(
+    folder: pathlib.Path, make: str = "vllm", environment: dict[str, str] | None = None, **settings: object
+) -> Iterator[LoneNode]:
     with contextlib.closing(StandIn(make)) as server:
         identity = Authority("tests", folder / "ca").issue("other", "o1")
         settings = {"models": [entry(server)], "loops": 2, "health": {"intervalSeconds": 0.1}} | settings

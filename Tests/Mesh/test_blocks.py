@@ -348,7 +348,7 @@ def test_the_commands(blocked: Mesh):
         assert done.returncode == code, done
         return done.stdout if code == 0 else done.stderr
 
-    assert "blocked user bob@anl.gov until" in meshnode(
+    assert "matches nothing yet; it applies if that changes, until 20" in meshnode(
         "block", "user", "bob@anl.gov", "--for", "2h", "--reason", "left the laboratory")
     assert "blocked model task (block" in meshnode("block", "model", "task", "--reason", "costs too much")
     listing = meshnode("blocks")

@@ -78,10 +78,18 @@ def test_a_stream_goes_on_while_the_list_changes(node):
 def test_patterns_rules_and_entries_of_their_own(node):
     node.server.cards = [{"id": name} for name in ("llama-1", "llama-secret", "qwen", "other", "llama with space")]
     node.server.cards.append({"id": "llama-tuned", "parent": "llama-secret"})
-    secret = {"id": "hidden", "access": {"users": ["operator"]},
-              "backend": {"kind": "openai", "url": node.server.url, "upstreamModel": "llama-secret"}}
-    node.configure(models=[following(node.server, "llama*"), secret,
-                           following(node.server, "[ql]*", access={"users": ["operator"]})])
+    secret = {
+        "id": "hidden",
+        "access": {"users": ["operator"]},
+        "backend": {"kind": "openai", "url": node.server.url, "upstreamModel": "llama-secret"},
+    }
+    node.configure(
+        models=[
+            following(node.server, "llama*"),
+            secret,
+            following(node.server, "[ql]*", access={"users": ["operator"]}),
+        ]
+    )
     await_offer(node, "hidden", "llama-1", "qwen")
     assert [node.chat(USER, name).status_code for name in ("llama-1", "qwen", "llama-secret")] == [200, 403, 404]
     assert "not a valid model name" in node.run("status", "--wide")
@@ -129,13 +137,20 @@ def test_five_thousand_models(tmp_path):
         assert f"cannot offer {5000 - MAX_MODELS} models" in node.run("status", "--wide")
         # A new one at the top pushes none out.
         lists(node.server, "new", *names[1:])
-        await_offer(node, *names[1:MAX_MODELS + 1])
+        await_offer(node, *names[1 : MAX_MODELS + 1])
         wait_for("an answer", lambda: node.chat(USER, names[MAX_MODELS]).is_success, SECONDS)
 
 
-@pytest.mark.parametrize(("change", "words"), [
-    ({"id": "m"}, "is set with discover"), ({"aliases": ["a"]}, "is set with discover"), ({"discover": ""}, "a pattern"),
-    ({"backend": {"kind": "simulated", "url": "http://127.0.0.1:1"}}, "backend openai"), ({"discover": None}, ".id")])
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        ({"id": "m"}, "is set with discover"),
+        ({"aliases": ["a"]}, "is set with discover"),
+        ({"discover": ""}, "a pattern"),
+        ({"backend": {"kind": "simulated", "url": "http://127.0.0.1:1"}}, "backend openai"),
+        ({"discover": None}, ".id"),
+    ],
+)
 def test_bad_entries(node, change, words):
     result = node.configure(models=[following(node.server) | change])
     assert result.returncode == 2 and words in result.stderr
@@ -163,8 +178,11 @@ def test_ollama_gets_no_limit_of_zero(before_ollama):
 
 @pytest.mark.parametrize("stream", [False, True])
 def test_a_message_of_zero_tokens_has_no_text(before_ollama, stream):
-    answer = before_ollama.call(USER, "/v1/messages", json={
-        "model": NAME, "max_tokens": 0, "stream": stream, "messages": [{"role": "user", "content": "Hello."}]})
+    answer = before_ollama.call(
+        USER,
+        "/v1/messages",
+        json={"model": NAME, "max_tokens": 0, "stream": stream, "messages": [{"role": "user", "content": "Hello."}]},
+    )
     assert before_ollama.server.generated[-1]["max_tokens"] == 1
     assert '"stop_reason":"max_tokens"' in answer.text and '"text"' not in answer.text
     assert answer.text.rpartition('"output_tokens":')[2].startswith("0")

@@ -22,8 +22,15 @@ REQUEST_TOKENS = sum(USAGE.values())
 def naming(user, secret=SECRET, algorithm="HS256", **changes):
     """The header as Open WebUI makes it."""
     now = int(time.time())
-    claims = {"sub": f"id-of-{user}", "email": f"{user}@example.org", "name": user, "role": "admin", "iss": "open-webui",
-              "iat": now, "exp": now + 300} | changes
+    claims = {
+        "sub": f"id-of-{user}",
+        "email": f"{user}@example.org",
+        "name": user,
+        "role": "admin",
+        "iss": "open-webui",
+        "iat": now,
+        "exp": now + 300,
+    } | changes
     claims = {name: value for name, value in claims.items() if value is not None}
     return {"X-OpenWebUI-User-Jwt": jwt.encode(claims, secret, algorithm=algorithm)}
 
@@ -60,8 +67,10 @@ def test_usage_and_the_prompt_cache(node):
 
 def test_each_has_a_quota_and_the_key_caps_their_sum(node, tmp_path):
     made = node.call(TOKENS["user"], "/v1/keys", json={"name": "chat", "tokensPerDay": 3 * REQUEST_TOKENS}).json()
-    node.configure(endUsers=allowing(tmp_path, made["id"]),
-                   quotas=[{"name": "each", "each": "user", "tokensPerDay": 2 * REQUEST_TOKENS}])
+    node.configure(
+        endUsers=allowing(tmp_path, made["id"]),
+        quotas=[{"name": "each", "each": "user", "tokensPerDay": 2 * REQUEST_TOKENS}],
+    )
     answers = [node.chat(made["key"], headers=naming(user)) for user in ("ann", "ann", "ann", "bo", "cy")]
     assert [answer.status_code for answer in answers] == [200, 200, 429, 200, 429]
     assert "each user" in answers[2].text and "this key" in answers[4].text
@@ -78,17 +87,31 @@ def test_they_exist_only_below_their_key(node):
 
 def test_the_header_opens_nothing(node):
     names = ["ann@example.org", "ann@example.org via webui", "operator"]
-    node.configure(models=[entry(node.server, access={"users": [name for name in names if " " not in name]}),
-                           entry(node.server, "by-domain", access={"domains": ["example.org"]})])
+    node.configure(
+        models=[
+            entry(node.server, access={"users": [name for name in names if " " not in name]}),
+            entry(node.server, "by-domain", access={"domains": ["example.org"]}),
+        ]
+    )
     for headers in (naming("ann"), naming("ann", email="operator", sub="static:operator")):
         assert [node.chat(node.key, model, headers).status_code for model in ("m", "by-domain")] == [403, 403]
         assert node.call(node.key, "/mesh/users", headers=headers).status_code == 403
         assert node.call("", "/v1/models", headers=headers | {"Authorization": "Bearer none"}).status_code == 401
 
 
-@pytest.mark.parametrize("changes", [
-    {"secret": "another secret, long enough for the library"}, {"exp": 1}, {"exp": None}, {"iss": "other"}, {"sub": None},
-    {"algorithm": "none", "secret": None}, {"algorithm": "HS512"}], ids=str)
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"secret": "another secret, long enough for the library"},
+        {"exp": 1},
+        {"exp": None},
+        {"iss": "other"},
+        {"sub": None},
+        {"algorithm": "none", "secret": None},
+        {"algorithm": "HS512"},
+    ],
+    ids=str,
+)
 def test_a_bad_header_is_refused(node, changes):
     answer = node.chat(node.key, headers=naming("ann", **changes))
     assert (answer.status_code, answer.json()["error"]["code"]) == (401, "invalid_end_user")

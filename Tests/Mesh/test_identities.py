@@ -195,12 +195,19 @@ def test_a_stored_name_keeps_its_owner(tmp_path, stub):
             assert whoami(sub="1", login="ada@lab.example").json()["username"] == "ada@lab.example"
 
 
-@pytest.mark.parametrize(("claim", "rule", "is_warned"), [
-    ("preferred_username", {"users": ["ada@lab.example"]}, True), ("preferred_username", {"domains": ["lab.example"]}, False),
-    ("voperson_id", {"users": ["ada@lab.example"]}, False)])
+@pytest.mark.parametrize(
+    ("claim", "rule", "is_warned"),
+    [
+        ("preferred_username", {"users": ["ada@lab.example"]}, True),
+        ("preferred_username", {"domains": ["lab.example"]}, False),
+        ("voperson_id", {"users": ["ada@lab.example"]}, False),
+    ],
+)
 def test_check_warns_of_rules_that_go_by_an_editable_claim(tmp_path, stub, claim, rule, is_warned):
     with node_with(tmp_path, stub, usernameClaim=claim, appendsDomain=True) as (place, _, _):
-        place.configuration.write_text(json.dumps(json.loads(place.configuration.read_text()) | {"access": {"site": rule}}))
+        place.configuration.write_text(
+            json.dumps(json.loads(place.configuration.read_text()) | {"access": {"site": rule}})
+        )
         result = run("check", place.configuration)
     assert (result.returncode, "users can often edit" in result.stderr) == (0, is_warned)
 

@@ -35,7 +35,9 @@ def join(lab, *options) -> str:
 def test_all_is_kept_under_a_new_site_name(lab):
     workstation = lab.workstation
     workstation.run("share", "--systemd")
-    workstation.add_setting('/* Ours. */ responses: { store: true }, quotas: [{ name: "q", each: "user", tokensPerDay: 9000 }]')
+    workstation.add_setting(
+        '/* Ours. */ responses: { store: true }, quotas: [{ name: "q", each: "user", tokensPerDay: 9000 }]'
+    )
     key = share(lab)
     link = workstation.run("users", "link", "alice")
     login = lab.ask("/page/link", json={"secret": link.partition("#link=")[2]}).json()["token"]
@@ -58,8 +60,9 @@ def test_all_is_kept_under_a_new_site_name(lab):
     assert lab.await_answer(key, "smol@gpu1").headers["x-mesh-site"] == "physics"
     follow_up = {"model": "smol", "input": "And?", "previous_response_id": response}
     assert lab.ask("/v1/responses", key, json=follow_up).status_code == 200
-    batch = lab.ask("/v1/batches", key, json={
-        "input_file_id": file, "endpoint": "/v1/chat/completions", "completion_window": "24h"}).json()["id"]
+    batch = lab.ask(
+        "/v1/batches", key, json={"input_file_id": file, "endpoint": "/v1/chat/completions", "completion_window": "24h"}
+    ).json()["id"]
     wait_for("the batch", lambda: lab.ask(f"/v1/batches/{batch}", key).json()["request_counts"]["completed"], SECONDS)
     other = workstation.run("users", "add", "bob", "--key")
     assert lab.ask(f"/v1/files/{file}", other).status_code == 404
@@ -100,7 +103,9 @@ def test_the_old_node_starts_until_the_file_is_replaced(lab):
     before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.suffix != ".db"}
     invitation = lab.invitation()
     lab.workstation.run("federation", "join", "-", stdin=invitation)
-    changed = [path.name for path, content in before.items() if path.read_bytes() != content and ".db-" not in path.name]
+    changed = [
+        path.name for path, content in before.items() if path.read_bytes() != content and ".db-" not in path.name
+    ]
     assert changed == ["node.json5"]
     (folder / "node.json5").write_bytes(before[folder / "node.json5"])
     lab.workstation.start("share")
@@ -124,10 +129,24 @@ def test_a_new_address_after_the_join(lab):
 def test_an_offline_authority(lab):
     key, request, answer = share(lab), lab.folder / "request.pem", lab.folder / "answer.json"
     lab.workstation.run("federation", "join", "--csr-out", request, "--federation", "science", "--site", "physics")
-    lab.facility.run("federation", "sign", request, "--directory", "science", "--site", "physics", "--node", "gpu1",
-                     "--seed", f"{lab.facility.host.address}:8201", "--out", answer)
-    lab.workstation.run("federation", "join", "--cert-in", answer, "--advertise-mesh",
-                        f"{lab.workstation.host.address}:8201")
+    lab.facility.run(
+        "federation",
+        "sign",
+        request,
+        "--directory",
+        "science",
+        "--site",
+        "physics",
+        "--node",
+        "gpu1",
+        "--seed",
+        f"{lab.facility.host.address}:8201",
+        "--out",
+        answer,
+    )
+    lab.workstation.run(
+        "federation", "join", "--cert-in", answer, "--advertise-mesh", f"{lab.workstation.host.address}:8201"
+    )
     restart(lab)
     lab.await_answer(key, "big")
 
@@ -135,8 +154,18 @@ def test_an_offline_authority(lab):
 def test_users_of_a_federation_root_keep_trusting_it(lab):
     """`federation create` has the API present the node's own certificate."""
     workstation, folder = lab.workstation, lab.workstation.home / "lab"
-    workstation.run("federation", "create", "ours", "--site", "lab", "--listen-api", f"0.0.0.0:{PORT}",
-                    "--advertise-api", URL, MESHNODE_PASSPHRASE="a passphrase of the tests")
+    workstation.run(
+        "federation",
+        "create",
+        "ours",
+        "--site",
+        "lab",
+        "--listen-api",
+        f"0.0.0.0:{PORT}",
+        "--advertise-api",
+        URL,
+        MESHNODE_PASSPHRASE="a passphrase of the tests",
+    )
     root = shutil.copy(folder / "ca.pem", lab.laptop.home)
     workstation.start("serve", "--config", folder / "node.json5")
     key = workstation.run("users", "add", "alice", "--key")
@@ -152,8 +181,16 @@ def test_users_of_a_federation_root_keep_trusting_it(lab):
 
 def test_an_authority_of_other_sites_stays(lab):
     lab.workstation.run("federation", "join", "-", "--directory", "member", stdin=lab.invitation())
-    lab.laptop.run("federation", "create", "larger", "--site", "centre", "--listen-mesh",
-                   f"{lab.laptop.host.address}:8201", MESHNODE_PASSPHRASE="a passphrase of the tests")
+    lab.laptop.run(
+        "federation",
+        "create",
+        "larger",
+        "--site",
+        "centre",
+        "--listen-mesh",
+        f"{lab.laptop.host.address}:8201",
+        MESHNODE_PASSPHRASE="a passphrase of the tests",
+    )
     lab.laptop.start("serve", "--config", "centre/node.json5")
     result = lab.facility.attempt("federation", "join", "-", stdin=lab.laptop.run("federation", "invite", "hpc"))
     assert result.returncode == 1 and "physics" in result.stderr and "link" in result.stderr

@@ -208,7 +208,7 @@ def test_nothing_of_what_was_said_is_kept_and_purge_forgets_the_rest(start_mesh)
     removed = json.loads(purged.stdout)["removed"]
     assert removed == {
         "apiKeys": 1, "receipts": len(answers), "provenance": len(requests), "accounts": len(requests), "answersForRetries": 0,
-        "files": 0, "batches": 0, "names": 0, "failedRequests": 0, "cachedBodies": 0}
+        "files": 0, "batches": 0, "names": 0, "failedRequests": 0, "cachedBodies": 0, "users": 0}
     assert provenance(mesh, entry, requests[0]).status_code == 404
     assert mesh.get("/mesh/receipts?limit=100", node=entry).json()["receipts"] == []
     gone = httpx.get(f"{entry.api}/v1/models", headers={"Authorization": f"Bearer {key['key']}"})

@@ -1,4 +1,4 @@
-"""The two ways of docs/lab.md to a certificate that colleagues need not install. A root of the tests stands for a public one."""
+"""The two ways of docs/lab.md to a public certificate. A root of the tests stands for a public one."""
 
 import json
 import re
@@ -22,9 +22,27 @@ NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 def lab(tmp_path):
     with Lab(tmp_path) as lab, stand_in_ollama(lab, "smol") as lab.ollama:
         lab.workstation.run("share", "--systemd")
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={NAME}", "-addext",
-                        f"subjectAltName=DNS:{NAME}", "-out", "fullchain.pem", "-keyout", "privkey.pem"],
-                       cwd=lab.workstation.shared, check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-subj",
+                f"/CN={NAME}",
+                "-addext",
+                f"subjectAltName=DNS:{NAME}",
+                "-out",
+                "fullchain.pem",
+                "-keyout",
+                "privkey.pem",
+            ],
+            cwd=lab.workstation.shared,
+            check=True,
+            capture_output=True,
+        )
         lab.public_root = lab.workstation.shared / "fullchain.pem"
         lab.aliases.append(NAME)
         lab.write_hosts()
@@ -50,10 +68,14 @@ def test_a_certificate_in_files(lab):
 
 def start_nginx(lab):
     block = PAGE.example("proxy_pass").text.replace(f"/etc/letsencrypt/live/{NAME}", str(lab.workstation.shared))
-    folders = "".join(f"{kind}_temp_path {lab.folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    folders = "".join(
+        f"{kind}_temp_path {lab.folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    )
     path = lab.folder / "nginx.conf"
-    path.write_text(f"daemon off; master_process off; user root; pid {lab.folder}/nginx.pid; events {{}}\n"
-                    f"http {{ access_log off; {folders}\n{block}}}")
+    path.write_text(
+        f"daemon off; master_process off; user root; pid {lab.folder}/nginx.pid; events {{}}\n"
+        f"http {{ access_log off; {folders}\n{block}}}"
+    )
     nginx = subprocess.Popen([*lab.workstation.prefix(), NGINX, "-e", "stderr", "-c", path])
     lab.callback(nginx.wait)
     lab.callback(nginx.kill)
@@ -74,10 +96,16 @@ def test_behind_nginx(lab):
     start_nginx(lab)
     added = lab.workstation.attempt("users", "add", "alice")
     assert added.stdout.startswith(f"https://{NAME}/") and "SHA-256" not in added.stderr
-    with lab.laptop.host.entered(), httpx.Client(
-            base_url=f"https://{lab.workstation.host.address}", headers={"Host": NAME}, timeout=SECONDS,
+    with (
+        lab.laptop.host.entered(),
+        httpx.Client(
+            base_url=f"https://{lab.workstation.host.address}",
+            headers={"Host": NAME},
+            timeout=SECONDS,
             verify=ssl.create_default_context(cafile=lab.public_root),
-            event_hooks={"request": [lambda request: request.extensions.update(sni_hostname=NAME)]}) as client:
+            event_hooks={"request": [lambda request: request.extensions.update(sni_hostname=NAME)]},
+        ) as client,
+    ):
         assert wait_for("nginx answers", lambda: client.get("/page/site").json(), SECONDS).get("certificate") is None
         login = client.post("/page/link", json={"secret": added.stdout.strip().partition("#link=")[2]}).json()["token"]
         made = client.post("/v1/keys", headers=bearer(login), json={"name": "k", "networks": [lab.laptop.host.address]})
@@ -85,8 +113,14 @@ def test_behind_nginx(lab):
         lab.await_answer(key, "smol")
         assert "BEGIN CERTIFICATE" not in client.get("/page/setup?model=smol").text
 
-        line = json.dumps({"custom_id": "1", "method": "POST", "url": "/v1/chat/completions",
-                           "body": question("smol", user="x" * 2_000_000)})
+        line = json.dumps(
+            {
+                "custom_id": "1",
+                "method": "POST",
+                "url": "/v1/chat/completions",
+                "body": question("smol", user="x" * 2_000_000),
+            }
+        )
         client.post("/v1/files", files={"file": ("in.jsonl", line)}, data={"purpose": "batch"}).raise_for_status()
         lab.ollama.script = script
         with client.stream("POST", "/v1/chat/completions", json=question("smol", stream=True)) as stream:

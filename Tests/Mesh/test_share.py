@@ -71,8 +71,20 @@ def test_nobody_gets_in_without_a_key(shared):
         assert httpx.get(f"http://127.0.0.1:{PORT}/v1/models").status_code == 401
 
 
-@pytest.mark.parametrize("command", ["status", "models", "check", "doctor", "audit verify", "usage", "backup copy",
-                                     "federation rollover status", "federation members"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "status",
+        "models",
+        "check",
+        "doctor",
+        "audit verify",
+        "usage",
+        "backup copy",
+        "federation rollover status",
+        "federation members",
+    ],
+)
 def test_other_commands_find_the_node(shared, command):
     result = shared.workstation.attempt(*command.split())
     assert (result.returncode, warnings(result.stdout + result.stderr)) == (0, [])
@@ -151,19 +163,40 @@ def forged(lab, name):
     root = x509.load_pem_x509_certificate((folder / "api-root.pem").read_bytes())
     key = serialization.load_pem_private_key((folder / "api-root.key").read_bytes(), None)
     now = datetime.datetime.now(datetime.timezone.utc)
-    leaf = (x509.CertificateBuilder().issuer_name(root.subject).public_key(key.public_key()).serial_number(1)
-            .subject_name(x509.Name.from_rfc4514_string("CN=a test")).not_valid_before(now - datetime.timedelta(1))
-            .not_valid_after(now + datetime.timedelta(1)).add_extension(x509.SubjectAlternativeName([name]), False)
-            .sign(key, hashes.SHA256()))
-    return subprocess.run(["openssl", "verify", "-CAfile", folder / "api-root.pem"], text=True,
-                          input=leaf.public_bytes(serialization.Encoding.PEM).decode(), stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT).stdout
+    leaf = (
+        x509.CertificateBuilder()
+        .issuer_name(root.subject)
+        .public_key(key.public_key())
+        .serial_number(1)
+        .subject_name(x509.Name.from_rfc4514_string("CN=a test"))
+        .not_valid_before(now - datetime.timedelta(1))
+        .not_valid_after(now + datetime.timedelta(1))
+        .add_extension(x509.SubjectAlternativeName([name]), False)
+        .sign(key, hashes.SHA256())
+    )
+    return subprocess.run(
+        ["openssl", "verify", "-CAfile", folder / "api-root.pem"],
+        text=True,
+        input=leaf.public_bytes(serialization.Encoding.PEM).decode(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ).stdout
 
 
-@pytest.mark.parametrize("name", [
-    x509.DNSName("bank.example"), x509.DNSName("lab.example"), x509.DNSName(f"www.{WORKSTATION}"),
-    x509.DNSName("bank.gpu1"), x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1")),
-    x509.IPAddress(ipaddress.ip_address("2001:db8::1")), x509.RFC822Name("alice@lab.example")], ids=lambda n: str(n.value))
+@pytest.mark.parametrize(
+    "name",
+    [
+        x509.DNSName("bank.example"),
+        x509.DNSName("lab.example"),
+        x509.DNSName(f"www.{WORKSTATION}"),
+        x509.DNSName("bank.gpu1"),
+        x509.DNSName("localhost"),
+        x509.IPAddress(ipaddress.ip_address("127.0.0.1")),
+        x509.IPAddress(ipaddress.ip_address("2001:db8::1")),
+        x509.RFC822Name("alice@lab.example"),
+    ],
+    ids=lambda n: str(n.value),
+)
 def test_the_root_vouches_for_no_other_name(shared, name):
     assert "OK" in forged(shared, x509.DNSName(WORKSTATION))
     assert "subtree violation" in forged(shared, name)
@@ -194,7 +227,9 @@ def test_setup_with_a_key_alone(shared, variable):
 def test_plain_http_from_the_network(shared):
     url, host = f"http://{shared.workstation.host.address}:{PORT}", {"Host": f"{WORKSTATION}:{PORT}"}
     with shared.laptop.host.entered():
-        program = httpx.post(f"{url}/v1/chat/completions", headers=host | bearer(shared.key), json=question("x" * 99_999))
+        program = httpx.post(
+            f"{url}/v1/chat/completions", headers=host | bearer(shared.key), json=question("x" * 99_999)
+        )
         browser = httpx.get(f"{url}/page", headers=host | {"Accept": "text/html"})
     assert program.status_code == 400 and URL in program.json()["error"]["message"]
     assert (browser.status_code, browser.headers["location"]) == (307, f"{URL}/page")
@@ -239,13 +274,30 @@ def test_the_certificate_outlasts_a_restart_and_renews_itself(lab):
 
 def test_an_authority_that_presents_its_node_certificate_gets_a_new_name(lab):
     workstation, folder = lab.workstation, lab.workstation.home / "lab"
-    workstation.run("federation", "create", "ours", "--site", "lab", "--listen-api", f"0.0.0.0:{PORT}",
-                    "--advertise-api", URL, MESHNODE_PASSPHRASE="a passphrase of the tests")
+    workstation.run(
+        "federation",
+        "create",
+        "ours",
+        "--site",
+        "lab",
+        "--listen-api",
+        f"0.0.0.0:{PORT}",
+        "--advertise-api",
+        URL,
+        MESHNODE_PASSPHRASE="a passphrase of the tests",
+    )
     assert warnings(workstation.run("doctor", "--config", folder / "node.json5")) == []
     (folder / "node.json5").write_text((folder / "node.json5").read_text().replace(WORKSTATION, "gpu1"))
     assert "meshnode federation renew" in workstation.attempt("doctor", "--config", folder / "node.json5").stdout
     workstation.start("serve", "--config", folder / "node.json5")
-    workstation.run("federation", "renew", "--node", URL, "--token-file", folder / "operator.token",
-                    MESHNODE_CA=str(folder / "ca.pem"))
+    workstation.run(
+        "federation",
+        "renew",
+        "--node",
+        URL,
+        "--token-file",
+        folder / "operator.token",
+        MESHNODE_CA=str(folder / "ca.pem"),
+    )
     wait_for("the commands trust it", lambda: workstation.attempt("status").returncode == 0, SECONDS)
     lab.await_answer(workstation.run("users", "add", "alice", "--key"), "smol", name="gpu1", root=folder / "ca.pem")

@@ -18,7 +18,8 @@ from place import Place
 from processes import wait_for
 from stub import Stub
 
-DATABASES = {"audit.db", "blocks.db", "keys.db", "mesh.db", "names.db", "provenance.db", "receipts.db", "usage.db"}
+DATABASES = {"audit.db", "blocks.db", "keys.db", "mesh.db", "names.db", "provenance.db", "receipts.db", "usage.db",
+             "users.db"}
 
 
 @pytest.fixture

@@ -37,8 +37,10 @@ def use(node, link):
 
 
 def upload(node, key, lines=1):
-    text = "".join(json.dumps({"custom_id": f"{n}", "method": "POST", "url": "/v1/chat/completions",
-                               "body": question("m")}) + "\n" for n in range(lines))
+    text = "".join(
+        json.dumps({"custom_id": f"{n}", "method": "POST", "url": "/v1/chat/completions", "body": question("m")}) + "\n"
+        for n in range(lines)
+    )
     return node.call(key, "/v1/files", files={"file": ("in.jsonl", text)}, data={"purpose": "batch"}).json()["id"]
 
 
@@ -80,8 +82,15 @@ def test_rules_name_a_person_as_they_name_a_token(node, form):
 
 def test_names(node):
     assert json.loads(node.run("users", "add", "Alice", "--json"))["name"] == "alice"
-    for name, words in [("ALICE", "already"), ("Viewer", "is a token"), ("José", "jose.garcia"), ("a b", "spaces"),
-                        ("alice@anl.gov", "a-z"), ("../x", "a-z"), ("x" * 65, "up to 64")]:
+    for name, words in [
+        ("ALICE", "already"),
+        ("Viewer", "is a token"),
+        ("José", "jose.garcia"),
+        ("a b", "spaces"),
+        ("alice@anl.gov", "a-z"),
+        ("../x", "a-z"),
+        ("x" * 65, "up to 64"),
+    ]:
         result = node.attempt("users", "add", name)
         assert (result.returncode, result.stdout) == (1, "") and words in result.stderr
     assert [user["name"] for user in json.loads(node.run("users", "list", "--json"))["users"]] == ["alice"]
@@ -148,10 +157,15 @@ def test_removal_ends_everything_at_once(node):
     session = node.call(key, "/page/session", "POST").json()["token"]
     link = node.run("users", "link", "alice")
     node.server.script = hold
-    node.call(login, "/v1/batches", json={"input_file_id": upload(node, login), "endpoint": "/v1/chat/completions",
-                                          "completion_window": "24h"}).raise_for_status()
+    node.call(
+        login,
+        "/v1/batches",
+        json={"input_file_id": upload(node, login), "endpoint": "/v1/chat/completions", "completion_window": "24h"},
+    ).raise_for_status()
     wait_for("the batch's line runs", lambda: node.server.generated, SECONDS)
-    with node.client.stream("POST", "/v1/chat/completions", json=question("m", stream=True), headers=bearer(key)) as stream:
+    with node.client.stream(
+        "POST", "/v1/chat/completions", json=question("m", stream=True), headers=bearer(key)
+    ) as stream:
         lines = stream.iter_lines()
         next(lines)
         node.run("users", "remove", "alice")
@@ -190,7 +204,9 @@ def test_purge_and_the_audit_log(node):
 
     def details():
         entries = node.read("/mesh/audit")["entries"]
-        return {entry["detail"].replace(":", ",").split(",")[0] for entry in entries if entry["subject"] == "user alice"}
+        return {
+            entry["detail"].replace(":", ",").split(",")[0] for entry in entries if entry["subject"] == "user alice"
+        }
 
     wait_for("the entries", lambda: details() == {"added", "link made", "link used", "purge"}, SECONDS)
 
@@ -261,8 +277,12 @@ def test_a_person_can_be_blocked(node, kind, subject):
 
 def test_what_matches_nothing_says_so(node):
     node.run("keys", "create", "bob")
-    for kind, subject, words in [("user", "bob", "block key bob"), ("key", "carol", "no key"), ("model", "x", "no site"),
-                                 ("peer", "nowhere", "no site or node")]:
+    for kind, subject, words in [
+        ("user", "bob", "block key bob"),
+        ("key", "carol", "no key"),
+        ("model", "x", "no site"),
+        ("peer", "nowhere", "no site or node"),
+    ]:
         result = node.attempt("block", kind, subject, "--reason", "left")
         assert words in result.stderr and "matches nothing" in result.stdout and "blocked" not in result.stdout
     assert "nothing has changed" in node.run("undrain") and "nothing has changed" in node.run("isolate", "--off")
@@ -279,6 +299,14 @@ def test_the_list_of_keys_shows_their_use_and_their_state(node):
 
 def test_setup_asks_little_of_a_model_that_refuses_tools(node, tmp_path):
     node.server.has_parser = False
-    run("setup", "codex", "--model", "m", "--node", node.client.base_url, token=add(node, "alice"),
-        environment={"HOME": str(tmp_path)})
+    run(
+        "setup",
+        "codex",
+        "--model",
+        "m",
+        "--node",
+        node.client.base_url,
+        token=add(node, "alice"),
+        environment={"HOME": str(tmp_path)},
+    )
     assert node.server.generated[-1]["max_tokens"] == 16

@@ -23,7 +23,7 @@ import Testing
                 ))
         #expect(field("stateDirectory")?.isRequired == true)
         #expect(field("tls")?.isRequired == false)
-        #expect(field("tls.keyFile")?.isRequired == true)
+        #expect(field("tls.issuer.keyFile")?.isRequired == true)
         #expect(field("models[].backend.tokenCommand")?.isRequired == false)
         #expect(field("seeds")?.allowed.hasPrefix("a list of at most 64, each HOST:PORT") == true)
         #expect(field("audit.journald")?.fallback == nil)

@@ -30,7 +30,8 @@ import Testing
                 api: ListenAddress(address: "0.0.0.0", port: 8101), mesh: ListenAddress(address: "::1", port: 0),
                 admin: ListenAddress(address: "127.0.0.1", port: 8301)),
             advertise: AdvertiseConfiguration(api: "https://mesh.example.org", mesh: "https://[2001:db8::1]:8201"),
-            tls: CertificateConfiguration(certificateFile: "/k/api.pem", keyFile: "/k/api \"key\".pem"),
+            tls: TLSConfiguration(
+                files: CertificateConfiguration(certificateFile: "/k/api.pem", keyFile: "/k/api \"key\".pem")),
             trustedProxies: ["10.0.0.0/8", "2001:db8::/32"].compactMap { AddressRange($0) },
             trust: TrustConfiguration(caFile: "/k/ca.pem", certificateFile: "/k/node.pem", keyFile: "/k/\\é.pem"),
             seeds: [HostAndPort(host: "b.example.org", port: 8201), HostAndPort(host: "::1", port: 1)],

@@ -12,7 +12,7 @@ import Testing
             listen: ListenConfiguration(
                 api: ListenAddress(address: "0.0.0.0", port: 443), mesh: ListenAddress(address: "0.0.0.0", port: 8201)),
             advertise: AdvertiseConfiguration(api: "https://ai.anl.gov", mesh: "https://mesh.anl.gov:9443"),
-            tls: CertificateConfiguration(certificateFile: "", keyFile: ""),
+            tls: TLSConfiguration(files: CertificateConfiguration(certificateFile: "", keyFile: "")),
             trust: TrustConfiguration(caFile: "", certificateFile: "", keyFile: ""),
             seeds: [HostAndPort(host: "mesh.ornl.gov", port: 8201)], stateDirectory: "/s")
         node.globusCompute = GlobusComputeConfiguration(clientID: "id", secretFile: "/s")

@@ -41,9 +41,8 @@ package enum BlockCommands {
             return try show(body, invocation, "blocked")
         }
         Output.note("warning: \(Quoting.cut(warning, scalars: 1000))")
-        Output.write(
-            "block \(Quoting.cut(block.id)) matches nothing yet; it applies if that changes, until meshnode unblock lifts it\n"
-        )
+        let end = block.until.map { Quoting.cut($0) } ?? "meshnode unblock lifts it"
+        Output.write("block \(Quoting.cut(block.id)) matches nothing yet; it applies if that changes, until \(end)\n")
     }
 
     package static func isolate(_ invocation: Invocation) throws(CommandFailure) {
