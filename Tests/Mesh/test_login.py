@@ -15,6 +15,7 @@ from nodes import TOKENS, serving, write_configuration
 from processes import free_port, wait_for
 from test_access import error
 from test_keys import ready
+from visitor import below_prefix
 
 
 @pytest.fixture(scope="module")
@@ -192,6 +193,27 @@ def test_a_ticket_gives_the_page_one_token_in_one_browser(page):
     assert whoami.json()["username"] == "alice@anl.gov"
     assert good["ticket"] not in log.read_text()
     assert "globus" in error(httpx.get(f"{api}/login/page?issuer=other"))["message"]
+
+
+def test_two_tabs_log_in_at_once(page):
+    api, _, _ = page
+    with httpx.Client() as browser:
+        begun = [httpx.get(browser.get(f"{api}/login/page?issuer=globus").headers["location"]) for _ in range(2)]
+        for sent in begun:
+            ticket = browser.get(sent.headers["location"]).headers["location"].removeprefix("../#ticket=")
+            assert browser.post(f"{api}/login/token", json={"ticket": ticket}).status_code == 201
+
+
+def test_the_key_form_keeps_a_proxys_prefix(page):
+    api, _, _ = page
+    with below_prefix(api) as proxy, httpx.Client() as browser:
+        back = httpx.get(browser.get(f"{proxy}/login").headers["location"]).headers["location"].replace(api, proxy)
+        form = browser.get(back)
+        fields = {"ticket": re.search('name="ticket" value="([^"]+)"', form.text)[1], "name": "x"}
+        for answer in (browser.post(form.url.join(re.search('action="([^"]+)"', form.text)[1]), data=fields),
+                       browser.get(back)):
+            assert answer.url.join(re.search('<a href="([^"]+)"', answer.text)[1]) == f"{proxy}/login"
+            assert ("mk_other_" in answer.text) == answer.is_success == (answer.request.method == "POST")
 
 
 def test_a_login_belongs_to_one_browser(page):

@@ -40,7 +40,7 @@ enum LoginPage {
     }
 
     static func choice(_ issuers: [(name: String, title: String)], site: String) -> String {
-        let items = issuers.map { #"<li><a href="/login?issuer=\#(escaped($0.name))">\#(escaped($0.title))</a></li>"# }
+        let items = issuers.map { #"<li><a href="login?issuer=\#(escaped($0.name))">\#(escaped($0.title))</a></li>"# }
         return page("Log in at \(site)", "<p>Where is your account?</p>\n<ul>\n\(items.joined(separator: "\n"))\n</ul>")
     }
 
@@ -50,7 +50,7 @@ enum LoginPage {
             "An API key for \(site)",
             """
             <p>You are logged in as <strong>\(escaped(user))</strong>.</p>
-            <form method="post" action="/login/key">
+            <form method="post" action="key">
             <input type="hidden" name="ticket" value="\(escaped(ticket))">
             <label for="name">What the key is for</label>
             <input id="name" name="name" required maxlength="64" placeholder="my laptop" autocomplete="off">
@@ -71,11 +71,11 @@ enum LoginPage {
             <p>Keep it in <code>MESHNODE_KEY</code>, and give it to your client with the base URL <code>\(escaped(apiURL))/v1</code>.
             Do not export it as <code>OPENAI_API_KEY</code>: some clients send that to OpenAI.
             It is valid until \(escaped(expires)).</p>
-            <p><a href="/login">Create another</a></p>
+            <p><a href="../login">Create another</a></p>
             """)
     }
 
-    static func failed(_ message: String, retry: String = "/login") -> String {
+    static func failed(_ message: String, retry: String = "../login") -> String {
         page(
             "Login failed",
             """

@@ -84,8 +84,12 @@ extension AccessCapability {
         let url: String
         do throws(AuthenticationRefusal) {
             url = try await login.flow.authorizationURL(state: pending.state, challenge: challenge)
-        } catch { return await fail(call, error.status, error.message, for: destination) }
-        let cookie = cookieText(pending.browser, seconds: LoginStates.lifetimeSeconds, for: destination)
+        } catch {
+            return await show(
+                call, error.status, LoginPage.failed(error.message, retry: destination == .userPage ? "../" : "login"))
+        }
+        let secrets = LoginStates.adding(pending.browser, to: cookie(call.exchange, for: destination))
+        let cookie = cookieText(secrets, for: destination)
         await redirect(call, url, body: "continue at \(url)\n", cookie: cookie)
     }
 
@@ -101,7 +105,7 @@ extension AccessCapability {
 
     /// Says why a login failed, with a link back to where it began.
     private func fail(_ call: HTTPCall, _ status: Int, _ message: String, for destination: LoginStates.Destination) async {
-        await show(call, status, LoginPage.failed(message, retry: destination == .userPage ? "../" : "/login"))
+        await show(call, status, LoginPage.failed(message, retry: destination == .userPage ? "../" : "../login"))
     }
 
     /// `GET /login/callback`: the browser returns with a code or an error.
@@ -130,7 +134,7 @@ extension AccessCapability {
         case .active(let identity):
             let nowSeconds = wallSeconds()
             api.keys?.recordIdentity(identity, nowSeconds: nowSeconds)
-            let ticket = logins.issueTicket(identity, browser: browser, nowSeconds: nowSeconds)
+            let ticket = logins.issueTicket(identity, browser: logins.browserSecret(of: state), nowSeconds: nowSeconds)
             // The address is relative because of path prefixes. Browsers send a fragment to no server.
             if destination == .userPage { return await redirect(call, "../#ticket=\(ticket)") }
             await show(
@@ -190,12 +194,11 @@ extension AccessCapability {
                 detail: "made at the login page, until \(expires)")
             log.info("key \(created.key.id) created by \(identity.username) at the login page")
             await show(
-                call, 200, LoginPage.created(key: created.text, apiURL: api.url, expires: expires),
-                endsLogin: true)
-        } catch { await show(call, error.status, LoginPage.failed(error.message), endsLogin: true) }
+                call, 200, LoginPage.created(key: created.text, apiURL: api.url, expires: expires))
+        } catch { await show(call, error.status, LoginPage.failed(error.message)) }
     }
 
-    private func show(_ call: HTTPCall, _ status: Int, _ html: String, endsLogin: Bool = false) async {
+    private func show(_ call: HTTPCall, _ status: Int, _ html: String) async {
         let nonce = Digest.hex(Random.bytes(16))
         await call.exchange.respond(
             status: status, contentType: "text/html; charset=utf-8", body: LoginPage.withNonce(html, nonce)
@@ -207,18 +210,16 @@ extension AccessCapability {
             $0.field("X-Content-Type-Options", "nosniff")
             $0.field("Referrer-Policy", "no-referrer")
             $0.field("Cache-Control", "no-store")
-            if endsLogin { $0.field("Set-Cookie", self.cookieText("", seconds: 0, for: .keyForm)) }
             call.fields($0)
         }
     }
 
     /// The login cookie: hidden from scripts and not sent with cross-site POST requests.
-    private func cookieText(_ value: String, seconds: UInt64, for destination: LoginStates.Destination) -> String {
+    private func cookieText(_ value: String, for destination: LoginStates.Destination) -> String {
         let isSecure = api.url.hasPrefix("https://")
-        // Without a path, a cookie from `/login/page` is for `/login` below whatever prefix the browser sees (RFC 6265 §5.1.4).
-        let path = destination == .keyForm ? "; Path=/login" : ""
+        // Without a path, a cookie is for its request's directory, below whatever prefix the browser sees (RFC 6265 §5.1.4).
         return
-            "\(destination.cookie)=\(value)\(path); Max-Age=\(seconds); HttpOnly; SameSite=Lax\(isSecure ? "; Secure" : "")"
+            "\(destination.cookie)=\(value); Max-Age=\(LoginStates.lifetimeSeconds); HttpOnly; SameSite=Lax\(isSecure ? "; Secure" : "")"
     }
 
     private func cookie(_ exchange: HTTPExchange, for destination: LoginStates.Destination) -> String? {

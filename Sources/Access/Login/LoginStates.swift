@@ -54,7 +54,23 @@ final class LoginStates: Sendable {
         let content =
             [destination.rawValue] + withUnsafeBytes(of: end.bigEndian) { Array($0) } + Random.bytes(Self.nonceBytes)
         let state = Base64.encodeURL(content + mac("state \(issuer)", content))
-        return PendingLogin(state: state, browser: secret("browser", state), verifier: secret("verifier", state))
+        return PendingLogin(state: state, browser: browserSecret(of: state), verifier: secret("verifier", state))
+    }
+
+    /// What the cookie of the browser that began a login has.
+    func browserSecret(of state: String) -> String { secret("browser", state) }
+
+    /// A browser may log in from several tabs at once, so its cookie has the secrets of its latest logins.
+    private static let maxLoginsPerBrowser = 4
+
+    static func adding(_ secret: String, to cookie: String?) -> String {
+        ([secret] + secrets(in: cookie ?? "")).prefix(maxLoginsPerBrowser).joined(separator: ".")
+    }
+
+    private static func secrets(in cookie: String) -> [String] {
+        cookie.split(separator: ".").prefix(maxLoginsPerBrowser).map(String.init).filter {
+            (try? Base64.decodeURL($0)) != nil
+        }
     }
 
     /// Consumes a state, whatever the outcome.
@@ -68,7 +84,9 @@ final class LoginStates: Sendable {
         guard constantTimeEqual(Array(bytes.suffix(32)), mac("state \(issuer)", content)) else { return nil }
         let end = content.dropFirst().prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         guard nowSeconds < end, used.withLock({ $0.put(SHA256Digest.of(state), ()) }),
-            constantTimeEqual(Array(browser.utf8), Array(secret("browser", state).utf8))
+            Self.secrets(in: browser).contains(where: {
+                constantTimeEqual(Array($0.utf8), Array(browserSecret(of: state).utf8))
+            })
         else { return nil }
         return secret("verifier", state)
     }
@@ -87,7 +105,9 @@ final class LoginStates: Sendable {
     /// Consumes a ticket, whatever the outcome. Returns nil unless it belongs to this browser and has not expired.
     func redeemTicket(_ name: String, browser: String, nowSeconds: UInt64) -> UserIdentity? {
         let ticket = tickets.withLock { $0.remove(SHA256Digest.of(name)) }
-        guard let ticket, ticket.expiresAt > nowSeconds, ticket.browser == SHA256Digest.of(browser) else { return nil }
+        guard let ticket, ticket.expiresAt > nowSeconds,
+            browser.split(separator: ".").contains(where: { ticket.browser == SHA256Digest.of(String($0)) })
+        else { return nil }
         return ticket.identity
     }
 
