@@ -174,6 +174,7 @@ package struct NetworkBlock: Sendable, Hashable {
 extension CreateKeyRequest {
     /// Maximum size of the request body.
     package static let bodyBytes = 32_768
+    private static let maxNameCharacters = 64
     package static let expiresInSecondsRange: ClosedRange<UInt64> = 60...31_536_000
 
     private struct Body: Decodable {
@@ -226,8 +227,9 @@ extension CreateKeyRequest {
     /// Validates all fields.
     package func check() throws(APIError) {
         func isText(_ text: String) -> Bool { text.isLine(maximumBytes: KeyLimits.maxTextBytes) }
-        guard isText(name), name.utf8.count <= 64 else {
-            throw .invalidParameter("name", "the name must have 1 to 64 bytes and no control characters")
+        guard isText(name), name.unicodeScalars.count <= Self.maxNameCharacters else {
+            throw .invalidParameter(
+                "name", "the name must have 1 to \(Self.maxNameCharacters) characters, and no control characters")
         }
         if let project = limits.project, !isText(project) { throw .invalidParameter("project", "invalid project name") }
         if let models = limits.models {

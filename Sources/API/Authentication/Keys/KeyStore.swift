@@ -224,7 +224,7 @@ package struct CreateKeyRequest: Sendable {
     package var limits = KeyLimits()
 
     package init(name: String, expiresInSeconds: UInt64? = nil, limits: KeyLimits = KeyLimits()) {
-        self.name = name
+        self.name = String(name.drop { $0 == " " }.reversed().drop { $0 == " " }.reversed())
         self.expiresInSeconds = expiresInSeconds
         self.limits = limits
     }
