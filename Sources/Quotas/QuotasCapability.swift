@@ -53,10 +53,19 @@ package struct QuotasCapability: Capability {
             })
     }
 
+    /// The name of a user who is counted by an identifier.
+    private func name(ofSubject subject: String) -> String? {
+        let prefix = "user:"
+        guard subject.hasPrefix(prefix) else { return nil }
+        let person = String(subject.dropFirst(prefix.count))
+        return router.blocks.names.latestName(of: person)
+    }
+
     private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
         let count = report.count
         writer.field("rule", count.quota.key.rule)
         writer.field("subject", count.quota.key.subject)
+        if let name = name(ofSubject: count.quota.key.subject) { writer.field("name", name) }
         writer.field("unit", count.quota.key.unit.rawValue)
         writer.field("window", count.quota.key.window.rawValue)
         writer.field("limit", report.status.limit)
@@ -133,7 +142,7 @@ extension Schema {
         "at": .time,
         "quotas": [
             [
-                "rule": .text, "subject": .text, "unit": .word(["requests", "tokens"]),
+                "rule": .text, "subject": .text, "name": .optional(.text), "unit": .word(["requests", "tokens"]),
                 "window": .enumeration(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
                 "borrowed": .integer, "lent": .integer,
                 "resetSeconds": .number, "shared": .boolean,

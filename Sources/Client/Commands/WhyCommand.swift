@@ -40,6 +40,14 @@ package enum WhyCommand {
     struct Response: Decodable {
         var requestId: String
         var parts: [Part]
+        var refusal: Refusal?
+    }
+
+    struct Refusal: Decodable {
+        var user: String
+        var at: String
+        var status: Int
+        var reason: String
     }
 
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
@@ -50,6 +58,11 @@ package enum WhyCommand {
     }
 
     static func text(_ response: Response, _ palette: Palette) -> String {
+        if let refusal = response.refusal {
+            return
+                "request \(Quoting.cut(response.requestId, scalars: 100)) of \(Quoting.cut(refusal.user, scalars: 200)) was rejected at "
+                + "\(Quoting.cut(refusal.at)) with \(refusal.status), before it was routed:\n  \(Quoting.cut(refusal.reason, scalars: 500))\n"
+        }
         let parts = response.parts
         var text = ""
         if let receipt = parts.lazy.compactMap(\.receipt).first {

@@ -55,6 +55,15 @@ public final class UserFailures: Sendable {
         histories.withLock { $0[user.subject]?.failures ?? [] }.reversed()
     }
 
+    /// The failures of all users, newest first, each with the user's name.
+    public func all(where isIncluded: (_ user: String, Failure) -> Bool) -> [(user: String, failure: Failure)] {
+        let known = histories.withLock { $0 }.values
+        let found = known.flatMap { history in
+            history.failures.filter { isIncluded(history.username, $0) }.map { (user: history.username, failure: $0) }
+        }
+        return found.sorted { $0.failure.at > $1.failure.at }
+    }
+
     /// Deletes the failures of a user, by name or subject, and returns their number.
     public func remove(user: String) -> Int {
         histories.withLock { histories in

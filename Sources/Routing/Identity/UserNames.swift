@@ -104,6 +104,13 @@ public final class UserNames: Sendable {
         return known.contains { $0.isExclusive && $0.name.lowercased() == name.lowercased() }
     }
 
+    /// The name that someone has used last.
+    ///
+    /// - Parameter person: `UserIdentity.person`.
+    public func latestName(of person: String) -> String? {
+        state.withLock { $0.byPerson[person]?.max { $0.day < $1.day }?.name }
+    }
+
     /// All names that a user has had here.
     func names(of user: UserIdentity) -> [String] {
         let people = [user.subject, user.subjectInDomain]

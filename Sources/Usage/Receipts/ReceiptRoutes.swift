@@ -24,7 +24,7 @@ extension UsageCapability {
                 .mesh, "Each involved node's record of a request",
                 text:
                     "By its `X-Request-Id`, at its entry node or a node that ran it, which queries the others. `problem`: why one "
-                    + "returned no record.",
+                    + "returned no record. `refusal`: why the request was rejected before routing.",
                 response: .requestParts))
     }
 
@@ -172,7 +172,8 @@ extension UsageCapability {
                 503, type: "server_error", code: "storage_unavailable", "the request history is temporarily unavailable",
                 retryAfterSeconds: 5)
         }
-        guard !parts.isEmpty else {
+        let refusal = parts.isEmpty ? router.recent.byUser.all { $1.requestID == id }.first : nil
+        guard !parts.isEmpty || refusal != nil else {
             throw APIError(
                 404, code: "request_not_found", parameter: "id",
                 "\(api.entry) has no record of request \(id), or it has expired: ask the node named in the response's X-Mesh-Entry"
@@ -182,6 +183,7 @@ extension UsageCapability {
             JSONWriter.object { root in
                 root.field("requestId", id)
                 root.objects("parts", parts) { Self.write($1, &$0) }
+                if let refusal { root.object("refusal") { refusal.failure.write(of: refusal.user, to: &$0) } }
             })
     }
 
@@ -212,7 +214,7 @@ extension UsageCapability {
 
 extension Schema {
     fileprivate static let requestParts: Schema = [
-        "requestId": .text,
+        "requestId": .text, "refusal": .optional(.userFailure),
         "parts": [
             [
                 "node": .text, "receipt": .maybe(.named("Receipt")), "problem": .maybe(.text),
