@@ -24,6 +24,8 @@ struct PageConfiguration: Equatable, Sendable {
     var about: String?
     /// Whom users ask for help. Plain text.
     var contact: String?
+    /// The model that the page suggests first.
+    var recommendedModel: String?
     /// Whether visitors see the models' states without a login.
     var hasPublicStatus = false
 }
@@ -37,6 +39,7 @@ extension PageConfiguration: ConfigurationSection {
         table.text("title", &title) { $0.string(length: 1...100, allowed: "the service's name") }
         table.text("about", &about) { $0.script(length: 1...4000, allowed: "plain text that describes the service") }
         table.text("contact", &contact) { $0.string(length: 1...500, allowed: "whom to ask, such as an address") }
+        table.text("recommendedModel", &recommendedModel) { $0.modelName() }
         table.boolean("publicStatus", &hasPublicStatus)
     }
 }

@@ -122,6 +122,7 @@ extension NodeAPI {
             $0.field("max_model_len", contextTokens)
             // Anthropic's API defines `capabilities` as a different object.
             if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
+            if let summary = usable.summary(preferring: router.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
             if usable.bestState != .running { describeStart(routes, needs, &$0) }
             $0.array("sites") { list in
@@ -130,6 +131,7 @@ extension NodeAPI {
                     list.object {
                         describeSite(site, candidates, &$0)
                         $0.field("data_classes", dataClasses(of: candidates, needs))
+                        $0.field("data_paths", Set(candidates.compactMap(\.variant.path)).sorted().map(\.rawValue))
                         $0.fields(of: candidates.retirement)
                         guard let origin else { return }
                         $0.field(
@@ -142,17 +144,29 @@ extension NodeAPI {
     }
 }
 
+extension Candidate {
+    /// A drained node serves no other node's users, whatever its models' states are.
+    fileprivate var stateForUsers: ModelState {
+        isDraining && !isLocal && state != .disconnected && state != .offline ? .maintenance : state
+    }
+}
+
 extension [Candidate] {
     /// The candidate in the best state.
     package var best: Candidate? {
         let order: [ModelState] = [
             .running, .starting, .queued, .stopped, .maintenance, .unknown, .failed, .disconnected, .offline,
         ]
-        for state in order { if let found = first(where: { $0.state == state }) { return found } }
+        for state in order { if let found = first(where: { $0.stateForUsers == state }) { return found } }
         return first
     }
 
-    package var bestState: ModelState { best?.state ?? .unknown }
+    package var bestState: ModelState { best?.stateForUsers ?? .unknown }
+
+    /// The description that a site gives, or else that of another.
+    fileprivate func summary(preferring site: String) -> String? {
+        (filter { $0.node.siteName == site } + self).lazy.compactMap(\.variant.summary).first
+    }
 
     /// The candidates grouped by site, in order of first appearance.
     package var bySite: [(site: String, candidates: [Candidate])] {

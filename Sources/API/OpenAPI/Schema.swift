@@ -118,12 +118,14 @@ extension Schema {
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
         "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
+        "description": .optional(.text),
         "retires": .maybe(.text), "successor": .maybe(.text),
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
         "sites": [
             [
                 "maintenance": maintenance,
-                "site": .text, "state": modelState, "data_classes": [.text], "retires": .maybe(.text),
+                "site": .text, "state": modelState, "data_classes": [.text], "data_paths": [.enumeration(DataPath.self)],
+                "retires": .maybe(.text),
                 "successor": .maybe(.text),
             ]
         ],

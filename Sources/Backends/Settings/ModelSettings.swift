@@ -126,6 +126,8 @@ package struct ModelConfiguration: Equatable, Sendable {
 
 /// A model's declared properties. Omitted ones are queried from its server, if it reports them.
 package struct ModelDescription: Equatable, Sendable {
+    /// What the model is good for, in a sentence or two for users.
+    var summary: String?
     /// Where the weights come from, such as `meta-llama/Llama-3.1-8B-Instruct`.
     var repository: String?
     var revision: String?
@@ -142,6 +144,9 @@ extension ModelDescription: ConfigurationSection {
     package static var initial: Self { Self() }
 
     package mutating func visit(_ table: SettingsTable) {
+        table.text("description", &summary) {
+            $0.string(length: 1...Variant.maxSummaryBytes, allowed: "a sentence or two for users")
+        }
         table.text("repository", &repository, Self.text)
         table.text("revision", &revision, Self.text)
         table.text("dtype", &dtype, Self.text)
@@ -228,6 +233,7 @@ extension ModelConfiguration {
             highAssurance: data.highAssurance, dataClasses: data.dataClasses,
             path: path, retirement: retirement)
         variant.promptCache = promptCache
+        variant.summary = description.summary
         return variant
     }
 }

@@ -215,6 +215,10 @@ public struct Variant: Codable, Sendable, Equatable {
     public var parent: String?
     /// The scope of its server's prompt cache.
     public var promptCache = PromptCacheScope.all
+    /// What its site tells users about it.
+    public var summary: String?
+
+    public static let maxSummaryBytes = 500
 
     public init(
         id: String, aliases: [String] = [], state: ModelState, backend: String, repository: Fact<String> = .unknown,
@@ -307,6 +311,7 @@ extension Variant {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
         case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache
+        case summary = "description"
     }
 
     /// Decodes a peer's variant. `access` may be absent.
@@ -364,16 +369,19 @@ extension Variant {
             throw DecodingError.dataCorruptedError(
                 forKey: .retirement, in: container, debugDescription: "invalid retirement")
         }
-        stateReason = try container.decodeIfPresent(String.self, forKey: .stateReason).map(Self.shortened)
+        stateReason = try container.decodeIfPresent(String.self, forKey: .stateReason).map { Self.shortened($0) }
+        summary = try container.decodeIfPresent(String.self, forKey: .summary).map {
+            Self.shortened($0, toBytes: Self.maxSummaryBytes)
+        }
     }
 
-    /// Reduces a reason to one line of at most 200 bytes for the catalog.
-    private static func shortened(_ reason: String) -> String {
+    /// Reduces a text to one short line for the catalog.
+    private static func shortened(_ reason: String, toBytes limit: Int = 200) -> String {
         var scalars = String.UnicodeScalarView()
         var bytes = 0
         for scalar in reason.unicodeScalars {
             bytes += UTF8.width(scalar)
-            guard bytes <= 200 else { break }
+            guard bytes <= limit else { break }
             scalars.append([.control, .format].contains(scalar.properties.generalCategory) ? " " : scalar)
         }
         return String(scalars)
@@ -384,7 +392,8 @@ extension Variant {
         try container.encode(id, forKey: .id)
         try container.encode(aliases, forKey: .aliases)
         try container.encode(state, forKey: .state)
-        try container.encodeIfPresent(stateReason.map(Self.shortened), forKey: .stateReason)
+        try container.encodeIfPresent(stateReason.map { Self.shortened($0) }, forKey: .stateReason)
+        try container.encodeIfPresent(summary, forKey: .summary)
         try container.encode(backend, forKey: .backend)
         try container.encode(repository, forKey: .repository)
         try container.encode(revision, forKey: .revision)
