@@ -18,13 +18,30 @@ extension UserPageCapability {
                     .init(name: "model", text: "the model", isRequired: true),
                     .init(name: "shell", text: "default `posix`", schema: .enumeration(SetupGuide.Shell.self)),
                     .init(name: "address", text: "the node's address as the user reaches it; default `advertise.api`"),
+                    .init(name: "ability", text: "one of the response's `abilities`; default the first"),
+                    .init(name: "dataClass", text: "a data label for every request"),
+                    .init(name: "project", text: "the project of every request"),
                 ],
                 response: [
-                    "keyPlaceholder": .text,
+                    "keyPlaceholder": .text, "abilities": [.text],
                     "clients": [
                         ["name": .text, "title": .text, "warnings": [.text], "steps": [["text": .text, "code": .text]]]
                     ],
                 ]))
+    }
+
+    private static let maxHeaderBytes = 256
+
+    private static func headers(_ call: HTTPCall) throws(APIError) -> [(name: String, value: String)] {
+        var headers: [(name: String, value: String)] = []
+        for (parameter, name) in [("dataClass", "Mesh-Data-Class"), ("project", "OpenAI-Project")] {
+            guard let value = call.exchange.query(parameter) else { continue }
+            guard value.isLine(maximumBytes: maxHeaderBytes) else {
+                throw .invalidParameter(parameter, "\(parameter) takes a name of 1 to \(maxHeaderBytes) bytes")
+            }
+            headers.append((name, value))
+        }
+        return headers
     }
 
     private func showSetup(_ call: HTTPCall) async throws(APIError) {
@@ -42,12 +59,17 @@ extension UserPageCapability {
         }
         let (routes, needs) = try api.usableModel(name, for: call)
         let usable = routes.candidates.filter { router.permits($0, for: needs) }
+        let requests = FirstRequest.all(for: usable.capabilityNames)
+        let request = requests.first { $0.ability == call.exchange.query("ability") } ?? requests[0]
         let guides = SetupGuide.all(
             node: address, model: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,
-            root: address.hasPrefix("https:") ? api.root(for: WebAddress(address)?.host) : nil, shell: shell)
+            request: request,
+            root: address.hasPrefix("https:") ? api.root(for: WebAddress(address)?.host) : nil,
+            headers: try Self.headers(call), shell: shell)
         await call.json(
             JSONWriter.object { root in
                 root.field("keyPlaceholder", SetupGuide.keyPlaceholder)
+                root.field("abilities", requests.map(\.ability))
                 root.objects("clients", guides) { item, guide in
                     item.field("name", guide.name)
                     item.field("title", guide.title)

@@ -209,11 +209,12 @@ def test_the_steps_of_the_users_page(client: str, mesh: Mesh, installed: pathlib
     subprocess.run(["git", "init", "-q", project], check=True)
     (project / "note.txt").write_text(f"{note}\n")
     setup = mesh.get(f"/page/setup?model={MODEL}", role="user").json()
-    *files, terminal = next(entry["steps"] for entry in setup["clients"] if entry["name"] == client)
+    *files, terminal, _ = next(entry["steps"] for entry in setup["clients"] if entry["name"] == client)
     for step in files:
         path = tmp_path / re.search(r"~/(\S+),", step["text"])[1]
         path.parent.mkdir(exist_ok=True)
-        path.write_text(step["code"])
+        with path.open("a") as file:
+            file.write(step["code"])
     *exports, start = terminal["code"].replace(setup["keyPlaceholder"], mesh.tokens["user"]).splitlines()
     pattern, *arguments = COMMANDS[client]
     program = next(installed.glob(pattern))

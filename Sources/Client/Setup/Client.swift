@@ -20,10 +20,17 @@ package struct ClientTarget: Sendable {
     var rootsFile: String?
     /// For a machine elsewhere: the root that it lacks.
     var root: OfferedRoot?
+    /// Header fields for every request, such as a data label.
+    var headers: [(name: String, value: String)] = []
     /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
     var isOnThisMachine = true
 
     func existingSettings(_ path: String) -> ExistingSettings { ExistingSettings(path, isRead: isOnThisMachine) }
+
+    var headerSettings: SettingValue { .object(headers.map { Setting($0, .text($1)) }) }
+
+    /// A setting that is needed only if there are header fields.
+    func ifHeaders(_ key: String, _ value: SettingValue) -> [Setting] { headers.isEmpty ? [] : [Setting(key, value)] }
 
     var api: String { "\(node)/v1" }
     /// The context length to configure if no site reports one.
@@ -143,6 +150,8 @@ extension Client {
                 (existing.json("env", $0)?.scalarText ?? target.variable($0))?.isEmpty == false
             }
             let roots = target.rootsFile.map { [Setting("NODE_EXTRA_CA_CERTS", .text($0))] } ?? []
+            let headers = target.ifHeaders(
+                "ANTHROPIC_CUSTOM_HEADERS", .text(target.headers.map { "\($0): \($1)" }.joined(separator: "\n")))
             var file =
                 ClientFile(
                     existing.path, .json,
@@ -161,7 +170,7 @@ extension Client {
                             "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1",
                         ],
                     ]
-                ).adding(emptied.map { Setting($0, "") } + roots, to: "env")
+                ).adding(emptied.map { Setting($0, "") } + roots + headers, to: "env")
             if !target.isOnThisMachine { file.settings.removeAll { $0.key == "apiKeyHelper" } }
             if !emptied.isEmpty { file.note = "it turns off what would take precedence: \(emptied.joined(separator: ", "))" }
             return [file]
@@ -179,10 +188,12 @@ extension Client {
                         "model": .text(target.model), "model_provider": "meshnode",
                         "model_context_window": .integer(target.context),
                         "model_providers": [
-                            "meshnode": [
-                                "name": "MeshNode", "base_url": .text(target.api), "env_key": .text(keyVariable),
-                                "wire_api": "responses",
-                            ]
+                            "meshnode": .object(
+                                [
+                                    Setting("name", "MeshNode"), Setting("base_url", .text(target.api)),
+                                    Setting("env_key", .text(keyVariable)),
+                                    Setting("wire_api", "responses"),
+                                ] + target.ifHeaders("http_headers", target.headerSettings))
                         ],
                     ])
             ]
@@ -237,7 +248,11 @@ extension Client {
                         "provider": [
                             "meshnode": [
                                 "npm": "@ai-sdk/openai-compatible", "name": "MeshNode",
-                                "options": ["baseURL": .text(target.api), "apiKey": .text("{env:\(keyVariable)}")],
+                                "options": .object(
+                                    [
+                                        Setting("baseURL", .text(target.api)),
+                                        Setting("apiKey", .text("{env:\(keyVariable)}")),
+                                    ] + target.ifHeaders("headers", target.headerSettings)),
                                 "models": [
                                     target.model: [
                                         "name": .text(target.model), "tool_call": .boolean(true),
@@ -269,7 +284,10 @@ extension Client {
             let variablesFile = target.isOnThisMachine ? [Setting("env-file", .text(variables))] : []
             // These write commit messages and edits, and default to the main model.
             let helpers = ["weak-model", "editor-model"].filter { existing.line($0) != nil }.map { Setting($0, .text(name)) }
-            return [
+            let headers = ClientFile(
+                "\(target.home)/.aider.model.settings.yml", .yamlItem,
+                ["name": .text(name), "extra_params": ["extra_headers": target.headerSettings]])
+            return (target.headers.isEmpty ? [] : [headers]) + [
                 ClientFile(
                     variables, .variables,
                     ["HOSTED_VLLM_API_BASE": .text(target.api), "HOSTED_VLLM_API_KEY": .text("${\(keyVariable)}")]),
@@ -355,7 +373,8 @@ extension Client {
     static let openAI = Client(
         name: "openai", api: .chat,
         code: { target in
-            let arguments = #"base_url=\#(Quoting.json(target.api)), api_key=os.environ["\#(keyVariable)"]"#
+            let headers = target.headers.isEmpty ? "" : ",\n                default_headers=\(target.headerSettings.inline)"
+            let arguments = #"base_url=\#(Quoting.json(target.api)), api_key=os.environ["\#(keyVariable)"]\#(headers)"#
             guard let root = target.root else {
                 return """
                     import os

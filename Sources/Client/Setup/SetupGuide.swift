@@ -19,54 +19,133 @@ package struct SetupGuide: Sendable {
     package var warnings: [String] = []
     package var steps: [Step]
 
-    /// - Parameter root: the root by which the node is trusted; nil if the system's suffice.
+    /// - Parameters:
+    ///   - root: the root by which the node is trusted; nil if the system's suffice.
+    ///   - headers: header fields that every request must have, by name.
     package static func all(
-        node: String, model: String, contextTokens: Int?, capabilities: [String], root: OfferedRoot? = nil, shell: Shell
+        node: String, model: String, contextTokens: Int?, capabilities: [String], request: FirstRequest,
+        root: OfferedRoot? = nil,
+        headers: [(name: String, value: String)] = [], shell: Shell
     ) -> [SetupGuide] {
         let target = ClientTarget(
             node: node, model: model, contextTokens: contextTokens, capabilities: capabilities, variable: { _ in nil },
-            home: "~", keyFile: "", key: keyPlaceholder, root: root, isOnThisMachine: false)
-        let request = FirstRequest(target)
-        let guides = [request.map { curl($0, target, shell) }, python(request, target, shell)].compactMap(\.self)
-        guard request == .chat else { return guides }
+            home: "~", keyFile: "", key: keyPlaceholder, root: root, headers: headers, isOnThisMachine: false)
+        var guides = [
+            curl(request, target, shell), python(request, target, shell), notebook(request, target), inR(request, target),
+        ]
+        if request.form == .upload {
+            for index in guides.indices {
+                guides[index].warnings = ["first save a recording as \(FirstRequest.recording) in the same folder"]
+            }
+        }
+        guard request.isChat else { return guides }
         let agents = [(Client.claudeCode, "Claude Code"), (.codex, "Codex"), (.opencode, "opencode"), (.aider, "aider")]
         return guides + agents.map { agent($0, title: $1, target, shell) } + [openWebUI(target)]
     }
 
     private static func curl(_ request: FirstRequest, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
         // On Windows, curl would look for a list of revoked certificates.
-        let trust = target.root.map { "--cacert \(shell.file(of: $0)) \(shell == .posix ? "" : "--ssl-no-revoke ")" }
-        let options = #"-sS \#(trust ?? "")\#(shell.quoted(target.api + request.path)) -H "Content-Type: application/json""#
+        let trust = target.root.map { "--cacert \(shell.file(of: $0))\(shell == .posix ? "" : " --ssl-no-revoke")" }
+        let start = [
+            "-sS", trust, shell.quoted(target.node + request.path),
+            request.form == .sound ? "-o \(FirstRequest.speechFile)" : nil,
+        ]
+        let key = "-H \"Authorization: Bearer $\(shell == .posix ? "" : "env:")\(ClientKey.variable)\""
+        var parts =
+            [start.compactMap(\.self).joined(separator: " "), key]
+            + target.headers.map { "-H \(shell.quoted("\($0): \($1)"))" }
         let body = shell.quoted(request.body(model: target.model).inline)
+        if request.form == .upload {
+            parts.append("--form-string \(shell.quoted("model=\(target.model)")) -F 'file=@\(FirstRequest.recording)'")
+        } else {
+            parts.append(#"-H "Content-Type: application/json" -d \#(shell == .posix ? body : "'@-'")"#)
+        }
+        // Windows PowerShell drops the quotes inside a program's arguments, so the body goes to its standard input.
+        let input = request.form == .upload ? "" : "\(body) |\n  "
         let command =
-            switch shell {
-            case .posix: "curl \(options) \\\n  -H \"Authorization: Bearer $\(ClientKey.variable)\" \\\n  -d \(body)"
-            // Windows PowerShell drops the quotes inside a program's arguments, so the body goes to its standard input.
-            case .powershell:
-                "\(body) |\n  curl.exe \(options) -H \"Authorization: Bearer $env:\(ClientKey.variable)\" -d '@-'"
-            }
+            shell == .posix
+            ? "curl \(parts.joined(separator: " \\\n  "))" : "\(input)curl.exe \(parts.joined(separator: " "))"
         return SetupGuide(
             name: "curl", title: "curl",
             steps: [shell.run(shell.save(target.root) + [shell.export(ClientKey.variable, keyPlaceholder), command])])
     }
 
-    private static func python(_ request: FirstRequest?, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
-        let python = shell == .posix ? "python3" : "py"
-        let code = (Client.openAI.code?(target) ?? "") + (request?.python ?? "")
+    private static func script(_ request: FirstRequest, _ target: ClientTarget) -> String {
+        (Client.openAI.code?(target) ?? "") + request.python(node: target.node)
+    }
+
+    private static func python(_ request: FirstRequest, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
+        // Debian, Ubuntu and Homebrew allow pip only in a virtual environment.
+        let install =
+            shell == .posix
+            ? "python3 -m venv .venv\n. .venv/bin/activate\npip install openai\n" : "py -m pip install openai\n"
         return SetupGuide(
             name: Client.openAI.name, title: "Python",
             steps: [
-                Step(text: "Save as ask.py. It needs OpenAI's package: \(python) -m pip install openai", code: code),
-                shell.run([shell.export(ClientKey.variable, keyPlaceholder), "\(python) ask.py"]),
+                Step(text: "Save as ask.py", code: script(request, target)),
+                Step(text: "Unless your Python has OpenAI's package, run", code: install),
+                shell.run([shell.export(ClientKey.variable, keyPlaceholder), "\(shell == .posix ? "python3" : "py") ask.py"]
+                ),
+            ])
+    }
+
+    /// The key is asked for, because people share notebooks.
+    private static func notebook(_ request: FirstRequest, _ target: ClientTarget) -> SetupGuide {
+        let asking = """
+            import getpass
+            import os
+
+            os.environ["\(ClientKey.variable)"] = getpass.getpass("Your key: ")
+
+            """
+        return SetupGuide(
+            name: "notebook", title: "Jupyter notebook",
+            steps: [
+                Step(text: "Run in a cell", code: "%pip install -q openai\n\(asking)"),
+                Step(text: "Paste this key when it asks. It is not saved in the notebook", code: keyPlaceholder),
+                Step(text: "Run in the next cell", code: script(request, target)),
+            ])
+    }
+
+    private static func inR(_ request: FirstRequest, _ target: ClientTarget) -> SetupGuide {
+        let headers =
+            [#"Authorization = paste("Bearer", Sys.getenv("\#(ClientKey.variable)"))"#]
+            + target.headers.map { "\(Quoting.json($0)) = \(Quoting.json($1))" }
+        let body =
+            request.form == .upload
+            ? #"body = list(model = \#(Quoting.json(target.model)), file = upload_file("\#(FirstRequest.recording)"))"#
+            : #"body = \#(request.body(model: target.model).inR), encode = "json""#
+        let arguments =
+            [Quoting.json(target.node + request.path), "add_headers(\(headers.joined(separator: ", ")))", body]
+            + (target.root == nil ? [] : ["config(cainfo = root)"])
+        let root = target.root.map { "root <- tempfile()\nwriteLines(\"\($0.pem)\", root)\n" } ?? ""
+        let code = """
+            library(httr)
+
+            \(root)answer <- POST(
+              \(arguments.joined(separator: ",\n  "))
+            )
+            if (http_error(answer)) stop(content(answer, "text", encoding = "UTF-8"))
+            \(request.shownInR)
+
+            """
+        let preparation = """
+            if (!requireNamespace("httr")) install.packages("httr", repos = "https://cloud.r-project.org")
+            Sys.setenv(\(ClientKey.variable) = "\(keyPlaceholder)")
+
+            """
+        return SetupGuide(
+            name: "r", title: "R",
+            steps: [
+                Step(text: "Run in R's console, so that the key is in no script", code: preparation),
+                Step(text: "Run in R", code: code),
             ])
     }
 
     /// A file of variables becomes lines for the shell, because only `meshnode setup` knows a path by which to refer to it.
     private static func agent(_ client: Client, title: String, _ target: ClientTarget, _ shell: Shell) -> SetupGuide {
         let files = client.files(target)
-        let edits = files.filter { $0.format != .variables }.map { file in
-            Step(text: "Merge into \(shell.path(file.path)), or create that file", code: file.standaloneText)
-        }
+        let edits = files.filter { $0.format != .variables }.flatMap { steps(for: $0, shell) }
         let variables = files.filter { $0.format == .variables }.flatMap(\.settings).compactMap { setting -> String? in
             guard case .text(let value) = setting.value else { return nil }
             return shell.export(setting.key, value == "${\(ClientKey.variable)}" ? keyPlaceholder : value)
@@ -77,7 +156,24 @@ package struct SetupGuide: Sendable {
         let start = target.root.map { shell.command(client.start(target), with: rootVariable, shell.file(of: $0)) }
         return SetupGuide(
             name: client.name, title: title, warnings: client.warnings(target),
-            steps: edits + [shell.run(shell.save(target.root) + exports + [start ?? client.start(target)])])
+            steps: edits + [
+                shell.run(shell.save(target.root) + exports + [start ?? client.start(target)]), shell.keep(exports),
+            ])
+    }
+
+    private static func steps(for file: ClientFile, _ shell: Shell) -> [Step] {
+        let path = shell.path(file.path)
+        let text = file.standaloneText
+        // In TOML, a line belongs to the last table above it.
+        guard file.format == .toml, let tables = text.firstRange(of: "\n[") else {
+            return [Step(text: "Merge into \(path), or create that file", code: text)]
+        }
+        return [
+            Step(
+                text: "Put at the very top of \(path), in place of any lines with the same names",
+                code: String(text[..<tables.lowerBound]) + "\n"),
+            Step(text: "Put at the end of \(path), below all other lines", code: String(text[tables.lowerBound...])),
+        ]
     }
 
     private static func openWebUI(_ target: ClientTarget) -> SetupGuide {
@@ -90,6 +186,7 @@ package struct SetupGuide: Sendable {
         let trust = target.root.map {
             Step(text: "Append this certificate to the file of roots that SSL_CERT_FILE names for Open WebUI", code: $0.pem)
         }
+        let headers = Step(text: "Enter this under Headers", code: target.headerSettings.inline)
         return SetupGuide(
             name: client.name, title: "Open WebUI", warnings: client.warnings(target),
             steps: [trust].compactMap(\.self) + [
@@ -97,7 +194,7 @@ package struct SetupGuide: Sendable {
                     text: "In Admin Panel > Settings > Connections, add an OpenAI connection with this URL", code: target.api
                 ),
                 Step(text: "Enter this key there", code: keyPlaceholder),
-            ] + variables)
+            ] + (target.headers.isEmpty ? variables : [headers]))
     }
 }
 
@@ -105,6 +202,15 @@ extension SetupGuide.Shell {
     fileprivate func run(_ lines: [String]) -> SetupGuide.Step {
         SetupGuide.Step(
             text: self == .posix ? "Run in a terminal" : "Run in PowerShell", code: lines.joined(separator: "\n") + "\n")
+    }
+
+    fileprivate func keep(_ exports: [String]) -> SetupGuide.Step {
+        let place =
+            self == .posix
+            ? "~/.bashrc or ~/.zshrc, and make that file private with chmod 600" : "the file that notepad $PROFILE opens"
+        return SetupGuide.Step(
+            text: "A new terminal has forgotten the key. To keep it, add this to \(place)",
+            code: exports.joined(separator: "\n") + "\n")
     }
 
     /// The quoted path at which `save` puts a root.
@@ -144,55 +250,5 @@ extension SetupGuide.Shell {
 
     fileprivate func path(_ path: String) -> String {
         self == .posix ? path : path.replacing("~", with: "%USERPROFILE%", maxReplacements: 1).replacing("/", with: "\\")
-    }
-}
-
-/// The request with which a user tries a model.
-private enum FirstRequest {
-    case chat, completion, embedding
-
-    private static let prompt = "Name the capital of France."
-
-    /// Nil for a model that takes no text, or more than one.
-    init?(_ target: ClientTarget) {
-        let known: [(String, FirstRequest)] = [("chat", .chat), ("embeddings", .embedding), ("completions", .completion)]
-        guard
-            let request = target.capabilities.isEmpty ? .chat : known.first(where: { target.capabilities.contains($0.0) })?.1
-        else { return nil }
-        self = request
-    }
-
-    var path: String {
-        switch self {
-        case .chat: "/chat/completions"
-        case .completion: "/completions"
-        case .embedding: "/embeddings"
-        }
-    }
-
-    func body(model: String) -> SettingValue {
-        switch self {
-        case .chat:
-            [
-                "model": .text(model),
-                "messages": .items([[Setting("role", "user"), Setting("content", .text(Self.prompt))]]),
-            ]
-        case .completion: ["model": .text(model), "prompt": .text(Self.prompt)]
-        case .embedding: ["model": .text(model), "input": .text(Self.prompt)]
-        }
-    }
-
-    var python: String {
-        switch self {
-        case .chat:
-            """
-            messages = [{"role": "user", "content": "\(Self.prompt)"}]
-            answer = client.chat.completions.create(model=model, messages=messages)
-            print(answer.choices[0].message.content)
-
-            """
-        case .completion: "print(client.completions.create(model=model, prompt=\"\(Self.prompt)\").choices[0].text)\n"
-        case .embedding: "print(client.embeddings.create(model=model, input=\"\(Self.prompt)\").data[0].embedding)\n"
-        }
     }
 }
