@@ -137,7 +137,7 @@ let package = Package(
         tests("Transport", ["Trust"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
         .testTarget(
-            name: "FuzzTests", dependencies: ["Configuration", "TestSupport"], path: "Tests/Fuzz",
+            name: "FuzzTests", dependencies: ["Batches", "Configuration", "TestSupport"], path: "Tests/Fuzz",
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [

@@ -23,6 +23,8 @@ package struct APIError: Error, Sendable {
         package var etaSeconds: Double?
         /// Whether the body includes `eta_seconds`, even if null. Set when no site runs the model.
         package var includesETA = false
+        /// A JSON object whose members are added to `error`.
+        package var members: String?
         /// A JSON object with extra details, for FIRST's error format.
         package var info = "{}"
         /// The route's allowed methods, for a 405.
@@ -74,6 +76,7 @@ package struct APIError: Error, Sendable {
             retryAfterSeconds: failure.retryAfterSeconds)
         self.etaSeconds = failure.etaSeconds
         self.includesETA = failure.kind == .noneRunning
+        if failure.isStarting { self.members = #"{"starting":true}"# }
         if failure.kind.isQuota { markAsQuotaRejection(failure) }
     }
 
@@ -131,7 +134,7 @@ package struct APIError: Error, Sendable {
         return dialect.error(
             status: details.status, type: details.type, code: details.code, parameter: details.parameter,
             message: details.message,
-            more: eta)
+            more: eta + (details.members.map { ",\($0.dropFirst().dropLast())" } ?? ""))
     }
 
     /// Sends this error as the response.

@@ -18,6 +18,7 @@ extension BatchesCapability {
             "batches", .post, "/v1/batches", role: .user, handler: batches,
             .init(
                 .storedData, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
+                text: "With `table`, the file is CSV or text, and each of its rows becomes a request.",
                 body: .init(
                     schema: .batchRequest,
                     example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
@@ -31,6 +32,35 @@ extension BatchesCapability {
                 .storedData, "Get a batch and its progress",
                 text: "Any node forwards to the node that runs it. A 503 names that node if it is offline.", response: .batch
             ))
+        registry.route(
+            "batch", .delete, "/v1/batches/{id}", role: .user, handler: batch,
+            .init(
+                .storedData, "Delete a batch that has ended, with its results",
+                response: ["id": .text, "object": .text, "deleted": .boolean]))
+        registry.route(
+            "allBatches", .get, "/mesh/batches", role: .viewer, handler: listAllBatches,
+            .init(
+                .mesh, "All users' batches at this node: the unfinished first, then the newest",
+                text: "At most \(Self.maxListedBatches), and without their content.",
+                response: [
+                    "data": [
+                        [
+                            "id": .text, "user": .text, "model": .maybe(.text), "status": .enumeration(BatchStatus.self),
+                            "created_at": .integer, "mesh": .object(Schema.batchProgress),
+                        ]
+                    ]
+                ]))
+    }
+
+    private static let maxListedBatches = 200
+
+    private func listAllBatches(_ call: HTTPCall) async throws(APIError) {
+        let jobs = try requireManager().all.map { (rank: $0.state.status.isFinal ? 0 : 1, job: $0) }
+            .sorted { ($0.rank, $0.job.manifest.createdAt, $0.job.id) > ($1.rank, $1.job.manifest.createdAt, $1.job.id) }
+        await call.json(
+            JSONWriter.object {
+                $0.objects("data", Array(jobs.prefix(Self.maxListedBatches))) { $1.job.writeForOperators(to: &$0) }
+            })
     }
 
     /// `/v1/batches`: lists the caller's batches on this node, or creates one.
@@ -45,6 +75,9 @@ extension BatchesCapability {
         }
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)
+        if let table = request.table {
+            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, call).write))
+        }
         let job = try await createBatch(try manifest(of: request, call), call, manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: request, call, manager)
         }
@@ -81,6 +114,12 @@ extension BatchesCapability {
         return manager
     }
 
+    /// The header fields of the creating request that apply to every line.
+    static let forwardedFields: [(String, HTTPFieldName)] = [
+        ("OpenAI-Project", .openAIProject), ("Mesh-Site", .meshSite), ("Mesh-Require", .meshRequire),
+        ("Mesh-Data-Class", .meshDataClass),
+    ]
+
     func manifest(of request: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
         guard let caller = call.caller, let identity = try? JSONEncoder().encode(caller.user.identity) else {
             throw APIError(401, code: "missing_token", "this route needs a token")
@@ -103,11 +142,7 @@ extension BatchesCapability {
         manifest.token = caller.token?.hex
         manifest.metadata = request.metadata
         manifest.outputSeconds = request.outputSeconds
-        let forwardedFields: [(String, HTTPFieldName)] = [
-            ("OpenAI-Project", .openAIProject), ("Mesh-Site", .meshSite), ("Mesh-Require", .meshRequire),
-            ("Mesh-Data-Class", .meshDataClass),
-        ]
-        for (name, field) in forwardedFields {
+        for (name, field) in Self.forwardedFields {
             let values = call.exchange.texts(field)
             if !values.isEmpty { manifest.fields[name] = values.joined(separator: ", ") }
         }
@@ -123,16 +158,22 @@ extension BatchesCapability {
         let verb: StoredObjectQuery.Verb
         switch (call.exchange.request.head.method, parts.count > 1 ? parts[1] : nil) {
         case (.get, nil), (.head, nil): verb = .read
+        case (.delete, nil): verb = .delete
         case (.post, "cancel"): verb = .cancel
         case (_, nil), (_, "cancel"):
             throw APIError(
-                405, code: "method_not_allowed", "allowed methods: GET for a batch, or POST on /v1/batches/ID/cancel")
-        default: throw APIError(404, code: "unknown_route", "only /cancel may follow a batch id")
+                405, code: "method_not_allowed",
+                "allowed methods: GET and DELETE for a batch, or POST on /v1/batches/ID/cancel")
+        default: throw APIError(404, code: "unknown_route", "only /cancel, /table or /retry may follow a batch id")
         }
-        guard let id = StoredObjectID(parts[0]), id.kind == .batch else {
-            throw APIError(404, code: "batch_not_found", "no batch has the id \(parts[0].prefix(200))")
+        await api.pass(try await api.ask(verb, try batchID(parts[0]), call), call)
+    }
+
+    func batchID(_ name: String) throws(APIError) -> StoredObjectID {
+        guard let id = StoredObjectID(name), id.kind == .batch else {
+            throw APIError(404, code: "batch_not_found", "no batch has the id \(name.prefix(200))")
         }
-        await api.pass(try await api.ask(verb, id, call), call)
+        return id
     }
 
     /// Handles a query about a batch stored on this node.
@@ -147,6 +188,7 @@ extension BatchesCapability {
         }
         switch query.verb {
         case .read: break
+        case .table: return await tablePage(of: job, query)
         case .cancel:
             guard await manager?.cancel(job) == true else {
                 return .refusal(
@@ -182,6 +224,7 @@ extension BatchesCapability {
     }
 
     /// The batch's input file on this node. A file stored on another node is copied, so that the batch does not depend on that node.
+    /// One in UTF-16 is copied to UTF-8.
     ///
     /// - Parameter owner: the user whose storage a copy counts against.
     private func input(
@@ -193,10 +236,11 @@ extension BatchesCapability {
             throw .invalidParameter(
                 "input_file_id", "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
         }
-        if id.storingNode == router.me { return ("\(id)", false) }
+        let utf16 = TextEncoding.utf16(ofStart: try await content(of: id, 0..<TextEncoding.utf16MarkBytes, call))
+        if id.storingNode == router.me, utf16 == nil { return ("\(id)", false) }
         let copy = StoredObjectID(.file, at: router.me)
         try await storeTemporaryFile(copy, for: owner, manager) { (file) throws(APIError) in
-            try await self.fetch(id, bytes: Int(bytes), to: file, manager, call)
+            try await self.fetch(id, bytes: Int(bytes), in: utf16 ?? .utf8, to: file, manager, call)
         }
         return ("\(copy)", true)
     }
@@ -226,7 +270,7 @@ extension BatchesCapability {
     }
 
     /// Stores a temporary file to create a batch from.
-    private func storeTemporaryFile(
+    func storeTemporaryFile(
         _ id: StoredObjectID, for owner: ResourceOwner, _ manager: BatchManager,
         fill: (StoredFile) async throws(APIError) -> Void
     ) async throws(APIError) {
@@ -246,15 +290,18 @@ extension BatchesCapability {
     }
 
     private func fetch(
-        _ id: StoredObjectID, bytes: Int, to copy: StoredFile, _ manager: BatchManager, _ call: HTTPCall
+        _ id: StoredObjectID, bytes: Int, in encoding: TextEncoding, to copy: StoredFile, _ manager: BatchManager,
+        _ call: HTTPCall
     ) async throws(APIError) {
+        var decoder = TextDecoder(encoding)
         var offset = 0
         while offset < bytes {
             let chunk = try await content(of: id, offset..<min(offset + Self.chunkBytes, bytes), call)
             guard !chunk.isEmpty else {
                 throw APIError(502, type: "server_error", code: "keeper_failed", "\(id) is shorter than its recorded size")
             }
-            try await write(chunk, to: copy, manager, call)
+            let text = await offLoop(.parsing(encoding == .utf8 ? 0 : chunk.count)) { decoder.decode(chunk) }
+            try await write(text, to: copy, manager, call)
             offset += chunk.count
         }
     }
@@ -264,21 +311,27 @@ extension Schema {
     fileprivate static let batchRequest: Schema = [
         "input_file_id": .text, "endpoint": .word(BatchLine.routes.map(\.path.description)),
         "completion_window": .pattern("^[0-9]{1,7}[smhd]$"), "metadata": .optional(.maybe(.object([]))),
+        "table": .optional(.table),
     ]
 
-    fileprivate static let batch: Schema = [
+    static let batch: Schema = [
         "id": .text, "object": .text, "endpoint": .text, "model": .maybe(.text), "input_file_id": .text,
         "completion_window": .text, "status": .enumeration(BatchStatus.self), "output_file_id": .maybe(.text),
         "error_file_id": .maybe(.text), "created_at": .integer, "expires_at": .integer,
         "request_counts": ["total": .integer, "completed": .integer, "failed": .integer],
         "usage": ["input_tokens": .integer, "output_tokens": .integer, "total_tokens": .integer],
         "errors": .maybe(["object": .text, "data": [.anything]]),
-        "mesh": [
-            "lines": .integer, "done": .integer, "failed": .integer, "unanswered": .maybe(.integer),
-            "tokens": ["input": .integer, "output": .integer],
-            "linesPerSecond": .number, "etaSeconds": .maybe(.number),
-            "sites": [["site": .text, "lines": .integer, "tokensPerSecond": .number]],
-            "waiting": .maybe(["code": .text, "message": .text]),
-        ],
+        "mesh": .object(
+            batchProgress + [
+                ("failure", .optional(.text)),
+                ("table", .optional(["rows": .integer, "format": .enumeration(TableFormat.self)])),
+            ]),
+    ]
+
+    fileprivate static let batchProgress: [(String, Schema)] = [
+        ("lines", .integer), ("done", .integer), ("failed", .integer), ("unanswered", .maybe(.integer)),
+        ("tokens", ["input": .integer, "output": .integer]), ("linesPerSecond", .number), ("etaSeconds", .maybe(.number)),
+        ("sites", [["site": .text, "lines": .integer, "tokensPerSecond": .number]]),
+        ("waiting", .maybe(["code": .text, "message": .text])),
     ]
 }

@@ -21,6 +21,7 @@ package struct BatchesCapability: Capability {
     package func register(in registry: inout Registry) {
         registerFiles(in: &registry)
         registerBatches(in: &registry)
+        registerTables(in: &registry)
         registerMessageBatches(in: &registry)
         registry.resources[.file] = handleFileQuery
         registry.resources[.batch] = handleBatchQuery

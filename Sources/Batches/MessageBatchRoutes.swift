@@ -69,7 +69,7 @@ extension BatchesCapability {
         let (bytes, limits) = (call.bytes(body), manager.settings.input)
         let lines = try await offLoop(.parsing(body.count)) { () throws(APIError) in try MessageBatch.Lines(bytes, limits) }
         let file = StoredObjectID(.file, at: router.me)
-        var manifest = try manifest(of: CreateBatchRequest(messagesIn: file), call)
+        var manifest = try manifest(of: CreateBatchRequest(.messages, in: file), call)
         manifest.requests = lines.count
         // This API has no state for a batch that failed as a whole.
         let planned = BatchJob(manifest, BatchState(), api.keys)

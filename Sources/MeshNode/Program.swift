@@ -94,6 +94,7 @@ struct Program {
             case .batchList: try BatchCommand.list(invocation)
             case .batchWatch: try BatchCommand.watch(invocation)
             case .batchCancel: try BatchCommand.cancel(invocation)
+            case .batchRetry: try BatchCommand.retry(invocation)
             case .batchFetch: try BatchFetch.run(invocation)
             case .batchExport: try BatchTransferCommand.exportBatches(invocation)
             case .batchImport: try BatchTransferCommand.importBatches(invocation)

@@ -89,7 +89,9 @@ private func read(_ bytes: [UInt8], chunkSize: Int, _ limits: BatchInput.Limits 
         #expect(positions.count == 4)
         #expect(input.faults.map(\.code) == ["too_many_requests"] && input.faults.map(\.line) == [5])
         #expect(read([], chunkSize: 1).0.faults.map(\.code) == ["empty_file"])
-        let allInvalid = read(Array(String(repeating: "x\n", count: 5000).utf8), chunkSize: 100).0
+        let allInvalid = read(Array(String(repeating: "{x\n", count: 5000).utf8), chunkSize: 100).0
+        let table = read(Array(String(repeating: "a,b\n", count: 5000).utf8), chunkSize: 100).0
+        #expect(table.faults.map(\.code) == ["not_jsonl"])
         #expect(allInvalid.faults.count == BatchInput.maxReportedFaults)
     }
 

@@ -88,11 +88,11 @@ private func invocation(_ line: String) throws -> Invocation {
         arguments: [
             (
                 "",
-                "a command is missing; allowed: demo, up, simulate, serve, status, top, events, history, models, route, why, "
+                "a command is missing; allowed: demo, up, simulate, share, hostname, serve, reload, status, top, events, "
             ),
             ("upp", "unknown command \"upp\"; did you mean up?"),
             ("stauts", "unknown command \"stauts\"; did you mean status?"),
-            ("zzzzzz", "unknown command \"zzzzzz\"; allowed: demo, up, simulate, serve"),
+            ("zzzzzz", "unknown command \"zzzzzz\"; allowed: demo, up, simulate, share"),
             ("--json", "found \"--json\"; allowed before"),
             ("up", "up: TOPOLOGY is missing: a topology file, such as topology/demo.json5"),
             ("up a b", "up: found \"b\" too many; allowed: one TOPOLOGY"),

@@ -161,9 +161,9 @@ def test_bad_lines_are_told_by_number(client: openai.OpenAI, second: str, code: 
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
-def test_a_file_in_utf_16_is_refused_by_name(client: openai.OpenAI, encoding: str):
-    with pytest.raises(openai.BadRequestError, match="line 1: this line seems to be UTF-16"):
-        upload(client, "\r\n".join([line(0), line(1)]).encode(encoding))
+def test_a_file_in_utf_16_is_checked_like_any(client: openai.OpenAI, encoding: str):
+    with pytest.raises(openai.BadRequestError, match="line 3: an earlier line has the custom_id"):
+        upload(client, "\r\n".join([line(0), line(1), line(1)]).encode(encoding))
 
 
 def test_limits(client: openai.OpenAI, batching: Mesh):

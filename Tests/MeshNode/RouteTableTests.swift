@@ -52,9 +52,9 @@ private let registered = Result {
     func known(_ path: String, _ name: String) { #expect(find(path)?.name == name) }
 
     @Test(arguments: [
-        ("/v1/batches/b", "GET, HEAD"), ("/v1/batches/b/cancel", "POST"), ("/v1/files/f", "GET, HEAD, DELETE"),
+        ("/v1/batches/b", "GET, HEAD, DELETE"), ("/v1/batches/b/cancel", "POST"), ("/v1/files/f", "GET, HEAD, DELETE"),
         ("/v1/files/f/content", "GET, HEAD"), ("/v1/responses/r/input_items", "GET, HEAD"),
-        ("/v1/batches/cancel", "GET, HEAD"),
+        ("/v1/batches/cancel", "GET, HEAD, DELETE"),
     ])
     func methodsOfStoredResources(_ path: String, _ allowed: String) { #expect(find(path)?.allowedMethods == allowed) }
 
@@ -89,7 +89,7 @@ private let registered = Result {
                 "/.well-known/meshnode",
                 "/.well-known/oauth-protected-resource",
                 "/login", "/login/callback", "/login/key", "/login/page", "/login/token", "/page", "/page/files/",
-                "/page/site",
+                "/page/site", "/page/certificate", "/page/link",
                 // Functions authenticate with their task's token.
                 "/resource_server/api/meshnode/answer/", "/resource_server/api/meshnode/batch/",
                 "/resource_server/api/streaming/data/",

@@ -48,7 +48,7 @@ enum OpenAPIDocument {
         paths.object(route.template) { item in
             for operation in route.operations {
                 let id = operationID(route, operation.method, isFirst: isFirst)
-                item.object("\(operation.method)") { write(route, id, operation.description(), to: &$0) }
+                item.object("\(operation.method)") { write(route, releasedIDs[id] ?? id, operation.description(), to: &$0) }
             }
         }
     }
@@ -69,6 +69,9 @@ enum OpenAPIDocument {
         if let body = description.body { write(body, to: &operation) }
         operation.object("responses") { write(description.responses, of: route, to: &$0) }
     }
+
+    /// The IDs of routes that had only one method at their release. Generated clients are named after them.
+    private static let releasedIDs = ["batch.get": "batch"]
 
     /// A unique operation ID, even for a route with several paths.
     private static func operationID(_ route: Route, _ method: HTTPMethod, isFirst: Bool) -> String {

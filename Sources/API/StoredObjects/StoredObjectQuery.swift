@@ -18,6 +18,8 @@ package struct StoredObjectQuery: Codable, Sendable {
         case content
         /// Cancels a batch.
         case cancel
+        /// Rows of a batch's table with their answers, beginning at `from`.
+        case table
         /// For site batches: starts one with this ID, or lists the user's.
         case begin, list
     }

@@ -127,7 +127,7 @@ extension BatchesCapability {
         return response.body
     }
 
-    private static func remoteError(_ response: MeshResponse, _ metadata: WireValue?) -> APIError {
+    static func remoteError(_ response: MeshResponse, _ metadata: WireValue?) -> APIError {
         APIError(
             response.status == 200 ? 502 : response.status, code: metadata?["error"]?["code"]?.text ?? "keeper_failed",
             metadata?["error"]?["message"]?.text ?? "the node that stores it returned an invalid response")
@@ -199,6 +199,7 @@ extension StoredFile {
             $0.field("purpose", purpose)
             $0.field("status", "processed")
             $0.field("status_details", nil as String?)
+            if let endpoint { $0.field("endpoint", endpoint) }
         }
     }
 }
@@ -234,6 +235,7 @@ extension BatchesCapability {
             let form = try await read(boundary, file, limit: limit, manager, call)
             file.name = form.name
             file.purpose = form.purpose
+            file.endpoint = form.endpoint
             file.expiresAt = file.createdAt + min(form.expirySeconds ?? .max, manager.settings.keptSeconds)
             do throws(StorageError) { file = try await manager.files.finish(file) } catch { throw APIError(error) }
         } catch {
@@ -243,7 +245,7 @@ extension BatchesCapability {
         await call.json(JSONWriter.text(file.write))
     }
 
-    private static func tooLarge(_ limit: Int) -> APIError {
+    static func tooLarge(_ limit: Int) -> APIError {
         APIError(413, code: "file_too_large", parameter: "file", "a file may have at most \(limit) bytes here")
     }
 
@@ -307,7 +309,7 @@ extension Schema {
 
     fileprivate static let file: Schema = [
         "id": .text, "object": .text, "bytes": .integer, "created_at": .integer, "expires_at": .maybe(.integer),
-        "filename": .text, "purpose": .text, "status": .text,
+        "filename": .text, "purpose": .text, "status": .text, "endpoint": .optional(.text),
     ]
 }
 

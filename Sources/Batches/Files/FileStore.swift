@@ -221,8 +221,10 @@ struct StoredFile: Codable, Sendable, Equatable {
     var createdAt: UInt64
     var expiresAt: UInt64?
     var bytes: Int
+    /// For a batch's input: the route of its lines.
+    var endpoint: String?
 
-    /// The purpose of a temporary copy of another node's file, which exists until its batch is created. Hidden from users.
+    /// The purpose of a file that the node has made for a batch, such as a temporary copy of another node's file. Hidden from users.
     static let copyPurpose = "batch_input_copy"
 
     func isExpired(now: UInt64) -> Bool { expiresAt.map { $0 <= now } ?? false }

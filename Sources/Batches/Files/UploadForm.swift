@@ -1,4 +1,6 @@
 import API
+import Base
+import Routing
 import Transport
 
 /// Collects the fields of a file upload form, in any order.
@@ -11,6 +13,9 @@ struct UploadForm {
     static let maxNameBytes = 255
 
     private var input: BatchInput
+    /// Nil until the file's first bytes, which wait in `start`, have shown its encoding.
+    private var decoder: TextDecoder?
+    private var start: [UInt8] = []
     private var fields: [String: [UInt8]] = [:]
     private var field: String?
     private(set) var name = ""
@@ -26,6 +31,9 @@ struct UploadForm {
     private func text(_ name: String) -> String? { fields[name].map { String(decoding: $0, as: UTF8.self) } }
     var purpose: String { text("purpose") ?? "" }
     private var mayBeForBatches: Bool { fields["purpose"] == nil || purpose == "batch" }
+
+    /// The route of a batch's lines.
+    var endpoint: String? { purpose == "batch" ? input.route?.path.description : nil }
 
     /// The requested retention; nil for the site's.
     var expirySeconds: UInt64? { text("expires_after[seconds]").flatMap { UInt64($0) } }
@@ -53,7 +61,7 @@ struct UploadForm {
             guard let field else { return nil }
             if field == "file" {
                 fileBytes += chunk.count
-                if mayBeForBatches { chunk.withUnsafeBytes { input.consume($0) } }
+                if mayBeForBatches { decoded(chunk).withUnsafeBytes { input.consume($0) } }
                 return chunk
             }
             fields[field]? += chunk
@@ -64,6 +72,17 @@ struct UploadForm {
         case .end: isComplete = true
         }
         return nil
+    }
+
+    private mutating func decoded(_ chunk: [UInt8]) -> [UInt8] {
+        if let text = decoder?.decode(chunk) { return text }
+        let bytes = start + chunk
+        guard bytes.count >= TextEncoding.utf16MarkBytes else {
+            start = bytes
+            return []
+        }
+        decoder = TextDecoder(TextEncoding.utf16(ofStart: bytes) ?? .utf8)
+        return decoded(bytes)
     }
 
     /// Removes control characters from a file name and limits its length.
@@ -97,9 +116,10 @@ struct UploadForm {
             (fault.line.map { "line \($0): " } ?? "") + fault.message
         }
         let more = input.faults.count - listed.count
-        throw APIError(
-            400, code: first.code, parameter: first.parameter ?? "file",
-            listed.joined(separator: "; ") + (more > 0 ? "; and \(more) lines more" : ""))
+        let mistakes = listed + (more > 0 ? ["and \(more) lines more"] : [])
+        var error = APIError(400, code: first.code, parameter: first.parameter ?? "file", mistakes.joined(separator: "; "))
+        error.members = JSONWriter.object { $0.field("mistakes", mistakes) }
+        throw error
     }
 
     private static let maxReportedFaults = 10

@@ -139,6 +139,10 @@ struct BatchInput {
                     "the file is a JSON array: write one request per line, without the brackets around them and the commas between them"
                 ))
         }
+        if line == 1, let advice = ForeignFormat.advice(forStart: bytes) {
+            isAborted = true
+            return faults.append(BatchFault("unsupported_file", advice))
+        }
         guard !isTooLong, bytes.count <= limits.lineBytes else {
             return add(BatchFault("line_too_long", "a line may have at most \(limits.lineBytes) bytes"))
         }
@@ -161,6 +165,14 @@ struct BatchInput {
         fault.line = line
         faults.append(fault)
         if faults.count >= Self.maxReportedFaults { isAborted = true }
+        guard count == 0, faults.count == 2, faults.allSatisfy({ $0.message == BatchLine.notAnObject }) else { return }
+        // Every further line would repeat this error.
+        isAborted = true
+        faults = [
+            BatchFault(
+                "not_jsonl",
+                "the file has no requests in JSON: for a table or a text, give a model and a prompt (--model, --prompt)")
+        ]
     }
 
     /// Checks a request for consistency with the earlier ones.
@@ -208,6 +220,7 @@ struct BatchLine {
     static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages]
     static let routeList = routes.map(\.path.description).joined(separator: ", ")
     static let maxCustomIDBytes = 512
+    static let notAnObject = "this line does not begin with `{`: each line must be one request as a JSON object"
 
     /// The route for a URL; nil if batches do not support it.
     static func route(_ url: String) -> InferenceRoute? {
@@ -271,10 +284,7 @@ struct BatchLine {
         }
         // A byte order mark, or the zero byte that ASCII has in UTF-16.
         if line.starts(with: [0xFF, 0xFE]) || line.starts(with: [0xFE, 0xFF]) || line.prefix(2).contains(0) {
-            return "this line seems to be UTF-16: save the file as UTF-8"
-        }
-        if line.starts(with: [0x1F, 0x8B]) || line.starts(with: [0x50, 0x4B, 3, 4]) {
-            return "the file is compressed: unpack it"
+            return "this line seems to be in another encoding: save the file as UTF-8"
         }
         if begins(text, "```", "~~~") { return "this line is a Markdown fence: remove it" }
         if begins(text, "#", "//", "/*") || begins(rest, "#", "//", "/*") {
@@ -289,9 +299,7 @@ struct BatchLine {
             return "this line is Python, not JSON \(place): write it with json.dumps"
         }
         if begins(rest, "“", "”") { return "this line has curly quotes \(place): use straight ones" }
-        if text.first != UInt8(ascii: "{") {
-            return "this line does not begin with `{`: each line must be one request as a JSON object"
-        }
+        if text.first != UInt8(ascii: "{") { return notAnObject }
         if rest.first == UInt8(ascii: ","), rest.allSatisfy({ $0 == UInt8(ascii: ",") || $0 == 32 }) {
             return "this line ends with a comma: write one request per line, without commas between them"
         }

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Gossip
 import Host
 import Routing
+import Storage
 import Trust
 
 /// One batch on this node: its manifest, its progress and, while it is active, its run.
@@ -62,6 +63,11 @@ final class BatchJob: Sendable {
 
     /// Mutates the state under the lock.
     func change(_ body: (inout BatchState) -> Void) { content.withLock { body(&$0.state) } }
+
+    /// Remembers why a line has failed, if it is the first.
+    func recordFailure(_ reason: String) {
+        change { $0.firstFailure = $0.firstFailure ?? String(reason.prefix(BatchWait.maxMessageCharacters)) }
+    }
 
     /// Updates the creator in the state if they have been seen since the last update.
     ///
@@ -206,7 +212,27 @@ extension BatchJob {
             root.object("mesh") {
                 Self.write(progress: state, tally, speed, to: &$0)
                 writeWait(to: &$0)
+                if let failure = state.firstFailure { $0.field("failure", failure) }
+                guard let table = manifest.table else { return }
+                $0.object("table") {
+                    $0.field("rows", table.rowCount)
+                    $0.field("format", table.format.rawValue)
+                }
             }
+        }
+    }
+
+    /// Writes the members that tell nothing of the batch's content.
+    func writeForOperators(to writer: inout JSONWriter) {
+        let state = state
+        writer.field("id", id)
+        writer.field("user", manifest.owner.username)
+        writer.field("model", state.model)
+        writer.field("status", state.status.rawValue)
+        writer.field("created_at", manifest.createdAt)
+        writer.object("mesh") {
+            Self.write(progress: state, tally, speed, to: &$0)
+            writeWait(to: &$0)
         }
     }
 

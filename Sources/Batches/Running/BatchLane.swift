@@ -85,7 +85,9 @@ struct BatchLane: Sendable {
             let reason = attempt.reason ?? error.message ?? "the response has the status \(response.status)"
             guard let wait = BatchWait(after: outcome, code: error.code, message: reason) else {
                 let result = response.result(line: work.position.line, customID: customID, tag: job.tag)
-                return BatchRun.Ending(outcome: outcome, result: result)
+                let failure = outcome == .answered ? await tableError(in: result.1) : reason
+                if let failure { job.recordFailure(failure) }
+                return BatchRun.Ending(outcome: failure == nil ? .answered : .failed, result: result)
             }
             return BatchRun.Ending(
                 outcome: outcome, failures: attempt.failures, wait: wait, didCrashServer: attempt.didCrashServer)
@@ -96,10 +98,17 @@ struct BatchLane: Sendable {
             guard !run.isStopped, attempt.isExhausted else {
                 return BatchRun.Ending(outcome: .broken, wait: BatchWait(.serverErrors, error.message))
             }
+            job.recordFailure(error.message)
             let result = LineResponse.result(
                 line: work.position.line, customID: customID, tag: job.tag, code: "request_failed", error.message)
             return BatchRun.Ending(outcome: .failed, result: result)
         }
+    }
+
+    /// A table's row also fails if its answer is cut, or lacks the form that was asked for.
+    private func tableError(in result: [UInt8]) async -> String? {
+        guard let task = job.manifest.table?.task else { return nil }
+        return await offLoop(.parsing(result.count)) { task.answer(inResult: result).error }
     }
 
     /// Writes results to disk until none are pending.

@@ -282,7 +282,9 @@ final class BatchRun: Sendable {
             state.limiter.recordFailure(sentAt: sentAt, now: now)
             state.ready.append(work)
         case .pause(let seconds):
-            state.limiter.pause(until: now &+ UInt64(min(seconds, 60)) * 1_000_000_000)
+            // Other lines reserve more of a quota than they use, and return the rest when they end.
+            let mayClearSoon = !state.inFlight.isEmpty || state.progressAt > sentAt
+            state.limiter.pause(until: now &+ UInt64(min(seconds, mayClearSoon ? 1 : 60)) * 1_000_000_000)
             state.ready.append(work)
         case .answered, .failed, .broken:
             let line = work.position.line

@@ -14,7 +14,7 @@ struct BatchWait: Sendable, Equatable {
     let cause: Cause
     let message: String
 
-    private static let maxMessageCharacters = 300
+    static let maxMessageCharacters = 300
 
     init(_ cause: Cause, _ message: String) {
         self.cause = cause

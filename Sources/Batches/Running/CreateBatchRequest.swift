@@ -12,30 +12,32 @@ struct CreateBatchRequest {
     let metadata: [String: String]?
     /// How long the results are retained; nil for the site's retention.
     let outputSeconds: UInt64?
+    /// If the file is a table: what to ask of its rows.
+    let table: WireValue?
 
-    static let maxBytes = 65_536
+    /// A table's prompts are part of it.
+    static let maxBytes = 131_072
     /// The maximum completion window.
     static let maxWindowSeconds: UInt64 = 30 * 86_400
     static let maxMetadataEntries = 16
     static let expirySecondsRange: ClosedRange<Int64> = 3600...2_592_000
 
-    /// Creates a request for an Anthropic Messages batch, with its 24-hour window.
+    /// Creates a request with a window of 24 hours, for requests that the node has written itself.
     ///
     /// - Parameter file: the file that holds the requests.
-    init(messagesIn file: StoredObjectID) {
+    init(_ route: InferenceRoute, in file: StoredObjectID) {
         self.file = "\(file)"
-        route = .messages
+        self.route = route
         window = "24h"
         windowSeconds = 86_400
         metadata = nil
         outputSeconds = nil
+        table = nil
     }
 
     /// - Throws: 400 naming the field.
     init(_ body: [UInt8]) throws(APIError) {
-        guard let request = try? WireJSON.parse(body), case .dictionary = request else {
-            throw APIError(400, code: "invalid_json", "the body is not a JSON object")
-        }
+        let request = try Self.object(body)
         guard let file = request["input_file_id"]?.text else {
             throw Self.invalidParameter("input_file_id", "the id of a file that was uploaded with the purpose `batch`")
         }
@@ -51,6 +53,17 @@ struct CreateBatchRequest {
         windowSeconds = seconds
         metadata = try Self.metadata(request["metadata"])
         outputSeconds = try Self.expiry(request["output_expires_after"], "output_expires_after")
+        table = request["table"].flatMap { $0.isNull ? nil : $0 }
+        if table != nil, route != .chat {
+            throw Self.invalidParameter("endpoint", "\(InferenceRoute.chat.path) for a table")
+        }
+    }
+
+    static func object(_ body: [UInt8]) throws(APIError) -> WireValue {
+        guard let request = try? WireJSON.parse(body), case .dictionary = request else {
+            throw APIError(400, code: "invalid_json", "the body is not a JSON object")
+        }
+        return request
     }
 
     /// Parses a duration: `24h` → 86400. Returns nil if it is invalid or too long.

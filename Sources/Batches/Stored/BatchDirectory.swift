@@ -9,6 +9,7 @@ import Trust
 /// ```
 /// BATCH/manifest.json        the batch's parameters; written once
 /// BATCH/input.jsonl          the requests
+/// BATCH/table.jsonl          for a table: its rows
 /// BATCH/epoch-1/state.json   progress; replaced atomically
 /// BATCH/epoch-1/output.jsonl, errors.jsonl
 /// ```
@@ -26,6 +27,7 @@ struct BatchDirectory: Sendable, Equatable {
     static let maxEpochs = 100_000
 
     var inputPath: String { "\(path)/input.jsonl" }
+    var tablePath: String { "\(path)/table.jsonl" }
     private func folder(_ epoch: Int) -> String { "\(path)/\(Self.epochPrefix)\(epoch)" }
     func outputPath(_ epoch: Int) -> String { "\(folder(epoch))/output.jsonl" }
     func errorsPath(_ epoch: Int) -> String { "\(folder(epoch))/errors.jsonl" }
@@ -36,13 +38,16 @@ struct BatchDirectory: Sendable, Equatable {
 
     /// Creates the directory atomically.
     ///
-    /// - Parameter input: a file on the same file system, which others may continue to use.
-    static func create(_ path: String, _ manifest: BatchManifest, input: FilePart) throws(StorageError) -> BatchDirectory {
+    /// - Parameter input: a file on the same file system, which others may continue to use. So is `table`.
+    static func create(_ path: String, _ manifest: BatchManifest, input: FilePart, table: FilePart? = nil)
+        throws(StorageError) -> BatchDirectory
+    {
         let staging = BatchDirectory(path: "\(path).new")
         removeTree(staging.path)
         do throws(StorageError) {
             guard mkdir(staging.path, 0o700) == 0 else { throw .fileOperation("make", staging.path) }
-            try staging.linkInput(input)
+            try link(input, to: staging.inputPath)
+            if let table { try link(table, to: staging.tablePath) }
             try write("\(staging.path)/\(manifestName)", manifest)
             guard rename(staging.path, path) == 0 else { throw .fileOperation("make", path) }
         } catch {
@@ -52,10 +57,10 @@ struct BatchDirectory: Sendable, Equatable {
         return BatchDirectory(path: path)
     }
 
-    /// Hard-links the input file, or copies it if the file system does not support hard links.
-    private func linkInput(_ input: FilePart) throws(StorageError) {
-        if link(input.path, inputPath) == 0 { return }
-        try input.copy(to: inputPath)
+    /// Hard-links a file, or copies it if the file system does not support hard links.
+    private static func link(_ file: FilePart, to path: String) throws(StorageError) {
+        if Glibc.link(file.path, path) == 0 { return }
+        try file.copy(to: path)
     }
 
     // MARK: Epochs
@@ -156,6 +161,8 @@ struct BatchManifest: Codable, Sendable, Equatable {
     var errors: ResultFile
     /// How long the result files are retained after creation; if nil, as long as the batch.
     var outputSeconds: UInt64?
+    /// Set if the requests were made from a table.
+    var table: BatchTable?
 
     /// A file that the batch will produce.
     struct ResultFile: Codable, Sendable, Equatable {
@@ -223,25 +230,10 @@ final class BatchOwnership {
         let part = FilePart(path: path, bytes: min(limit ?? .max, file.bytes))
         // The writer may not have synced the file, and whatever is counted here must survive a power failure.
         try file.sync(evenIfClean: true)
-        var rest: [UInt8] = []
-        var (offset, validBytes) = (0, 0)
-        while offset < part.bytes {
-            let end = min(offset + 1 << 20, part.bytes)
-            rest += try part.read(offset..<end)
-            offset = end
-            var start = 0
-            while let newline = rest[start...].firstIndex(of: 10) {
-                guard
-                    let record = rest.withUnsafeBytes({ BatchRecord(UnsafeRawBufferPointer(rebasing: $0[start..<newline])) })
-                else { return validBytes }
-                progress.done.insert(record.line)
-                progress.tally.add(record, isError: isError)
-                validBytes += newline + 1 - start
-                start = newline + 1
-            }
-            rest.removeFirst(start)
+        return try BatchRecord.scan(part) { record, _ in
+            progress.done.insert(record.line)
+            progress.tally.add(record, isError: isError)
         }
-        return validBytes
     }
 
     /// Durably writes results. They count once this returns.

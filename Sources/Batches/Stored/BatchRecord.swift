@@ -1,3 +1,5 @@
+import Storage
+
 /// One line of a batch's results. It is both the user's output and all the state needed to resume after a crash.
 ///
 /// `{"id":"batch_req_LINE_TAG","custom_id":…,"response":…,"error":…,"mesh":{"site":"alpha","input":7,"output":30}}`
@@ -41,6 +43,32 @@ struct BatchRecord: Sendable, Equatable {
 }
 
 extension BatchRecord {
+    private static let scanBytes = 1 << 20
+
+    /// Calls `body` with each record of a result file and its position, up to the first line that was not written completely.
+    ///
+    /// - Parameter start: where a line begins.
+    /// - Returns: where the valid lines end.
+    static func scan(_ part: FilePart, from start: Int = 0, _ body: (BatchRecord, Range<Int>) -> Void) throws(StorageError)
+        -> Int
+    {
+        var validBytes = start
+        var rest: [UInt8] = []
+        for offset in stride(from: start, to: part.bytes, by: scanBytes) {
+            rest += try part.read(offset..<min(offset + scanBytes, part.bytes))
+            var lineStart = 0
+            while let newline = rest[lineStart...].firstIndex(of: 10) {
+                guard let record = rest[lineStart..<newline].withUnsafeBytes({ BatchRecord($0) }) else { return validBytes }
+                let length = newline - lineStart
+                body(record, validBytes..<validBytes + length)
+                validBytes += length + 1
+                lineStart = newline + 1
+            }
+            rest.removeFirst(lineStart)
+        }
+        return validBytes
+    }
+
     /// Parses a line; fails if it was not written completely.
     ///
     /// - Parameter text: the line without its newline.

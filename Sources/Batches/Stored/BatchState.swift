@@ -11,6 +11,8 @@ struct BatchState: Codable, Sendable, Equatable {
     var unanswered: Int?
     /// Validation errors in the input.
     var faults: [BatchFault] = []
+    /// Why the first line failed that did.
+    var firstFailure: String?
     /// The committed lengths of earlier epochs, in order. Bytes beyond them were never committed.
     var sealed: [BatchSegment] = []
     /// This epoch's segment and the totals of all epochs; set once the batch has ended.

@@ -12,6 +12,9 @@ actor BatchStore {
     private var owned: [String: BatchOwnership] = [:]
     /// Names of the batch directories already found or created.
     private var known: Set<String> = []
+    /// Where the results of the tables are that were read last, the latest at the end.
+    private var tableResults: [TableResults] = []
+    private static let maxTableResults = 4
 
     /// A batch as found on disk.
     struct Found: Sendable {
@@ -48,11 +51,13 @@ actor BatchStore {
         return (found, unreadable)
     }
 
-    /// Creates a batch from an uploaded file, which may be deleted afterwards.
-    func create(_ manifest: BatchManifest, of file: String) async throws(StorageError) {
+    /// Creates a batch from an uploaded file, which may be deleted afterwards. So may the file with a table's rows.
+    func create(_ manifest: BatchManifest, of file: String, table: String? = nil) async throws(StorageError) {
         guard let input = await files.part(of: file) else { throw StorageError(.file, "\(file) is gone") }
+        var rows: FilePart?
+        if let table { rows = await files.part(of: table) }
         known.insert(manifest.id)
-        _ = try BatchDirectory.create(path(manifest.id), manifest, input: input)
+        _ = try BatchDirectory.create(path(manifest.id), manifest, input: input, table: rows)
     }
 
     /// Takes over a batch. Results that earlier owners write from now on do not count.
@@ -73,10 +78,32 @@ actor BatchStore {
     }
 
     func inputBytes(_ id: String) throws(StorageError) -> Int {
-        let path = BatchDirectory(path: path(id)).inputPath
+        try wholeFile(BatchDirectory(path: path(id)).inputPath).bytes
+    }
+
+    private func wholeFile(_ path: String) throws(StorageError) -> FilePart {
         var status = stat()
         guard stat(path, &status) == 0 else { throw .fileOperation("read", path) }
-        return Int(status.st_size)
+        return FilePart(path: path, bytes: Int(status.st_size))
+    }
+
+    /// A `TablePage` as JSON; nil while an unfinished batch has no owner, because it is not known then which results count.
+    func encodedTablePage(of manifest: BatchManifest, from position: Int) throws(StorageError) -> [UInt8]? {
+        let batch = BatchDirectory(path: path(manifest.id))
+        let state = try batch.state().state
+        let current = state.status.isFinal ? nil : owned[manifest.id]?.segment
+        guard let table = manifest.table, state.status.isFinal || current != nil else { return nil }
+        let parts = batch.results(state.segments + (current.map { [$0] } ?? []))
+        let cached = tableResults.firstIndex { $0.batch == manifest.id }
+        var results = cached.map { tableResults.remove(at: $0) } ?? TableResults(batch: manifest.id)
+        try results.scan(parts.output + parts.errors)
+        tableResults = tableResults.suffix(Self.maxTableResults - 1) + [results]
+        let (rows, next) = try results.page(of: try wholeFile(batch.tablePath), from: position, table.task)
+        return JSONCoding.encode(
+            TablePage(
+                table: table, fields: manifest.fields, metadata: manifest.metadata, hasEnded: state.status.isFinal,
+                rows: rows,
+                next: next))
     }
 
     /// Durably writes results; see `BatchOwnership.commit`.
@@ -121,6 +148,14 @@ actor BatchStore {
                 expiresAt: expiresAt, bytes: parts.bytes)
             await files.add(file, parts)
         }
+        // A table's rows are hidden from users' lists, but take their space and expire with the results.
+        guard let table = manifest.table, let rows = try? wholeFile(BatchDirectory(path: path(manifest.id)).tablePath) else {
+            return
+        }
+        let file = StoredFile(
+            id: table.file, owner: manifest.owner, name: "", purpose: StoredFile.copyPurpose, createdAt: manifest.createdAt,
+            expiresAt: expiresAt, bytes: rows.bytes)
+        await files.add(file, [rows])
     }
 
     /// Removes a batch with its results.
@@ -128,6 +163,7 @@ actor BatchStore {
         owned[manifest.id] = nil
         await files.delete(manifest.output.id)
         await files.delete(manifest.errors.id)
+        if let table = manifest.table { await files.delete(table.file) }
         // Rename first, so that the next start completes an interrupted removal.
         let old = "\(path(manifest.id)).old"
         rename(path(manifest.id), old)

@@ -48,19 +48,17 @@ struct CommandGroup {
                     "list the models, and point your tools at them"),
                 Row(
                     [
-                        .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchExport,
+                        .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchRetry,
+                        .batchExport,
                         .batchImport,
                     ],
-                    "run a file of requests wherever there is capacity"),
+                    "run a table or many requests wherever there is room"),
                 Row([.provenance, .verify], "show which site answered, and what it claimed to run"),
             ]),
         CommandGroup(
             title: "Run a node",
             rows: [
-                Row([.share, .hostname], "serve this machine's models to your network"),
-                Row([.serve, .reload, .logLevel], "run it, and change its settings"),
-                Row([.usersAdd, .usersLink, .usersList, .usersRemove], "let people in, without an identity provider"),
-                Row([.check, .doctor], "check its configuration, and find its problems"),
+                Row([.serve, .reload, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
                 Row(
                     [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
                     "serve models as jobs, or through Globus Compute"),
@@ -71,6 +69,9 @@ struct CommandGroup {
         CommandGroup(
             title: "Run a federation",
             rows: [
+                Row(
+                    [.share, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
+                    "share one machine's models, and let people in"),
                 Row([.federationCreate, .federationJoin], "start a federation, or join one"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
                 Row([.federationMembers, .federationRevoke], "list and remove members"),

@@ -11,6 +11,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case batchWatch = "batch watch"
     case batchCancel = "batch cancel"
     case batchFetch = "batch fetch"
+    case batchRetry = "batch retry"
     case batchExport = "batch export"
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor
@@ -94,7 +95,8 @@ extension CommandSpecification {
     package static let file = PositionalSpecification(
         name: "FILE", summary: "a node's configuration, a topology, a scenario or a study")
 
-    static let batchInput = PositionalSpecification(name: "FILE", summary: "the requests (JSONL); - for standard input")
+    static let batchInput = PositionalSpecification(
+        name: "FILE", summary: "a table, a text, or requests (JSONL); - for standard input")
     package static let batch = PositionalSpecification(name: "ID", summary: "the batch's id, as batch submit printed it")
     static let job = PositionalSpecification(name: "JOB", summary: "a job's id or name, as the jobs command lists it")
     static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
@@ -236,9 +238,13 @@ extension CommandSpecification {
             name: .usageStatements, summary: "list the usage statements that a node's peers have signed",
             discussion: needsViewer, options: [.limit] + clientOptions),
         CommandSpecification(
-            name: .batchSubmit, summary: "submit a file of requests to run wherever there is capacity",
-            discussion: "One request per line, in OpenAI's batch format; see docs/batches.md. \(needsLogin)",
-            positionals: [batchInput], options: [.batchEndpoint, .batchMetadata, .watch] + clientOptions),
+            name: .batchSubmit, summary: "submit a table or a file of requests, to run wherever there is capacity",
+            discussion:
+                "With --model, the file is a table in CSV, or a text with one prompt a line; see docs/tables.md. Otherwise it has one "
+                + "request per line, in OpenAI's batch format; see docs/batches.md. \(needsLogin)",
+            positionals: [batchInput],
+            options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
+                + clientOptions),
         CommandSpecification(
             name: .batchStatus, summary: "show a batch's progress", positionals: [batch], options: clientOptions),
         CommandSpecification(
@@ -253,8 +259,13 @@ extension CommandSpecification {
         ),
         CommandSpecification(
             name: .batchFetch, summary: "download a batch's results",
-            discussion: "If interrupted, run it again to resume the download.", positionals: [batch],
-            options: [.batchOutput, .batchErrors, .overwrite] + clientOptions),
+            discussion:
+                "A table comes as CSV, with the answers that it has so far. Other downloads resume if you run this again.",
+            positionals: [batch], options: [.batchOutput, .batchErrors, .overwrite] + clientOptions),
+        CommandSpecification(
+            name: .batchRetry, summary: "run a table's failed rows again",
+            discussion: "Prints the id of a new batch, whose table also has the earlier answers.", positionals: [batch],
+            options: [.tableModel] + OptionSpecification.sampling.map(\.option) + [.watch] + clientOptions),
         CommandSpecification(
             name: .batchExport, summary: "export a lost node's batches to a directory, for batch import",
             discussion:

@@ -140,7 +140,8 @@ extension OptionSpecification {
     static let batchLimit = OptionSpecification(
         name: "--limit", value: .integer(1...100), placeholder: "N", summary: "maximum number of batches", fallback: "20")
     static let batchOutput = OptionSpecification(
-        name: "--output", value: .text, placeholder: "FILE", summary: "write here (default: ID.jsonl, or ID.errors.jsonl)",
+        name: "--output", value: .text, placeholder: "FILE",
+        summary: "write here (default: ID.csv, ID.jsonl, or ID.errors.jsonl)",
         short: "-o")
     static let batchErrors = OptionSpecification(
         name: "--errors", value: .flag, summary: "download the failed lines and their errors instead of the results")

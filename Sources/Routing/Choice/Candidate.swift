@@ -64,6 +64,9 @@ public final class Candidate: Sendable {
         vouchingHash = vouching.hashValue
     }
 
+    /// Whether the variant has these capabilities, or is not known to lack them.
+    public func mayHave(_ needed: Capabilities) -> Bool { usableCapabilities.isSuperset(of: needed) }
+
     /// The state shown to users. An unreachable node serves nothing, whatever its last catalog said.
     public var state: ModelState {
         switch nodeState {

@@ -167,6 +167,7 @@ extension RoutingFailure {
                 .noneRunning, status: 503, "\(model) is being started at site \(site): \(reason)",
                 retryAfterSeconds: unknownStartRetrySeconds)
             failure.site = site
+            failure.isStarting = true
             return failure
         }
         let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsRange.upperBound))
@@ -175,6 +176,7 @@ extension RoutingFailure {
             retryAfterSeconds: max(1, min(wholeSeconds, 600)))
         failure.etaSeconds = seconds.rounded(.up)
         failure.site = site
+        failure.isStarting = true
         return failure
     }
 

@@ -66,6 +66,8 @@ public struct RoutingFailure: Error, Sendable {
         public var retryAfterSeconds: Int?
         /// Seconds until the model is expected to run, or nil if unknown.
         public var etaSeconds: Double?
+        /// Whether the model is being started.
+        public var isStarting = false
         /// A backend's error response, which is relayed unchanged if this failure is final.
         public var upstreamResponse: (status: Int, contentType: String, body: [UInt8])?
     }

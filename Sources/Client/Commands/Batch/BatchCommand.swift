@@ -5,34 +5,63 @@ import Glibc
 import Host
 import Transport
 
-/// `meshnode batch submit|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
+/// `meshnode batch submit|retry|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
 package enum BatchCommand {
     private static let path = "/v1/batches"
 
-    private struct CreateBatchRequest: Encodable {
-        enum CodingKeys: String, CodingKey {
-            case endpoint, metadata
-            case inputFile = "input_file_id"
-            case window = "completion_window"
-        }
-        var inputFile: String
-        var endpoint: String
-        var window = "24h"
-        var metadata: [String: String]?
+    private struct File: Decodable {
+        var id: String
+        /// Older nodes do not say it.
+        var endpoint: String?
     }
 
-    private struct File: Decodable { var id: String }
     private struct Batches: Decodable { var data: [BatchResponse] }
 
     package static func submit(_ invocation: Invocation) throws(CommandFailure) {
         let metadata = try metadata(invocation.list(.batchMetadata))
+        let table = try TableRequest.forSubmit(invocation)
         let client = try NodeClient(invocation)
-        let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-")
+        let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-", isTable: table != nil)
         let file = try decode(File.self, try client.upload(upload, to: "/v1/files"))
-        let request = CreateBatchRequest(
-            inputFile: file.id, endpoint: invocation.text(.batchEndpoint) ?? upload.url ?? "/v1/chat/completions",
-            metadata: metadata)
-        let body = try client.post(path, request)
+        // A batch has its own copy of a table.
+        defer { if table != nil { _ = try? client.fetch("/v1/files/\(percentEncoded(file.id))", method: "DELETE") } }
+        let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? upload.url ?? "/v1/chat/completions"
+        var request = WireValue.members([
+            "input_file_id": .string(file.id), "endpoint": .string(endpoint), "completion_window": .string("24h"),
+        ])
+        if let metadata { request = request.with("metadata", .dictionary(metadata.map { WirePair($0, .string($1)) })) }
+        if let table { request = request.with("table", table) }
+        try report(try create(request, at: path, client, invocation), client, invocation)
+    }
+
+    package static func retry(_ invocation: Invocation) throws(CommandFailure) {
+        let client = try NodeClient(invocation)
+        try report(
+            try create(TableRequest.forRetry(invocation), at: path(of: invocation) + "/retry", client, invocation), client,
+            invocation)
+    }
+
+    /// How long a node may take to make the requests of a large table.
+    private static let creationTimeoutSeconds = 900.0
+
+    /// Returns the new batch.
+    private static func create(_ body: WireValue, at path: String, _ client: NodeClient, _ invocation: Invocation)
+        throws(CommandFailure) -> [UInt8]
+    {
+        var request = client.request("POST", path)
+        request.body = body.json
+        request.timeoutSeconds = creationTimeoutSeconds
+        request.fields.append((name: "Content-Type", value: "application/json"))
+        request.fields += (invocation.list(.dataClass) ?? []).map { (name: "Mesh-Data-Class", value: $0) }
+        if let project = invocation.text(.project) { request.fields.append((name: "OpenAI-Project", value: project)) }
+        let response = try client.send(request)
+        guard (200..<300).contains(response.status) else {
+            throw CommandFailure(exitCode: 1, message: client.explain(response))
+        }
+        return response.body
+    }
+
+    private static func report(_ body: [UInt8], _ client: NodeClient, _ invocation: Invocation) throws(CommandFailure) {
         let batch = try decode(BatchResponse.self, body)
         guard invocation.flag(.watch) else {
             if invocation.flag(.json) { return Output.writeLine(body) }

@@ -7,6 +7,16 @@ import Transport
 /// `meshnode batch fetch`: downloads a batch's results or errors to a file.
 package enum BatchFetch {
     private struct File: Decodable { var bytes: Int? }
+
+    /// What to download.
+    private struct Source {
+        var id: String
+        var path: String
+        /// The ending of the default file name.
+        var suffix: String
+        var bytes: Int?
+    }
+
     private struct Summary: Encodable {
         var batch: String
         var file: String
@@ -22,28 +32,53 @@ package enum BatchFetch {
         let client = try NodeClient(invocation)
         let wantsErrors = invocation.flag(.batchErrors)
         let batch = try decode(BatchResponse.self, try client.get(BatchCommand.path(of: id)))
-        guard let file = wantsErrors ? batch.errorFile : batch.outputFile, !file.isEmpty else {
-            let kind = wantsErrors ? "errors" : "answers"
-            throw CommandFailure(
-                exitCode: 1, message: "there are no \(kind)\(batch.isFinished ? "" : " yet"): the batch is \(batch.line)")
-        }
-        // Both ids are used in file names.
-        guard isValidID(batch.id), isValidID(file) else {
+        // The id is used in file names.
+        guard isValidID(batch.id) else {
             throw CommandFailure(exitCode: 1, message: "the node returned an invalid batch or file id")
         }
-        let path = invocation.text(.batchOutput) ?? "\(batch.id)\(wantsErrors ? ".errors" : "").jsonl"
-        let total = try decode(File.self, try client.get("/v1/files/\(file)")).bytes
-        if path == "-" { return try writeToOutput("/v1/files/\(file)/content", total, client) }
+        let output = invocation.text(.batchOutput)
+        let wantsTable = batch.mesh?.table != nil && !wantsErrors && output?.hasSuffix(".jsonl") != true
+        let source =
+            wantsTable ? try table(of: batch, output: output) : try resultFile(of: batch, wantsErrors: wantsErrors, client)
+        let path = output ?? batch.id + source.suffix
+        if path == "-" { return try writeToOutput(source.path, source.bytes, client) }
         guard invocation.flag(.overwrite) || access(path, F_OK) != 0 else {
             throw CommandFailure(
                 exitCode: 2,
                 message: "\(Quoting.cut(path, scalars: 300)) already exists; use --force to overwrite it")
         }
-        let download = try BatchDownload("\(path).\(file).part", total: total)
-        try complete(download, "/v1/files/\(file)/content", client)
+        let download = try BatchDownload("\(path).\(source.id).part", total: source.bytes)
+        try complete(download, source.path, client)
         try download.finish(as: path)
-        let summary = Summary(batch: batch.id, file: file, path: path, bytes: download.count)
+        let summary = Summary(batch: batch.id, file: source.id, path: path, bytes: download.count)
         Output.write(invocation.flag(.json) ? try encode(summary) : "\(Quoting.cut(path, scalars: 1000))\n")
+    }
+
+    private static func resultFile(of batch: BatchResponse, wantsErrors: Bool, _ client: NodeClient) throws(CommandFailure)
+        -> Source
+    {
+        guard let file = wantsErrors ? batch.errorFile : batch.outputFile, !file.isEmpty else {
+            let kind = wantsErrors ? "errors" : "answers"
+            throw CommandFailure(
+                exitCode: 1, message: "there are no \(kind)\(batch.isFinished ? "" : " yet"): the batch is \(batch.line)")
+        }
+        guard isValidID(file) else {
+            throw CommandFailure(exitCode: 1, message: "the node returned an invalid batch or file id")
+        }
+        return Source(
+            id: file, path: "/v1/files/\(file)/content", suffix: wantsErrors ? ".errors.jsonl" : ".jsonl",
+            bytes: try decode(File.self, try client.get("/v1/files/\(file)")).bytes)
+    }
+
+    private static func table(of batch: BatchResponse, output: String?) throws(CommandFailure) -> Source {
+        if [".xlsx", ".xls", ".ods"].contains(where: { output?.lowercased().hasSuffix($0) == true }) {
+            throw CommandFailure(
+                exitCode: 2, message: "the table comes as CSV, which spreadsheets open: give a name that ends in .csv")
+        }
+        if let problem = batch.isFinished ? batch.failureSummary : "the batch is \(batch.line)" { Output.note(problem) }
+        return Source(
+            id: batch.id, path: BatchCommand.path(of: batch.id) + "/table",
+            suffix: batch.mesh?.table?.format == "tab" ? ".tsv" : ".csv")
     }
 
     /// Downloads to standard output through a temporary file, so that an interrupted transfer resumes without duplicate output.

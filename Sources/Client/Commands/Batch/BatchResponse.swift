@@ -31,6 +31,9 @@ struct BatchResponse: Decodable {
             var code: String
             var message: String
         }
+        struct Table: Decodable { var format: String }
+        var table: Table?
+        var failure: String?
         var waiting: Wait?
         var tokens: Tokens?
         var linesPerSecond: Double?
@@ -106,8 +109,13 @@ extension BatchResponse {
         switch status {
         case "completed":
             guard let failed = counts?.failed, failed > 0 else { return nil }
-            return
-                "\(failed) of \(total) lines failed; for details run: meshnode batch fetch --errors \(Quoting.cut(id, scalars: 200))"
+            let name = Quoting.cut(id, scalars: 200)
+            let advice =
+                mesh?.table == nil
+                ? "for details run: meshnode batch fetch --errors \(name)"
+                : "the table's column error says why; to run them again: meshnode batch retry \(name)"
+            let first = mesh?.failure.map { "\n  the first: \(Quoting.cut($0, scalars: 300))" } ?? ""
+            return "\(failed) of \(total) lines failed; \(advice)\(first)"
         case "failed": return (["the batch failed"] + errorLines).joined(separator: "\n  ")
         default:
             let lines = total > 0 ? "; \(done) of \(total) lines were processed" : ""

@@ -26,7 +26,7 @@ final class BatchUpload: WebBodySource {
 
     /// - Parameter path: the file, or `-` for standard input.
     /// - Throws: a failure with exit code 2 if the path is not a readable file.
-    init(_ path: String) throws(CommandFailure) {
+    init(_ path: String, isTable: Bool = false) throws(CommandFailure) {
         descriptor = path == "-" ? dup(0) : open(path, O_RDONLY | O_CLOEXEC)
         var status = stat()
         guard descriptor >= 0, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT != S_IFDIR else {
@@ -37,12 +37,12 @@ final class BatchUpload: WebBodySource {
         let baseName = path.split(separator: "/").last.map(String.init) ?? "input"
         let name =
             path == "-"
-            ? "input.jsonl"
+            ? isTable ? "input" : "input.jsonl"
             : String(baseName.unicodeScalars.filter { $0.value >= 32 && $0 != "\"" && $0 != "\\" }.map(Character.init))
         let head =
-            "--\(boundary)\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n"
+            "--\(boundary)\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\n\(isTable ? "user_data" : "batch")\r\n"
             + "--\(boundary)\r\nContent-Disposition: form-data; name=\"file\"; filename=\"\(name)\"\r\n"
-            + "Content-Type: application/jsonl\r\n\r\n"
+            + "Content-Type: application/octet-stream\r\n\r\n"
         let tail = "\r\n--\(boundary)--\r\n"
         byteCount = size.map { $0 + head.utf8.count + tail.utf8.count }
         state = Locked(ReadState(head: Array(head.utf8)[...], remainingBytes: size, tail: Array(tail.utf8)[...]))

@@ -1,0 +1,170 @@
+/// How a text is divided into rows and cells.
+enum TableFormat: String, CaseIterable, Codable, Sendable {
+    // If several separators suit a file equally, the first has it: the later ones are more common within cells.
+    case tab, semicolon, comma, pipe
+    /// One column, whose cells may be quoted.
+    case column
+    /// One cell a line, without quotes and without a header.
+    case lines
+
+    var separator: UInt8? {
+        switch self {
+        case .tab: 9
+        case .semicolon: UInt8(ascii: ";")
+        case .comma: UInt8(ascii: ",")
+        case .pipe: UInt8(ascii: "|")
+        case .column, .lines: nil
+        }
+    }
+}
+
+/// A row of a file that is not empty.
+struct TableRecord: Equatable {
+    /// The row's number in a spreadsheet, from 1.
+    let number: Int
+    var cells: [String]
+
+    /// The number of cells up to the last one that has text.
+    var extent: Int { cells.lastIndex { !$0.isBlank }.map { $0 + 1 } ?? 0 }
+    var filledCells: Int { cells.count { !$0.isBlank } }
+}
+
+extension String {
+    var isBlank: Bool { unicodeScalars.allSatisfy { $0.value <= 32 || $0.properties.isWhitespace } }
+}
+
+/// Splits UTF-8 into records as RFC 4180 does, in pieces that may end anywhere.
+///
+/// It also accepts any kind of line end, spaces around a quoted cell, and quotes within a cell that cannot hide its end.
+struct RecordReader {
+    private enum State {
+        case plain
+        case quoted
+        /// After a quote within quotes, and this many spaces. The next byte tells whether it has closed the cell.
+        case afterQuote(spaces: Int)
+    }
+
+    static let maxRowBytes = 4 << 20
+    /// As many as a spreadsheet has.
+    static let maxColumns = 16_384
+
+    private static let quote = UInt8(ascii: "\"")
+    private static let space = UInt8(ascii: " ")
+
+    private let separator: UInt8?
+    private let hasQuotes: Bool
+    private var state = State.plain
+    private var number = 1
+    private var cells: [String] = []
+    private var cell: [UInt8] = []
+    private var rowBytes = 0
+    /// Whether the cell has nothing but spaces so far, and how many stood before its opening quote.
+    private var isAtCellStart = true
+    private var spacesBeforeQuote = 0
+    private var followsCarriageReturn = false
+
+    init(_ format: TableFormat) {
+        separator = format.separator
+        hasQuotes = format != .lines
+    }
+
+    /// Appends the records that these bytes complete, also if it throws.
+    mutating func consume(_ bytes: some Sequence<UInt8>, into records: inout [TableRecord]) throws(TableError) {
+        for byte in bytes {
+            if followsCarriageReturn {
+                followsCarriageReturn = false
+                if byte == 10 { continue }
+            }
+            try check(byte)
+            switch state {
+            case .plain: try takePlain(byte, &records)
+            case .quoted: if byte == Self.quote { state = .afterQuote(spaces: 0) } else { cell.append(byte) }
+            case .afterQuote(let spaces): try takeAfterQuote(byte, spaces: spaces, &records)
+            }
+        }
+    }
+
+    mutating func finish(into records: inout [TableRecord]) throws(TableError) {
+        if case .quoted = state { throw unclosedQuote }
+        try endRow(&records)
+    }
+
+    private mutating func check(_ byte: UInt8) throws(TableError) {
+        guard byte != 0 else {
+            throw TableError(
+                "unsupported_file", "row \(number) has a zero byte, so the file is not text: save it as CSV in UTF-8")
+        }
+        rowBytes += 1
+        guard rowBytes > Self.maxRowBytes else { return }
+        throw TableError(
+            "row_too_long", "row \(number) has more than \(Self.maxRowBytes >> 20) MiB: shorten it, or close its quotes")
+    }
+
+    private func endsCell(_ byte: UInt8) -> Bool { byte == separator || byte == 10 || byte == 13 }
+
+    private mutating func takePlain(_ byte: UInt8, _ records: inout [TableRecord]) throws(TableError) {
+        if byte == separator {
+            try endCell()
+        } else if endsCell(byte) {
+            followsCarriageReturn = byte == 13
+            try endRow(&records)
+        } else if byte == Self.quote, isAtCellStart, hasQuotes {
+            spacesBeforeQuote = cell.count
+            cell.removeAll(keepingCapacity: true)
+            isAtCellStart = false
+            state = .quoted
+        } else {
+            if byte != Self.space { isAtCellStart = false }
+            cell.append(byte)
+        }
+    }
+
+    private mutating func takeAfterQuote(_ byte: UInt8, spaces: Int, _ records: inout [TableRecord]) throws(TableError) {
+        if byte == Self.quote, spaces == 0 {
+            cell.append(byte)
+            state = .quoted
+            return
+        }
+        if byte == Self.space {
+            state = .afterQuote(spaces: spaces + 1)
+            return
+        }
+        if !endsCell(byte) { try restoreQuotes(followedBySpaces: spaces) }
+        state = .plain
+        try takePlain(byte, &records)
+    }
+
+    /// Text after the closing quote shows that the quotes are part of the cell, as in `"No," she said`.
+    private mutating func restoreQuotes(followedBySpaces spaces: Int) throws(TableError) {
+        // Then the quote may as well be the opening one of a later cell.
+        guard !cell.contains(where: endsCell) else { throw unclosedQuote }
+        let inner = cell.flatMap { $0 == Self.quote ? [$0, $0] : [$0] }
+        cell = Array(repeating: Self.space, count: spacesBeforeQuote)
+        cell += [Self.quote] + inner + [Self.quote]
+        cell += repeatElement(Self.space, count: spaces)
+    }
+
+    private var unclosedQuote: TableError {
+        TableError(
+            "unclosed_quote",
+            "row \(number), column \(cells.count + 1) begins with a quote that is not closed at the cell's end: "
+                + "close it, and write a quote within the cell twice")
+    }
+
+    private mutating func endCell() throws(TableError) {
+        guard cells.count < Self.maxColumns else {
+            throw TableError("too_many_columns", "row \(number) has more than \(Self.maxColumns) cells")
+        }
+        cells.append(String(decoding: cell, as: UTF8.self))
+        cell.removeAll(keepingCapacity: true)
+        isAtCellStart = true
+    }
+
+    private mutating func endRow(_ records: inout [TableRecord]) throws(TableError) {
+        try endCell()
+        if !cells.allSatisfy(\.isBlank) { records.append(TableRecord(number: number, cells: cells)) }
+        cells = []
+        number += 1
+        rowBytes = 0
+    }
+}

@@ -1,0 +1,41 @@
+/// Writes a table with its answers, as CSV that Excel opens (RFC 4180, in UTF-8 with a byte order mark).
+struct ResultCSV {
+    let table: BatchTable
+
+    private static let quote = UInt8(ascii: "\"")
+    private var separator: UInt8 { table.format.separator ?? UInt8(ascii: ",") }
+
+    var start: [UInt8] { TextEncoding.utf8Mark + line(own: table.header, new: table.newHeader) }
+
+    func lines(_ rows: [TableRow]) -> [UInt8] {
+        rows.flatMap { line(own: table.cells(of: $0), new: table.newCells(of: $0)) }
+    }
+
+    private func line(own: [String], new: [String]) -> [UInt8] {
+        // A spreadsheet that expects another separator would begin a cell there, and that could be a formula.
+        let allSeparators = TableFormat.allCases.compactMap(\.separator)
+        let ownFields = own.map { Self.field(table.isFromWorkbook ? Self.asText($0) : $0, quotedFor: [separator]) }
+        let newFields = new.map { Self.field(Self.asText($0), quotedFor: allSeparators) }
+        return Array((ownFields + newFields).joined(separator: [separator])) + [13, 10]
+    }
+
+    private static func field(_ text: String, quotedFor separators: [UInt8]) -> [UInt8] {
+        guard text.utf8.contains(where: { $0 == quote || $0 == 10 || $0 == 13 || separators.contains($0) }) else {
+            return Array(text.utf8)
+        }
+        return [quote] + text.utf8.flatMap { $0 == quote ? [$0, $0] : [$0] } + [quote]
+    }
+
+    /// Puts an apostrophe before what a spreadsheet would run as a formula (OWASP, CSV injection).
+    static func asText(_ text: String) -> String {
+        let first = text.unicodeScalars.first { $0.value > 32 }
+        guard let first, "=+-@＝＋－＠".unicodeScalars.contains(first), !isSignedNumber(text) else { return text }
+        return "'" + text
+    }
+
+    /// Such as `-5`, `+0,5`, `-1.2e-3` or `-4%`.
+    private static func isSignedNumber(_ text: String) -> Bool {
+        let number = (text.hasSuffix("%") ? String(text.dropLast()) : text).replacing(",", with: ".")
+        return number.utf8.allSatisfy("0123456789+-.eE".utf8.contains) && Double(number) != nil
+    }
+}

@@ -1,0 +1,143 @@
+import API
+import Base
+import Host
+import NodeCore
+import Routing
+import Storage
+import Transport
+
+/// Making a batch of a table: from an upload, or from the failed rows of an earlier batch.
+extension BatchesCapability {
+    /// Returns the next rows, each with the answer that it keeps; nil at the end.
+    private typealias RowSource = () async throws(APIError) -> [TableRow]?
+
+    /// - Parameter options: the request's member `table`.
+    func createBatch(ofTable options: WireValue, _ request: CreateBatchRequest, _ call: HTTPCall) async throws(APIError)
+        -> BatchJob
+    {
+        let task = try TableTask(options)
+        var remaining = try options.optionalInteger("first_rows", in: 1...Int(Int32.max)) ?? .max
+        var upload = try await TableUpload(request.file, options: options, names: task.namedColumns, self, call)
+        let layout = upload.reader.layout
+        var table = BatchTable(file: "", task: task, format: layout.format, header: layout.header)
+        table.isFromWorkbook = options["from_workbook"]?.truth ?? false
+        return try await createBatch(of: table, try manifest(of: request, call), call) { () async throws(APIError) in
+            guard remaining > 0, let rows = try await upload.next()?.prefix(remaining) else { return nil }
+            remaining -= rows.count
+            return rows.map { TableRow(cells: $0) }
+        }
+    }
+
+    /// `POST /v1/batches/{id}/retry`.
+    func retryTable(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: CreateBatchRequest.maxBytes)
+        let first = try await tablePage(at: 0, call)
+        guard first.hasEnded else {
+            throw APIError(400, code: "batch_has_not_ended", "the batch is still running: wait for its end, or cancel it")
+        }
+        var table = first.table
+        if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
+        var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: router.me)), call)
+        manifest.metadata = first.metadata
+        // The data keeps its label and its sites, whatever this request says.
+        for (name, _) in Self.forwardedFields { manifest.fields[name] = first.fields[name] ?? manifest.fields[name] }
+        var position: Int? = 0
+        let job = try await createBatch(of: table, manifest, call) { () async throws(APIError) in
+            guard let from = position else { return nil }
+            let page = try await tablePage(at: from, call)
+            position = page.next
+            return page.rows.map { TableRow(cells: $0.cells, answer: $0.answer?.error == nil ? $0.answer : nil) }
+        }
+        await call.json(JSONWriter.text(job.write))
+    }
+
+    private func createBatch(of table: BatchTable, _ manifest: BatchManifest, _ call: HTTPCall, source: RowSource)
+        async throws(APIError) -> BatchJob
+    {
+        let manager = try requireManager()
+        var writer: TableWriter
+        do throws(TableError) { writer = try TableWriter(table, maxLineBytes: manager.settings.lineBytes) } catch {
+            throw APIError(error)
+        }
+        try checkModel(of: table.task, call)
+        let rowsID = StoredObjectID(.file, at: router.me)
+        let inputID = StoredObjectID(.file, at: router.me)
+        let outcome: Result<BatchJob, APIError>
+        do throws(APIError) {
+            try await storeTemporaryFile(rowsID, for: manifest.owner, manager) { (rows) throws(APIError) in
+                try await self.storeTemporaryFile(inputID, for: manifest.owner, manager) { (input) throws(APIError) in
+                    writer = try await self.write(source, by: writer, to: (rows, input), call)
+                }
+            }
+            var complete = manifest
+            complete.requests = writer.requestCount
+            complete.table = table
+            complete.table?.file = "\(StoredObjectID(.file, at: router.me))"
+            complete.table?.rowCount = writer.rowCount
+            let job = try await createBatch(complete, call, manager) { (manifest) throws(APIError) in
+                do throws(StorageError) {
+                    try await manager.store.create(manifest, of: "\(inputID)", table: "\(rowsID)")
+                } catch { throw APIError(error) }
+            }
+            outcome = .success(job)
+        } catch { outcome = .failure(error) }
+        for id in [rowsID, inputID] { await manager.files.delete("\(id)") }
+        return try outcome.get()
+    }
+
+    /// Rejects now what would otherwise fail every row.
+    private func checkModel(of task: TableTask, _ call: HTTPCall) throws(APIError) {
+        let (routes, _) = try api.usableModel(task.model, for: call)
+        let needed: [(Capabilities, String)] =
+            [(.chat, "chat: choose a model that has it")]
+            + (task.isStructured
+                ? [(.structuredOutput, "structured output: leave out choices and columns, or choose another model")] : [])
+        for (capability, advice) in needed where !routes.candidates.contains(where: { $0.mayHave(capability) }) {
+            throw APIError(400, code: "unsupported_by_model", parameter: "model", "\(routes.id) lacks \(advice)")
+        }
+    }
+
+    /// Writes all rows and their requests, and returns the writer with their numbers.
+    private func write(
+        _ source: RowSource, by first: TableWriter, to files: (rows: StoredFile, input: StoredFile), _ call: HTTPCall
+    ) async throws(APIError) -> TableWriter {
+        let manager = try requireManager()
+        var writer = first
+        var inputBytes = 0
+        while let rows = try await source() {
+            var rest = rows[...]
+            while !rest.isEmpty {
+                await offLoop(.parsing(Self.chunkBytes)) {
+                    while writer.requests.count < Self.chunkBytes, let row = rest.popFirst() {
+                        writer.add(row.cells, answer: row.answer)
+                    }
+                }
+                if inputBytes == 0 { try Self.checkFirstRequest(in: writer.requests) }
+                inputBytes += writer.requests.count
+                guard inputBytes <= manager.files.limits.fileBytes else {
+                    throw APIError(
+                        413, code: "file_too_large",
+                        "the prompts of all rows may have at most \(manager.files.limits.fileBytes) bytes here: split the table"
+                    )
+                }
+                try await write(writer.rows, to: files.rows, manager, call)
+                try await write(writer.requests, to: files.input, manager, call)
+                writer.rows = []
+                writer.requests = []
+            }
+        }
+        guard writer.requestCount > 0 else {
+            throw APIError(
+                400, code: "no_rows_to_run", "no row needs an answer: each has one, or its prompt's cells are empty")
+        }
+        return writer
+    }
+
+    /// The requests differ only in their messages, so one shows whether the parameters are valid.
+    private static func checkFirstRequest(in lines: [UInt8]) throws(APIError) {
+        guard let end = lines.firstIndex(of: 10) else { return }
+        do throws(BatchFault) { _ = try BatchLine(Array(lines[..<end])) } catch {
+            throw APIError(400, code: error.code, parameter: "table.parameters", error.message)
+        }
+    }
+}

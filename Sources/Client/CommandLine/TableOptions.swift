@@ -1,0 +1,56 @@
+/// The options with which `batch submit` takes a table.
+extension OptionSpecification {
+    static let tableModel = OptionSpecification(
+        name: "--model", value: .text, placeholder: "MODEL", summary: "the model that answers a table's rows")
+    static let prompt = OptionSpecification(
+        name: "--prompt", value: .text, placeholder: "TEXT",
+        summary: "the question for each row, with {COLUMN} for its cells")
+    static let systemPrompt = OptionSpecification(
+        name: "--system", value: .text, placeholder: "TEXT", summary: "a system prompt")
+    static let choices = OptionSpecification(
+        name: "--choices", value: .text, placeholder: "A,B", summary: "the allowed answers")
+    static let columns = OptionSpecification(
+        name: "--columns", value: .text, placeholder: "A,B", summary: "values to extract, each into a column of its own")
+    static let tableFormat = OptionSpecification(
+        name: "--format", value: .choice(["comma", "semicolon", "tab", "pipe", "column", "lines"]), placeholder: "FORMAT",
+        summary: "what divides the cells (default: detected)")
+    static let headerRow = OptionSpecification(
+        name: "--header-row", value: .integer(0...100), placeholder: "N",
+        summary: "the header's row, or 0 for none (default: detected)")
+    static let firstRows = OptionSpecification(
+        name: "--first-rows", value: .integer(1...10_000_000), placeholder: "N", summary: "try only this many rows")
+
+    /// Each with the field of a chat request that it sets.
+    static let sampling: [(field: String, option: OptionSpecification)] = [
+        (
+            "max_tokens",
+            .init(
+                name: "--max-tokens", value: .integer(1...100_000_000), placeholder: "N",
+                summary: "the limit of each answer, reasoning included")
+        ),
+        (
+            "temperature",
+            .init(name: "--temperature", value: .number(0...2), placeholder: "T", summary: "how random the answers are")
+        ),
+        (
+            "top_p",
+            .init(
+                name: "--top-p", value: .number(0...1), placeholder: "P",
+                summary: "sample from this share of the probability")
+        ),
+        ("seed", .init(name: "--seed", value: .integer(0...Int.max), placeholder: "N", summary: "the seed for sampling")),
+        (
+            "stop",
+            .init(
+                name: "--stop", value: .text, placeholder: "TEXT", summary: "end an answer at this text; repeatable",
+                isList: true)
+        ),
+        (
+            "reasoning_effort",
+            .init(name: "--reasoning-effort", value: .text, placeholder: "LEVEL", summary: "such as low, medium or high")
+        ),
+    ]
+
+    static let tableOptions =
+        [tableModel, prompt, systemPrompt, choices, columns] + sampling.map(\.option) + [tableFormat, headerRow, firstRows]
+}

@@ -1,0 +1,37 @@
+@testable import Batches
+
+/// Reads the input as a table, and writes and reads its rows again.
+enum TableTarget {
+    static func run(_ input: [UInt8]) throws {
+        let encoding = try readInAnyPieces(input) { pieces in
+            var survey = EncodingSurvey()
+            for piece in pieces { survey.consume(Array(piece)) }
+            return TextEncoding.utf16(ofStart: input) ?? (try? survey.finish())
+        }
+        guard let encoding,
+            let reader = try? TableReader(start: input, isWhole: true, encoding: encoding, .init(), maxRows: 1000)
+        else { return }
+        let names = TableColumns(header: reader.layout.header).names
+        try check(Set(names.map(TableColumns.key)).count, equals: names.count, "each column has a name of its own")
+
+        let outcome = try readInAnyPieces(input) { pieces in Outcome { try read(pieces, with: reader) } }
+        guard let rows = outcome.value, !rows.isEmpty else { return }
+        try check(rows.allSatisfy { $0.count <= names.count }, "no row is wider than the header")
+        var again = RecordReader(.semicolon)
+        var records: [TableRecord] = []
+        try again.consume(rows.flatMap(quoted), into: &records)
+        try check(records.map(\.cells), equals: rows, "rows in quotes read as they were")
+    }
+
+    private static func read(_ pieces: [Bytes], with start: TableReader) throws -> [[String]] {
+        var reader = start
+        let rows = try pieces.flatMap { try reader.consume(Array($0), isLast: false) }
+        return rows + (try reader.consume([], isLast: true))
+    }
+
+    private static func quoted(_ row: [String]) -> [UInt8] {
+        let quote = UInt8(ascii: "\"")
+        let cells = row.map { [quote] + $0.utf8.flatMap { $0 == quote ? [$0, $0] : [$0] } + [quote] }
+        return Array(cells.joined(separator: ";".utf8)) + [13, 10]
+    }
+}
