@@ -71,6 +71,7 @@ have_need() {
     python) have python3 && python3 -c 'import ensurepip, venv' >/dev/null 2>&1 ;;
     openssl-command) have openssl ;;
     chromium) have chromium || have chromium-browser ;;
+    r-httr) Rscript -e 'library(httr)' >/dev/null 2>&1 ;;
     nginx) have nginx || [ -x /usr/sbin/nginx ] ;;
     ip | nft | rabbitmq-server) have "$1" || [ -x "/usr/sbin/$1" ] ;;
     # A job's login shell finds only the system's Python.
@@ -114,6 +115,9 @@ package_name() { # need packager
     ip:apt | ip:zypper) echo iproute2 ;;
     ip:*) echo iproute ;;
     nft:*) echo nftables ;;
+    soffice:*) echo libreoffice-calc ;;
+    r-httr:apt) echo r-cran-httr ;;
+    r-httr:*) echo R-httr ;;
     node:*) echo nodejs ;;
     tsc:apt) echo node-typescript ;;
     tsc:*) echo typescript ;;

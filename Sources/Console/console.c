@@ -67,6 +67,9 @@ static const struct {
     {"map.js", TEXT {
         #embed "Page/map.js" suffix(, 0)
     }},
+    {"markdown.js", TEXT {
+        #embed "Page/markdown.js" suffix(, 0)
+    }},
     {"marks.js", TEXT {
         #embed "Page/marks.js" suffix(, 0)
     }},
@@ -109,6 +112,9 @@ static const struct {
     {"sites.js", TEXT {
         #embed "Page/sites.js" suffix(, 0)
     }},
+    {"snippet.js", TEXT {
+        #embed "Page/snippet.js" suffix(, 0)
+    }},
     {"stream.js", TEXT {
         #embed "Page/stream.js" suffix(, 0)
     }},
@@ -133,6 +139,9 @@ static const struct {
     {"user/keys.js", TEXT {
         #embed "Page/user/keys.js" suffix(, 0)
     }},
+    {"user/labels.js", TEXT {
+        #embed "Page/user/labels.js" suffix(, 0)
+    }},
     {"user/main.js", TEXT {
         #embed "Page/user/main.js" suffix(, 0)
     }},
@@ -148,14 +157,29 @@ static const struct {
     {"user/session.js", TEXT {
         #embed "Page/user/session.js" suffix(, 0)
     }},
-    {"user/snippet.js", TEXT {
-        #embed "Page/user/snippet.js" suffix(, 0)
+    {"user/table-form.js", TEXT {
+        #embed "Page/user/table-form.js" suffix(, 0)
+    }},
+    {"user/table.js", TEXT {
+        #embed "Page/user/table.js" suffix(, 0)
+    }},
+    {"user/uploads.js", TEXT {
+        #embed "Page/user/uploads.js" suffix(, 0)
     }},
     {"user/usage.js", TEXT {
         #embed "Page/user/usage.js" suffix(, 0)
     }},
     {"user/welcome.js", TEXT {
         #embed "Page/user/welcome.js" suffix(, 0)
+    }},
+    {"user/work.js", TEXT {
+        #embed "Page/user/work.js" suffix(, 0)
+    }},
+    {"user/workbook.js", TEXT {
+        #embed "Page/user/workbook.js" suffix(, 0)
+    }},
+    {"user/zip.js", TEXT {
+        #embed "Page/user/zip.js" suffix(, 0)
     }},
     {"users.js", TEXT {
         #embed "Page/users.js" suffix(, 0)

@@ -1,4 +1,4 @@
-"""A lab's first months, as docs/lab.md tells them. The server is a stand-in in Tests/Mesh, and real in Tests/Servers."""
+"""A lab's first months, as docs/lab.md tells them. Tests/Servers has them with a real server."""
 
 import json
 import pathlib
@@ -52,7 +52,7 @@ def chat_and_copy_script(lab: Lab, link: str, root: pathlib.Path, model: str) ->
         page.sees("contain your new key")
         (lab.laptop.home / "ask.py").write_text(page.copy(1))
         assert page.errors == []
-        return page.copy(2).replace("python3", sys.executable)
+        return page.copy(3).replace("python3", sys.executable)
 
 
 def tell(lab: Lab, model: str, add_model: Callable[[str], None]) -> None:

@@ -114,6 +114,10 @@ def user(guest: Visitor) -> Visitor:
     return guest
 
 
+def picture_path(folder: pathlib.Path, name: str) -> pathlib.Path:
+    return pathlib.Path(os.environ.get("MESHNODE_PICTURES", folder), name)
+
+
 def write_batch(path: pathlib.Path, lines: int, text: str = "Hello.", name: str = "org/chat") -> pathlib.Path:
     with path.open("w") as file:
         for number in range(lines):
@@ -207,7 +211,7 @@ def test_a_login_that_ends_while_the_page_is_open(user: Visitor, clock: Clock):
 
 
 def test_models_and_a_chat(user: Visitor):
-    user.sees("chat, tools", "65,536", "Retires on 2099-03-01, then use org/chat", "takes data labelled phi")
+    user.sees("chat, tools", "65,536", "Retires on 2099-03-01, then use org/chat", "label your data phi")
     assert "secret" not in user.text()
     user.click("org/chat")
     user.click("Send")
@@ -219,7 +223,8 @@ def test_a_models_output_is_text(user: Visitor):
     user.click("slow")
     user.click("Send")
     user.sees(MARKUP, within=".said")
-    assert user.text(".reasoning") == MARKUP and user.evaluate("document.querySelectorAll('.talk p *').length") == 0
+    user.click("Reasoning")
+    assert user.text(".reasoning") == MARKUP and user.evaluate("document.querySelectorAll('.said p *').length") == 0
     user.evaluate("document.querySelector('.say button').click()")
     user.sees("Stopped.")
 
@@ -251,9 +256,12 @@ def test_announced_maintenance_is_shown_once_for_a_site(guest: Visitor, node: No
     for entry in listed["data"]:
         entry["sites"][0]["maintenance"] = {"from": "2099-01-02T08:00:00Z", "until": "2099-01-02T16:30:00Z"}
     guest.answer("/v1/models", lambda _: ("application/json", json.dumps(listed).encode()))
+    guest.call("Emulation.setTimezoneOverride", timezoneId="Europe/Zurich")
+    guest.call("Page.reload")
     guest.log_in(TOKENS["user"])
     guest.sees("Your data goes to")
-    assert guest.text().count("Maintenance at other from 2099-01-02 08:00 UTC until 2099-01-02 16:30 UTC") == 1
+    [notice] = re.findall("Maintenance at other.*", guest.text())
+    assert re.search("2 Jan 2099.* 09:00 CET until .* 17:30 CET. It affects .*org/chat", notice)
 
 
 def test_a_start_is_followed_to_its_end(browser: Browser, tmp_path: pathlib.Path, pbs: pathlib.Path):  # noqa: F811
@@ -269,6 +277,10 @@ def test_a_start_is_followed_to_its_end(browser: Browser, tmp_path: pathlib.Path
         (pbs / "full").touch()
         user.click("Start", "[data-key=waits] button")
         user.sees("queued", "At gpu, ready in about 2 h", "Insufficient amount of resource", within="[data-key=waits]")
+        wait_for(
+            "the start's error", lambda: user.evaluate("JSON.stringify(sessionStorage).includes('starts')"), SECONDS
+        )
+        user.open("#/usage", "None since this node started")
 
 
 @pytest.mark.parametrize(
@@ -284,7 +296,7 @@ def test_the_copied_lines_get_an_answer(user: Visitor, tmp_path: pathlib.Path, n
     lines = user.copy(1)
     if client == "openai":
         (tmp_path / "ask.py").write_text(lines)
-        lines = user.copy(2)
+        lines = user.copy(3)
     assert printed in paste(lines, tmp_path)
     user.choose("shell", "powershell")
     user.sees("$env:MESHNODE_KEY = 'mk_other_", "Run in PowerShell")
@@ -295,13 +307,15 @@ def test_the_settings_are_those_that_setup_prints(node: Node, tmp_path: pathlib.
     assert [client["title"] for client in setup["clients"]] == [
         "curl",
         "Python",
+        "Jupyter notebook",
+        "R",
         "Claude Code",
         "Codex",
         "opencode",
         "aider",
         "Open WebUI",
     ]
-    for client in setup["clients"][1:]:
+    for client in setup["clients"][1:2] + setup["clients"][4:]:
         printed = subprocess.run(
             [MESHNODE, "setup", client["name"], "--model", "org/chat", "--node", node.api, "--print"],
             capture_output=True,
@@ -459,7 +473,7 @@ def test_every_page_fits_and_keeps_nobody_out(
     """By the rules of WCAG that axe can check."""
 
     def check(name: str) -> None:
-        guest.picture(pathlib.Path(os.environ.get("MESHNODE_PICTURES", tmp_path), f"user-{name}-{width}-{scheme}.png"))
+        guest.picture(picture_path(tmp_path, f"user-{name}-{width}-{scheme}.png"))
         assert guest.evaluate("document.documentElement.scrollWidth") <= width, name
         assert guest.evaluate("axe.run().then(all => all.violations.map(one => [one.id, one.nodes[0].html]))") == [], (
             name
@@ -473,7 +487,7 @@ def test_every_page_fits_and_keeps_nobody_out(
     guest.evaluate(AXE.read_text())
     check("welcome")
     guest.log_in(TOKENS["user"])
-    guest.sees("takes data labelled")
+    guest.sees("label your data")
     check("models")
     guest.open("#/model/org%2Fchat", "Create a key")
     guest.click("Send")

@@ -75,7 +75,8 @@ class Visitor(Page):
 
     @property
     def token(self) -> str:
-        [token] = self.evaluate("Object.values(sessionStorage)")
+        [token] = self.evaluate(
+            "Object.entries(sessionStorage).filter(([name]) => name.startsWith('token')).map(([, value]) => value)")
         return token
 
     def copy(self, step: int) -> str:
@@ -84,13 +85,13 @@ class Visitor(Page):
         self.click("Cop", f".steps li:nth-child({step}) button")
         return self.wait("navigator.clipboard.readText()")
 
-    def drop(self, path: pathlib.Path) -> None:
+    def drop(self, *paths: pathlib.Path) -> None:
         place = self.place_of("Drop a file", ".drop")
         for kind in ("dragEnter", "dragOver", "drop"):
             self.call(
                 "Input.dispatchDragEvent",
                 type=kind,
-                data={"items": [], "files": [str(path)], "dragOperationsMask": 1},
+                data={"items": [], "files": list(map(str, paths)), "dragOperationsMask": 1},
                 **place,
             )
 

@@ -83,7 +83,7 @@ def test_five_clicks_from_the_address_to_an_answer(service: tuple[str, pathlib.P
         visitor.click("Create a key")
         visitor.sees("contain your new key")
         (tmp_path / "ask.py").write_text(visitor.copy(1))
-        lines = visitor.copy(2)
+        lines = visitor.copy(3)
         assert paste(lines, tmp_path) == "from the stub\n"
         assert visitor.clicks == 5
 

@@ -1,9 +1,9 @@
-// Batches of this token's user.
+// All users' batches at this node.
 
 import { batchProgress, batchState } from "./batch.js";
 import { h } from "./dom.js";
 import { DASH, compact, duration, plural, relativeTime } from "./format.js";
-import { hasRoute, read } from "./node.js";
+import { read } from "./node.js";
 import { link, table } from "./parts.js";
 import { siteLink } from "./troubles.js";
 
@@ -16,20 +16,24 @@ const sites = batch => (batch.mesh?.sites ?? []).map((site, index) => [
 export const batches = {
     title: "Batches",
     every: 5,
-    load: async () => await hasRoute("/v1/batches") ? (await read("/v1/batches?limit=100")).data : null,
+    load: async () => (await read("/mesh/batches").catch(problem => {
+        if (problem.code !== "no_batches") throw problem;
+    }))?.data ?? null,
     view: (data, { isLoaded }) => [
         h("h1", { tabindex: -1 }, "Batches"),
         !isLoaded ? null : data === null ? h("p", {}, "This node does not accept batches.") : [
-            h("p", { class: "lead" }, "Batches owned by this token's user."),
-            table("Batches, the latest first", [
+            h("p", { class: "lead" }, "All users' batches that this node runs or keeps."),
+            table("Batches, the unfinished first", [
                 { title: "Batch", cell: batch => h("code", {}, batch.id) },
-                { title: "State", cell: batchState },
+                { title: "User", cell: batch => batch.user },
+                { title: "Model", cell: batch => batch.model ?? DASH },
+                { title: "State", isWide: true, cell: batchState },
                 { title: "Progress", cell: batchProgress },
                 { title: "Time left", isNumber: true, cell: batch => batch.mesh?.etaSeconds ? duration(batch.mesh.etaSeconds) : DASH },
                 { title: "Tokens", isNumber: true, cell: tokens },
                 { title: "Runs at", isWide: true, cell: batch => batch.mesh?.sites?.length ? sites(batch) : DASH },
                 { title: "Created", cell: batch => relativeTime(new Date(batch.created_at * 1000).toISOString()) },
-            ], data, { key: batch => batch.id, empty: "You have no batches." }),
+            ], data, { key: batch => batch.id, empty: "There are no batches." }),
         ],
     ],
 };

@@ -1,40 +1,69 @@
-// A chat with a model. What the model says is shown as plain text.
+// A chat with a model.
 
-import { h } from "./dom.js";
+import { h, morph } from "./dom.js";
 import { duration, plural } from "./format.js";
-import { call, onToken } from "./node.js";
+import { markdown } from "./markdown.js";
+import { call, read } from "./node.js";
+import { errorMessage } from "./parts.js";
+import { copyButton, snippet } from "./snippet.js";
 import { events } from "./stream.js";
+import { notifyWatchers } from "./watch.js";
 
-const MAX_OUTPUT_TOKENS = 1024;
 const CUT_OFF = "The connection to this node broke before the answer was complete. Send your message again.";
+const CONTINUE = "Continue exactly where you stopped, without repeating anything.";
+const BYTES_PER_TOKEN = 4;
+const MIN_ANSWER_TOKENS = 16;
+const ADVICE = { context_length_exceeded: "Start a new chat, or send a shorter message." };
 
 export const supportsChat = model => !model.capabilities.length || model.capabilities.includes("chat");
 
-/** Keeps the end of a growing text in view, unless the reader has scrolled away from it. */
-function append(element, text) {
-    const { bottom } = element.getBoundingClientRect();
-    element.append(text);
-    if (bottom >= 0 && bottom <= innerHeight + 1) scrollBy(0, Math.max(0, Math.ceil(element.getBoundingClientRect().bottom - innerHeight)));
+/** `{ reasoning, reply }` of a turn. A server without a parser for reasoning leaves it in the text. */
+function partsOf({ reasoning, content }) {
+    const [, thought, reply] = content.match(/^\s*<think>(.*?)(?:<\/think>(.*))?$/s) ?? [];
+    return thought === undefined ? { reasoning, reply: content } : { reasoning: reasoning + thought.trim(), reply: reply?.trim() ?? "" };
 }
 
-async function streamReply(response, { reply, reasoning }, seconds) {
-    let [first, tokens, isAtLimit] = [undefined, 0, false];
+/** A turn without an answer would confuse the model, or be rejected. */
+const isInHistory = turn => !turn.problem && partsOf(turn).reply !== "";
+
+const messagesOf = turns => turns.filter(isInHistory)
+    .flatMap(turn => [{ role: "user", content: turn.question }, { role: "assistant", content: partsOf(turn).reply }]);
+
+/** For an answer without a limit, the node reserves a long one. If a quota has no room for that, this asks for what it has room for. */
+async function request(body, options) {
     try {
-        for await (const { data } of events(response)) {
+        return await call("/v1/chat/completions", { ...options, body });
+    } catch (problem) {
+        if (problem.status !== 429) throw problem;
+        const { quotas } = await read("/v1/quotas", { headers: options.headers });
+        const applies = quota => quota.unit === "tokens" && (!quota.models.length || quota.models.includes(body.model));
+        const room = Math.min(...quotas.filter(applies).map(quota => quota.remaining))
+            - Math.ceil(new Blob([JSON.stringify(body)]).size / BYTES_PER_TOKEN);
+        if (room < MIN_ANSWER_TOKENS || room === Infinity) throw problem;
+        return call("/v1/chat/completions", { ...options, body: { ...body, max_tokens: room } }).catch(() => Promise.reject(problem));
+    }
+}
+
+async function streamReply(turn, seconds) {
+    try {
+        for await (const { data } of events(turn.response)) {
             if (data === "[DONE]") {
-                return { first, tokens, isAtLimit, rate: first === undefined ? null : tokens / Math.max(seconds() - first, 0.001) };
+                turn.totalSeconds = seconds();
+                return;
             }
             const chunk = JSON.parse(data);
-            if (chunk.error) throw new Error(chunk.error.message);
+            if (chunk.error) throw Object.assign(new Error(chunk.error.message), { code: chunk.error.code });
             const { delta, finish_reason: finish } = chunk.choices?.[0] ?? {};
-            for (const [element, text] of [[reasoning, delta?.reasoning_content ?? delta?.reasoning], [reply, delta?.content]]) {
-                if (!text) continue;
-                first ??= seconds();
-                tokens += 1;
-                append(element, text);
+            const reasoning = delta?.reasoning_content ?? delta?.reasoning ?? "";
+            if (reasoning || delta?.content) {
+                turn.firstSeconds ??= seconds();
+                turn.tokens += 1;
             }
-            isAtLimit ||= finish === "length";
-            tokens = chunk.usage?.completion_tokens ?? tokens;
+            turn.reasoning += reasoning;
+            turn.content += delta?.content ?? "";
+            turn.isCut ||= finish === "length";
+            turn.tokens = chunk.usage?.completion_tokens ?? turn.tokens;
+            notifyWatchers();
         }
     } catch (error) {
         // A broken connection is a TypeError.
@@ -43,69 +72,135 @@ async function streamReply(response, { reply, reasoning }, seconds) {
     throw new Error(CUT_OFF);
 }
 
+function statistics({ firstSeconds, totalSeconds, tokens }) {
+    if (firstSeconds === undefined) return ". The answer is empty.";
+    const rate = Math.round(tokens / Math.max(totalSeconds - firstSeconds, 0.001));
+    return `. First token after ${duration(firstSeconds)}, ${plural(tokens, "token")}, ${rate} tokens/s.`;
+}
+
+function status(turn, describeRoute) {
+    if (turn.problem) return [errorMessage(turn.problem), ADVICE[turn.problem.code] && h("p", {}, ADVICE[turn.problem.code])];
+    const text = turn.isStopped ? "Stopped." : !turn.response ? "Waiting for the model …"
+        : [describeRoute(turn.response), turn.totalSeconds !== undefined && statistics(turn)];
+    return [h("p", { class: "ran", role: "status" }, text),
+        turn.isCut && h("p", { class: "notice" }, "The answer was cut at a limit of tokens: the model's, or your quota's.")];
+}
+
+/** Keeps the end of a growing element in view, unless the reader has scrolled away from it. */
+function following(element, change) {
+    const { bottom } = element.getBoundingClientRect();
+    change();
+    if (bottom >= 0 && bottom <= innerHeight + 1) scrollBy(0, Math.max(0, Math.ceil(element.getBoundingClientRect().bottom - innerHeight)));
+}
+
 /**
  * @param fields inputs that stand before the message
  * @param model returns the name of the model to ask
+ * @param headers returns further header fields of a request
  * @param describeRoute returns a sentence, without its full stop, on where a response comes from
- * @returns `{ pane, clear }`
+ * @param onDraft is called with the message that has not been sent, when it changes
+ * @returns `{ pane, draw, clear }`. The page calls `draw` whenever it renders.
  */
-export function createChat({ fields = [], model, example, describeRoute }) {
-    let messages = [];
+export function createChat({ fields = [], model, headers = () => ({}), draft, describeRoute, onDraft = () => {} }) {
+    let turns = [];
     let inFlight;
-    const text = h("textarea", { name: "text", rows: 3, required: true }, example);
+    const text = h("textarea", { name: "text", rows: 3, required: true, dir: "auto", oninput: () => onDraft(text.value) }, draft);
     const send = h("button", { class: "strong" }, "Send");
+    const newChat = h("button", { type: "button", hidden: true, onclick: startAgain }, "New chat");
     const transcript = h("div", { class: "talk", role: "log", "aria-label": "The chat" });
     const form = h("form", {
         class: "say", novalidate: true,
         onsubmit: event => {
             event.preventDefault();
             if (inFlight) inFlight.abort();
-            else if (form.reportValidity()) ask(model(), text.value.trim());
+            else if (form.reportValidity() && text.value.trim()) sendMessage();
         },
-    }, fields, h("label", { class: "long" }, "Message", text), send);
+    }, fields, h("label", { class: "long" }, "Message (Shift+Enter for a new line)", text), send, newChat);
     text.addEventListener("keydown", event => {
-        if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) form.requestSubmit();
+        if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+        event.preventDefault();
+        if (!inFlight) form.requestSubmit();
     });
 
-    async function ask(name, question) {
+    function setDraft(value) {
+        text.value = value;
+        onDraft(value);
+    }
+
+    async function sendMessage() {
+        const question = text.value.trim();
+        setDraft("");
+        const turn = await ask(question);
+        if (turns.includes(turn) && !isInHistory(turn) && !text.value) setDraft(question);
+    }
+
+    async function ask(question) {
         const started = performance.now();
-        const history = messages;
-        const parts = { reasoning: h("p", { class: "reasoning" }), reply: h("p", { class: "said" }) };
-        const status = h("p", { class: "ran", role: "status" }, "Waiting for the model …");
-        transcript.append(h("article", {}, h("p", { class: "asked" }, question), parts.reasoning, parts.reply, status));
-        text.value = "";
-        history.push({ role: "user", content: question });
+        const messages = [...messagesOf(turns), { role: "user", content: question }];
+        const turn = { question, reasoning: "", content: "", tokens: 0 };
+        turns.push(turn);
         inFlight = new AbortController();
-        send.textContent = "Stop";
-        transcript.setAttribute("aria-busy", "true");
+        draw();
         try {
-            const response = await call("/v1/chat/completions", {
-                method: "POST", signal: inFlight.signal,
-                body: { model: name, messages, stream: true, stream_options: { include_usage: true }, max_tokens: MAX_OUTPUT_TOKENS },
-            });
-            status.replaceChildren(...describeRoute(response));
-            const stats = await streamReply(response, parts, () => (performance.now() - started) / 1000);
-            history.push({ role: "assistant", content: parts.reply.textContent });
-            status.append(`. First token after ${duration(stats.first)}, ${plural(stats.tokens, "token")}`
-                + (stats.rate ? `, ${Math.round(stats.rate)} tokens/s.` : ".")
-                + (stats.isAtLimit ? " The answer was cut at this chat's limit." : ""));
+            const body = { model: model(), messages, stream: true, stream_options: { include_usage: true } };
+            turn.response = await request(body, { method: "POST", signal: inFlight.signal, headers: headers() });
+            notifyWatchers();
+            await streamReply(turn, () => (performance.now() - started) / 1000);
         } catch (error) {
-            history.pop();
-            if (history === messages && !text.value) text.value = question;
-            status.textContent = error.name === "AbortError" ? "Stopped." : error.message;
-            status.classList.toggle("problem", error.name !== "AbortError");
+            if (error.name === "AbortError") turn.isStopped = true;
+            else turn.problem = error;
         }
         inFlight = undefined;
-        send.textContent = "Send";
-        transcript.removeAttribute("aria-busy");
+        notifyWatchers();
+        return turn;
+    }
+
+    function article(turn) {
+        const { reasoning, reply } = partsOf(turn);
+        const isLast = turn === turns.at(-1);
+        const isWriting = isLast && inFlight !== undefined;
+        const canContinue = isLast && (turn.isCut || turn.isStopped) && isInHistory(turn);
+        return h("article", {},
+            h("p", { class: "asked", dir: "auto" }, turn.question === CONTINUE ? "Continue" : turn.question),
+            h("details", { hidden: !reasoning }, h("summary", {}, isWriting && !reply ? "Reasoning …" : "Reasoning"),
+                h("p", { class: "reasoning", dir: "auto" }, reasoning)),
+            h("div", { class: "said" }, markdown(reply, code => snippet(code, "This code"))),
+            h("div", {}, status(turn, describeRoute)),
+            !isWriting && reply !== "" && h("p", { class: "buttons" },
+                copyButton(reply, "This answer", button => button.closest("article").querySelector(".said")),
+                canContinue && h("button", { type: "button", onclick: () => ask(CONTINUE) }, "Continue")));
+    }
+
+    function draw() {
+        // While an answer grows, the earlier ones stay as they are.
+        const isGrowing = inFlight && transcript.children.length === turns.length;
+        const update = () => turns.forEach((turn, index) => {
+            if (index >= transcript.children.length) transcript.append(article(turn));
+            else if (!isGrowing || turn === turns.at(-1)) morph(transcript.children[index], article(turn));
+        });
+        if (inFlight) following(transcript, update);
+        else update();
+        transcript.setAttribute("aria-busy", inFlight !== undefined);
+        send.textContent = inFlight ? "Stop" : "Send";
+        newChat.hidden = turns.length === 0;
+    }
+
+    function forgetTurns() {
+        inFlight?.abort();
+        turns = [];
+        transcript.replaceChildren();
+        draw();
+    }
+
+    function startAgain() {
+        forgetTurns();
+        text.focus();
     }
 
     function clear() {
-        inFlight?.abort();
-        messages = [];
-        transcript.replaceChildren();
+        forgetTurns();
         form.reset();
     }
-    onToken(clear);
-    return { pane: h("div", {}, transcript, form), clear };
+
+    return { pane: h("div", {}, transcript, form), draw, clear };
 }

@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { call, onToken } from "./node.js";
+import { reload } from "./router.js";
 import { notifyWatchers } from "./watch.js";
 
 // A dialog would hide the login form.
@@ -24,6 +25,7 @@ export function openDialog({ title, text, action, fields = [], perform }) {
             problem.textContent = "";
             try {
                 const result = await perform(Object.fromEntries(new FormData(form)));
+                await reload();
                 if (!result) return dialog.close();
                 form.replaceChildren(h("h2", {}, title), result, h("p", { class: "buttons" }, cancel));
                 cancel.textContent = "Close";
@@ -43,7 +45,7 @@ export function openDialog({ title, text, action, fields = [], perform }) {
 }
 
 /** A button that asks for confirmation. */
-export const actionButton = (text, options) => h("button", { type: "button", onclick: () => openDialog(options) }, text);
+export const actionButton = (text, options) => h("button", { type: "button", class: "action", onclick: () => openDialog(options) }, text);
 
 export const post = (path, body = {}) => call(path, { method: "POST", body });
 

@@ -22,7 +22,7 @@ const invite = {
         });
         const created = await response.json();
         return h("div", {},
-            h("p", {}, `For ${created.site}, valid until `, relativeTime(created.expiresAt), ". Copy it now:"),
+            h("p", {}, `For ${created.site}. It expires `, relativeTime(created.expiresAt), ". Copy it now:"),
             h("code", { class: "token" }, created.token));
     },
 };

@@ -41,6 +41,12 @@ export function relativeTime(time) {
 }
 
 export const utc = time => `${time.slice(0, 10)} ${time.slice(11, 19)} UTC`;
+const LOCAL = new Intl.DateTimeFormat("en-GB", {
+    weekday: "short", day: "numeric", month: "short", year: "numeric", hour: "2-digit", minute: "2-digit", timeZoneName: "short",
+});
+/** When maintenance is, in the reader's time zone. */
+export const period = ({ from, until }) =>
+    `from ${LOCAL.format(new Date(from))} until ${until ? LOCAL.format(new Date(until)) : "further notice"}`;
 const isToday = time => time.slice(0, 10) === new Date(now()).toISOString().slice(0, 10);
 /** The time of day, preceded by the date if it is not today. */
 export const clock = time => h("time", { datetime: time, title: utc(time) },

@@ -9,7 +9,7 @@ import { log } from "./log.js";
 import { mark } from "./marks.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
-import { hasToken, setToken } from "./node.js";
+import { hasToken, onToken, read, setToken } from "./node.js";
 import { overview } from "./overview.js";
 import { errorMessage, field } from "./parts.js";
 import { request } from "./request.js";
@@ -61,6 +61,14 @@ function draw() {
     find("forget").hidden = !hasToken();
 }
 
+/** Hides the buttons that the token's role could not use. */
+async function readRole() {
+    const user = hasToken() && await read("/v1/whoami").catch(() => null);
+    document.body.classList.toggle("read-only", user?.role === "viewer");
+}
+
+onToken(readRole);
+readRole();
 find("forget").onclick = () => {
     store.problem = null;
     setToken(null);

@@ -1,5 +1,10 @@
 // API client for the node that serves this page. The token is stored in this tab only.
 
+/**
+ * @typedef {{ method?: string, body?: unknown, headers?: object, signal?: AbortSignal, token?: string | null }} CallOptions
+ * @typedef {Error & { status?: number, code?: string, details?: { mistakes?: string[] } }} Problem
+ */
+
 /** The console and the users' page have different tokens, and so have nodes below different prefixes of one host. */
 const KEY = `token ${new URL(".", import.meta.url).pathname}`;
 const listeners = new Set();
@@ -17,45 +22,61 @@ export function setToken(token, refusal = null) {
 /** Calls `listener` with the refusal and the previous token when the token changes or is removed. */
 export const onToken = listener => listeners.add(listener);
 
+export const currentToken = () => sessionStorage.getItem(KEY);
+
 /** An error with a user-facing message. `status` is the HTTP status, or 0 if there was no response. */
 export class ApiError extends Error {
-    constructor(status, message) {
+    /** @param details the node's error object, if it sent one */
+    constructor(status, message, details = {}) {
         super(message);
         this.status = status;
+        this.code = details.code;
+        this.details = details;
     }
 }
 
+/** The node's errors are JSON, so any other comes from a proxy. */
+const proxyMessage = status => status === 413
+    ? "A proxy in front of this node takes nothing this large. Ask the operators to raise its limit (client_max_body_size in nginx)."
+    : `A proxy in front of this node returned HTTP ${status}. Try again in a minute, or tell the operators.`;
+
 /** The error of a response. A 401 also ends the tab's token, if that was the one sent. */
-function errorFrom(status, text, token) {
-    let message;
+function errorFrom(status, text, token, requestId) {
+    let problem;
     try {
-        message = JSON.parse(text).error.message;
+        const { error } = JSON.parse(text);
+        const message = error.code === "invalid_token" ? "This token is not known to this node, or has expired." : error.message;
+        problem = new ApiError(status, message, { ...error, requestId });
     } catch {
-        message = `The node returned HTTP ${status}.`;
+        problem = new ApiError(status, proxyMessage(status));
     }
-    const problem = new ApiError(status, status === 401 ? "This token is not known to this node, or has expired." : message);
-    if (status === 401 && token === sessionStorage.getItem(KEY)) setToken(null, problem);
+    if (status === 401 && token === currentToken()) setToken(null, problem);
     return problem;
 }
 
 /** A proxy may serve the node below a path prefix. */
 export const nodeURL = path => new URL(`../..${path}`, import.meta.url);
 
-/** Sends a request, by default with the tab's token. Throws unless the response is successful. */
+/**
+ * Sends a request, by default with the tab's token. Throws unless the response is successful.
+ * @param {string} path
+ * @param {CallOptions} [options]
+ */
 export async function call(path, { method = "GET", body, headers, signal, token = sessionStorage.getItem(KEY) } = {}) {
     const fields = { ...token && { Authorization: `Bearer ${token}` }, ...headers };
-    if (body !== undefined) fields["Content-Type"] = "application/json";
+    const isJSON = body !== undefined && !(body instanceof FormData);
+    if (isJSON) fields["Content-Type"] = "application/json";
     let response;
     try {
         response = await fetch(nodeURL(path), {
-            method, headers: fields, body: body === undefined ? undefined : JSON.stringify(body), signal, cache: "no-store",
+            method, headers: fields, body: isJSON ? JSON.stringify(body) : body, signal, cache: "no-store",
         });
     } catch (error) {
         if (error.name === "AbortError") throw error;
         throw new ApiError(0, "This node is not responding. Check your connection, or try again in a minute.");
     }
     if (response.ok) return response;
-    throw errorFrom(response.status, await response.text().catch(() => ""), token);
+    throw errorFrom(response.status, await response.text().catch(() => ""), token, response.headers.get("x-request-id"));
 }
 
 /** Posts a form and returns the response's JSON. Unlike `fetch`, this reports the share that has been sent. */
@@ -79,16 +100,4 @@ export const read = async (path, options) => (await call(path, options)).json();
 export function withQuery(path, query) {
     const text = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
     return text ? `${path}?${text}` : path;
-}
-
-let paths;
-/** Whether this node has a route, as `/openapi.json` says. */
-export async function hasRoute(path) {
-    paths ??= read("/openapi.json").then(document => new Set(Object.keys(document.paths)));
-    try {
-        return (await paths).has(path);
-    } catch (error) {
-        paths = undefined;
-        throw error;
-    }
 }

@@ -9,7 +9,7 @@ import { load, models } from "./mesh.js";
 import { bySeverity, modelTable } from "./models.js";
 import { bar, link, section } from "./parts.js";
 import { requestLink } from "./requests.js";
-import { byImportance, siteTable } from "./sites.js";
+import { byImportance, maintenanceNotices, siteTable } from "./sites.js";
 import { findingList, siteLink } from "./troubles.js";
 import { OUTCOMES, SHORT_REASONS, outcomeKind } from "./words.js";
 
@@ -70,6 +70,7 @@ export const overview = {
         return [
             h("h1", { tabindex: -1 }, headline(store.findings)),
             h("p", { class: "lead" }, summary(mesh)),
+            maintenanceNotices(mesh),
             problemList(store.findings ?? [], query.has("all") ? Infinity : MAX_FINDINGS),
             h("div", { class: "beside" },
                 h("div", {}, section("Mesh as seen from this node", map(), legend()), modelSection(mesh)),

@@ -10,10 +10,11 @@ export const errorMessage = problem => h("p", { class: "problem", role: "alert" 
 export const link = (target, text, properties) => h("a", { href: target, ...properties }, text);
 
 /**
- * @param caption describes the table for screen readers
- * @param columns `{ title, cell: row => content, isNumber, isWide }`
- * @param key identifies a row across renders
- * @param isStacked whether a narrow screen shows each row as a block
+ * @param {string} caption describes the table for screen readers
+ * @param {object[]} columns `{ title, cell: row => content, isNumber, isWide }`
+ * @param {unknown[]} rows
+ * @param {{ key?: Function, empty?: string, rowClass?: Function, isStacked?: boolean }} [options] `key` identifies a row across renders.
+ *     With `isStacked`, a narrow screen shows each row as a block.
  */
 export function table(caption, columns, rows, { key, empty = "None.", rowClass, isStacked } = {}) {
     if (!rows.length) return h("p", { class: "none" }, empty);

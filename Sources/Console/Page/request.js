@@ -3,9 +3,9 @@
 import { h } from "./dom.js";
 import { count, duration, utc } from "./format.js";
 import { candidates } from "./model.js";
-import { read } from "./node.js";
+import { read, withQuery } from "./node.js";
 import { definitionList, link, section } from "./parts.js";
-import { outcome } from "./requests.js";
+import { failureTable, outcome } from "./requests.js";
 import { modelLink, siteLink } from "./troubles.js";
 import { REASONS, STATE_STYLES, outcomeKind } from "./words.js";
 
@@ -39,9 +39,15 @@ function timeline(decision) {
 
 export const request = {
     title: "Request",
-    load: ({ name }) => read(`/mesh/receipts/${encodeURIComponent(name)}`),
+    load: ({ name }) => read(`/mesh/receipts/${encodeURIComponent(name)}`).catch(async problem => {
+        // A request that was rejected before routing has no receipt.
+        const { failures } = await read(withQuery("/mesh/failures", { id: name }));
+        if (!failures.length) throw problem;
+        return { failures };
+    }),
     view(receipt, { name }) {
         if (!receipt) return h("h1", { tabindex: -1 }, "Request");
+        if (receipt.failures) return [h("h1", { tabindex: -1 }, "Rejected request"), failureTable(receipt.failures)];
         const chosen = receipt.decision && attempts(receipt.decision)[0]?.place.split("/");
         return [
             h("h1", { tabindex: -1 }, `Request for ${receipt.model}`),

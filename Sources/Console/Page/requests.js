@@ -5,9 +5,13 @@ import { DASH, clock, count } from "./format.js";
 import { latestFirst } from "./known.js";
 import { state } from "./marks.js";
 import { read, withQuery } from "./node.js";
-import { field, filterForm, link, selectField, table } from "./parts.js";
+import { field, filterForm, link, section, selectField, table } from "./parts.js";
 import { modelLink, siteLink } from "./troubles.js";
 import { OUTCOMES, SHORT_REASONS, outcomeKind } from "./words.js";
+
+const MAX_RECEIPTS = 100;
+/** The node cannot filter by user, so the page searches this many. */
+const MAX_SEARCHED_RECEIPTS = 1000;
 
 export const requestLink = request => `#/request/${encodeURIComponent(request.requestId)}`;
 
@@ -30,10 +34,36 @@ const options = labels => [["", "any"], ...Object.entries(labels)];
 
 const SINCE = [["", "the beginning"], ["15m", "15 minutes"], ["1h", "an hour"], ["24h", "a day"], ["7d", "a week"]];
 
+export const failureTable = failures => table("Failed requests, the latest first", [
+    { title: "Time, UTC", cell: failure => link(requestLink(failure), clock(failure.at)) },
+    { title: "User", cell: failure => failure.user },
+    { title: "Status", cell: failure => failure.status },
+    { title: "Reason", isWide: true, cell: failure => failure.reason },
+], failures, { key: failure => failure.requestId, empty: "None since this node started." });
+
+const finder = () => h("form", {
+    class: "filter",
+    onsubmit: event => {
+        event.preventDefault();
+        const requestId = new FormData(event.currentTarget).get("id").trim();
+        location.hash = requestLink({ requestId });
+    },
+}, field("Request id, as its user sees it", "id", { required: true }), h("button", {}, "Find"));
+
 export const requests = {
     title: "Requests",
     every: 3,
-    load: ({ query }) => read(withQuery("/mesh/receipts", { limit: 100, ...Object.fromEntries(query) })),
+    async load({ query }) {
+        const { user, ...filter } = Object.fromEntries(query);
+        const [{ receipts }, { failures }] = await Promise.all([
+            read(withQuery("/mesh/receipts", { limit: user ? MAX_SEARCHED_RECEIPTS : MAX_RECEIPTS, ...filter })),
+            read(withQuery("/mesh/failures", { user })),
+        ]);
+        const isWanted = receipt => !user || receipt.user?.toLowerCase() === user.toLowerCase();
+        return {
+            receipts: receipts.filter(isWanted).slice(0, MAX_RECEIPTS), refusals: failures.filter(failure => failure.model === null),
+        };
+    },
     view(data, { query }) {
         const value = name => query.get(name) ?? "";
         return [
@@ -42,11 +72,14 @@ export const requests = {
                 "Requests received by this node. Those with errors are retained longer; of the others, only the most recent."),
             filterForm("#/requests",
                 field("Model", "model", { value: value("model") }),
+                field("User", "user", { value: value("user") }),
                 field("Attempted site", "site", { value: value("site") }),
                 selectField("Routing reason", "reason", options(SHORT_REASONS), value("reason")),
                 selectField("Outcome", "outcome", options(OUTCOMES), value("outcome")),
                 selectField("Since", "since", SINCE, value("since"))),
+            finder(),
             data && requestTable(data.receipts),
+            data?.refusals.length > 0 && section("Rejected before routing", failureTable(data.refusals)),
         ];
     },
 };

@@ -43,7 +43,7 @@ export async function reload() {
     loaded = result;
     notifyWatchers();
     const seconds = typeof page.every === "function" ? page.every(result.data) : page.every;
-    if (seconds && result.problem?.status !== 403) timer = setTimeout(reload, seconds * 1000);
+    if (seconds && result.problem?.code !== "role_too_low") timer = setTimeout(reload, seconds * 1000);
 }
 
 export const pageContent = () => [

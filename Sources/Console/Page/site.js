@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { lineChart } from "./chart.js";
 import { actionButton, drainButton } from "./dialog.js";
 import { blockDialog } from "./blocks.js";
-import { DASH, count, duration, relativeTime } from "./format.js";
+import { DASH, count, duration, period, relativeTime } from "./format.js";
 import { store } from "./known.js";
 import { state } from "./marks.js";
 import { isLocalSite, linkTo, models, nameOf, siteState } from "./mesh.js";
@@ -16,8 +16,8 @@ import { findingList, findingsAbout, modelLink } from "./troubles.js";
 const nodeTable = (mesh, site) => table("Nodes of the site", [
     { title: "Node", cell: node => node.node },
     { title: "State", cell: node => node.draining ? state("draining", `${node.state}, draining`) : state(node.state) },
-    ...site.nodes.some(node => node.maintenance) ? [{ title: "Maintenance", cell: node => !node.maintenance ? DASH
-        : `from ${node.maintenance.from}${node.maintenance.until ? ` until ${node.maintenance.until}` : ""}` }] : [],
+    ...site.nodes.some(node => node.maintenance) ? [{ title: "Maintenance", cell: node =>
+        node.maintenance ? period(node.maintenance) : DASH }] : [],
     { title: "Version", cell: node => node.version ?? DASH },
     { title: "Last seen", cell: node => node.heardSecondsAgo ? `${duration(node.heardSecondsAgo)} ago` : "now" },
     { title: "Certificate expires", cell: node => relativeTime(node.certificateExpires) },

@@ -1,11 +1,11 @@
 // Sites page: the members of the mesh.
 
 import { h } from "./dom.js";
-import { DASH, count, duration, relativeTime } from "./format.js";
+import { DASH, count, duration, period, relativeTime } from "./format.js";
 import { store } from "./known.js";
 import { recentRequestsBySite } from "./map.js";
 import { state } from "./marks.js";
-import { isLocalSite, linkTo, load, siteState } from "./mesh.js";
+import { isLocalSite, linkTo, load, nameOf, siteState } from "./mesh.js";
 import { field, filterForm, link, section, slotUsage, table } from "./parts.js";
 import { siteLink, worstStyle } from "./troubles.js";
 import { STATE_STYLES } from "./words.js";
@@ -37,6 +37,9 @@ function stateCell(site) {
     return name === "alive" && style ? state(style === "bad" ? "failed" : "suspect", "alive, with problems") : state(name);
 }
 
+export const maintenanceNotices = mesh => h("div", {}, mesh.sites.flatMap(site => site.nodes.filter(node => node.maintenance).map(node =>
+    h("p", { class: "notice" }, `Maintenance at ${nameOf(site, node)} ${period(node.maintenance)}.`))));
+
 export function siteTable(mesh, sites) {
     const sent = recentRequestsBySite();
     return table("Sites", [
@@ -66,6 +69,7 @@ export const sites = {
             || site.models.some(model => model.id.toLowerCase().includes(search));
         return [
             h("h1", { tabindex: -1 }, "Sites"),
+            maintenanceNotices(store.mesh),
             filterForm("#/sites", field("Find a site, a model or a state", "find", { type: "search", value: search })),
             siteTable(store.mesh, byImportance(store.mesh).filter(matches)),
             store.mesh.linked.length > 0 && section("Linked federations", linkedTable(store.mesh.linked)),

@@ -17,15 +17,19 @@ function describeRoute(response) {
 }
 
 const model = h("select", { name: "model", required: true });
-const { pane } = createChat({
-    fields: h("label", {}, "Model", model), model: () => model.value, example: "Why do sites share their models?", describeRoute,
+const chat = createChat({
+    fields: h("label", {}, "Model", model), model: () => model.value, draft: "Why do sites share their models?", describeRoute,
 });
 
 registerOwner("try", container => {
-    if (!container.firstChild) container.append(pane);
+    if (!container.firstChild) container.append(chat.pane);
+    chat.draw();
 });
 
-onToken(() => model.replaceChildren());
+onToken(() => {
+    chat.clear();
+    model.replaceChildren();
+});
 
 export const tryIt = {
     title: "Try it",

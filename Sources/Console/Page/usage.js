@@ -20,7 +20,7 @@ const dailyTokens = days => days
 function limits(quotas) {
     const used = quota => quota.limit ? 1 - quota.remaining / quota.limit : 1;
     return table("Limits, most used first", [
-        { title: "Subject", cell: quota => quota.subject || quota.rule },
+        { title: "Subject", cell: quota => quota.name ?? (quota.subject || quota.rule) },
         { title: "Limit", cell: quota => `${compact(quota.limit)} ${quota.unit}, ${quota.window}` },
         { title: "Used", cell: quota => h("span", { class: "busy" },
             bar(used(quota), quota.remaining <= 0 ? "full" : ""), `${Math.round(used(quota) * 100)} %`) },
@@ -61,7 +61,10 @@ export const usage = {
             read(withQuery("/mesh/usage", { by: "peer", since, scope: "served" })),
             read("/mesh/load"),
         ]);
-        return { rows, more, days, quotas, served, loads };
+        // Only operators may list all keys.
+        const keys = query.get("by") === "key" && await read("/v1/keys?all=true").catch(() => null);
+        const keyNames = new Map(keys?.data?.map(key => [key.id, `${key.name}, of ${key.owner}`]));
+        return { rows, more, days, quotas, served, loads, keyNames };
     },
     view(data, { query }) {
         const by = query.get("by") ?? "user";
@@ -74,7 +77,7 @@ export const usage = {
                 h("p", { class: "lead" }, `${plural(sum(data.days, row => row.requests), "request")}, ${compact(sum(data.days, tokens))} tokens`),
                 data.days.length > 1 && section("Tokens per day", columnChart(dailyTokens(data.days), "tokens")),
                 section("Top usage", table("Usage, the most tokens first", [
-                    { title: BY.find(([name]) => name === by)?.[1] ?? by, cell: row => row[by] || "none" },
+                    { title: BY.find(([name]) => name === by)?.[1] ?? by, cell: row => data.keyNames.get(row[by]) ?? (row[by] || "none") },
                     { title: "Tokens", cell: row => h("span", { class: "busy" }, bar(tokens(row) / max), compact(tokens(row))) },
                     { title: "Input", isNumber: true, cell: row => count(row.inputTokens) },
                     { title: "Cached input", isNumber: true, cell: row => count(row.cachedTokens) },

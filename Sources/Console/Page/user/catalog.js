@@ -1,40 +1,72 @@
 // How a model of `/v1/models` is described to users, and how they start one.
 
 import { h } from "../dom.js";
-import { count, duration, now, utc } from "../format.js";
+import { count, duration, now, period, plural } from "../format.js";
 import { state } from "../marks.js";
 import { call, onToken, read } from "../node.js";
 import { errorMessage } from "../parts.js";
 import { reload } from "../router.js";
 import { notifyWatchers } from "../watch.js";
+import { session } from "./session.js";
+import { recall, remember } from "./work.js";
+
+/**
+ * @typedef {{ site: string, data_classes: string[], data_paths: string[] }} Site
+ * @typedef {{ id: string, state: string, capabilities: string[], sites: Site[] }} Model
+ */
 
 const MAX_ROWS = 100;
 /** Long enough to reach the site that starts the model. The start goes on after it. */
 const START_DEADLINE_SECONDS = 5;
 const STATE_ORDER = ["running", "starting", "queued", "stopped"];
-const ABILITIES = { structuredOutput: "structured output", logprobs: "log probabilities" };
+const ABILITIES = { structuredOutput: "structured output", logprobs: "log probabilities", imageGeneration: "image generation" };
+const MAX_MODELS_NAMED = 5;
+/** As many as the node remembers for a user. */
+const MAX_FAILURES_LISTED = 20;
+const SILENCE = "UklGRigAAABXQVZFZm10IBAAAAABAAEAgD4AAAB9AAACABAAZGF0YQQAAAAAAAAA";
+/** `[ability, path, fields]` */
+const SMALLEST_REQUESTS = [
+    ["chat", "/v1/chat/completions", { messages: [{ role: "user", content: "." }], max_tokens: 1 }],
+    ["embeddings", "/v1/embeddings", { input: "." }],
+    ["completions", "/v1/completions", { prompt: ".", max_tokens: 1 }],
+    ["rerank", "/v1/rerank", { query: ".", documents: ["."] }],
+    ["score", "/v1/score", { text_1: ".", text_2: "." }],
+    ["pooling", "/pooling", { input: "." }],
+    ["transcription", "/v1/audio/transcriptions"],
+    ["speech", "/v1/audio/speech", { input: ".", voice: "alloy" }],
+    ["imageGeneration", "/v1/images/generations", { prompt: "." }],
+    ["tokenization", "/v1/tokenize", { prompt: "." }],
+];
 
 export const readModels = async () => (await read("/v1/models?all=true")).data;
 export const modelLink = id => `#/model/${encodeURIComponent(id)}`;
-export const abilities = model => model.capabilities.map(name => ABILITIES[name] ?? name).join(", ");
+export const abilityName = name => ABILITIES[name] ?? name;
+export const abilities = model => model.capabilities.map(abilityName).join(", ");
+export const isRecommended = model => model.id === session.site?.recommendedModel;
+export const recommendation = model => isRecommended(model) && h("span", { class: "recommended" }, "Recommended");
 export const retirement = model => model.retires && `Retires on ${model.retires}${model.successor ? `, then use ${model.successor}` : ""}`;
 
+/**
+ * The recommended model comes first, whatever its state.
+ * @returns {Model[]}
+ */
 export function sortByState(models) {
     const rank = model => STATE_ORDER.includes(model.state) ? STATE_ORDER.indexOf(model.state) : STATE_ORDER.length;
-    return models.toSorted((a, b) => rank(a) - rank(b) || a.id.localeCompare(b.id));
+    return models.toSorted((a, b) => isRecommended(b) - isRecommended(a) || rank(a) - rank(b) || a.id.localeCompare(b.id));
 }
 
 /** `[rows, note]`: as many models as a table shows, and a note if there are more. */
 export const firstRows = (models, advice) => [models.slice(0, MAX_ROWS), models.length > MAX_ROWS
     && h("p", { class: "muted" }, `These are ${MAX_ROWS} of ${count(models.length)} models. ${advice}`)];
 
-/** One notice for each site that has announced maintenance. */
+/** One notice for each site that has announced maintenance, with its models. */
 export function maintenanceNotices(models) {
-    const announced = models.flatMap(model => model.sites).filter(site => site.maintenance
-        && (!site.maintenance.until || Date.parse(site.maintenance.until) > now()));
-    const minute = time => utc(time).replace(/:\d\d UTC/, " UTC");
-    return h("div", {}, [...new Map(announced.map(site => [site.site, site.maintenance]))].map(([site, { from, until }]) =>
-        h("p", { class: "notice" }, `Maintenance at ${site} from ${minute(from)} until ${until ? minute(until) : "further notice"}.`)));
+    const isAnnounced = ({ maintenance }) => maintenance && (!maintenance.until || Date.parse(maintenance.until) > now());
+    const announced = models.flatMap(model => model.sites.filter(isAnnounced).map(site => ({ ...site, model: model.id })));
+    return h("div", {}, [...Map.groupBy(announced, entry => entry.site)].map(([site, entries]) => {
+        const names = entries.length > MAX_MODELS_NAMED ? plural(entries.length, "model") : entries.map(entry => entry.model).join(", ");
+        return h("p", { class: "notice" }, `Maintenance at ${site} ${period(entries[0].maintenance)}. It affects ${names} there.`);
+    }));
 }
 
 function startText({ state: name, start }) {
@@ -54,19 +86,28 @@ export function modelState(model) {
     return [state(model.state), startText(model) && h("span", { class: "detail" }, startText(model)), problem && errorMessage(problem)];
 }
 
+function recordingForm(model) {
+    const form = new FormData();
+    form.append("model", model.id);
+    form.append("file", new Blob([Uint8Array.from(atob(SILENCE), letter => letter.charCodeAt(0))], { type: "audio/wav" }), "start.wav");
+    return form;
+}
+
+/** The requests that this tab has sent to start a model. They fail by design. */
+export const startRequests = () => recall("starts") ?? [];
+
 /** A request is what starts a model, so this sends the smallest one. */
 async function start(model) {
-    const can = ability => model.capabilities.includes(ability);
-    const [path, body] = can("embeddings") && !can("chat") ? ["embeddings", { input: "." }]
-        : can("completions") && !can("chat") ? ["completions", { prompt: ".", max_tokens: 1 }]
-        : ["chat/completions", { messages: [{ role: "user", content: "." }], max_tokens: 1 }];
+    const [ability, path, fields] = SMALLEST_REQUESTS.find(([name]) => model.capabilities.includes(name)) ?? SMALLEST_REQUESTS[0];
     starts.set(model.id, { isPending: true });
     notifyWatchers();
     reload();
-    const problem = await call(`/v1/${path}`, {
-        method: "POST", headers: { "Mesh-Deadline": START_DEADLINE_SECONDS }, body: { model: model.id, ...body },
-    }).then(() => null, error => /is being started/.test(error.message) || error.status === 401 ? null : error);
-    starts.set(model.id, { problem });
+    const error = await call(path, {
+        method: "POST", headers: { "Mesh-Deadline": START_DEADLINE_SECONDS },
+        body: ability === "transcription" ? recordingForm(model) : { model: model.id, ...fields },
+    }).then(() => null, problem => problem);
+    if (error?.details?.starting) remember("starts", [error.details.requestId, ...startRequests()].slice(0, MAX_FAILURES_LISTED));
+    starts.set(model.id, { problem: error?.details?.starting || error?.status === 401 ? null : error });
     reload();
 }
 

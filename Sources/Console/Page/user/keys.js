@@ -3,17 +3,19 @@
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { now, relativeTime } from "../format.js";
-import { call, onToken, read } from "../node.js";
+import { call, read } from "../node.js";
 import { errorMessage, field, link, section, table } from "../parts.js";
 import { reload } from "../router.js";
+import { snippet } from "../snippet.js";
 import { notifyWatchers } from "../watch.js";
-import { snippet } from "./snippet.js";
+import { session } from "./session.js";
+import { onOtherUser } from "./work.js";
 
 /** The key that was created last. The node shows it once, and only this variable has it. */
 export let newKey = null;
 let creation = {};
 
-onToken(() => {
+onOtherUser(() => {
     newKey = null;
     creation = {};
 });
@@ -30,8 +32,17 @@ async function create(event) {
         creation = problem.status === 401 ? {} : { problem };
     }
     notifyWatchers();
+    // After the page is drawn: the button that had the focus may be gone.
+    if (!creation.problem) requestAnimationFrame(() => document.querySelector(".new-key")?.focus());
     reload();
 }
+
+/** A login by a key can neither create nor list keys. */
+export const canCreateKeys = () => !session.user?.key;
+
+/** The node may have given the key less time than was asked for. */
+export const newKeyNotice = (...content) => h("p", { class: "new-key", tabindex: -1 }, content,
+    " It expires ", relativeTime(newKey.expiresAt), ". Keep it: it is not shown again once you close or reload this page.");
 
 export const keyForm = () => h("div", {}, h("form", { class: "filter", onsubmit: create },
     field("What the key is for", "name", { required: true, maxlength: 64, value: "my computer" }),
@@ -44,22 +55,21 @@ const revokeButton = key => actionButton("Revoke", {
     async perform() {
         await call(`/v1/keys/${key.id}`, { method: "DELETE" });
         if (newKey?.id === key.id) newKey = null;
-        await reload();
     },
 });
 
 export const keys = {
     title: "Keys",
     every: 15,
-    load: async () => (await read("/v1/keys")).data,
+    load: async () => (await read("/v1/whoami")).key ? null : (await read("/v1/keys")).data,
     view: data => [
         h("h1", { tabindex: -1 }, "API keys"),
+        !canCreateKeys() && h("p", { class: "lead" }, "You have logged in with a key. To manage keys, log in another way."),
         data && [
             h("p", { class: "lead" }, "A key lets a program use models in your name, at this address only. Create one for each program."),
             keyForm(),
             h("div", { role: "status" }, newKey && [
-                h("p", {}, `Copy “${newKey.name}” now: it is not shown again once you close or reload this page. The lines on each `,
-                    link("#/", "model's page"), " now contain it."),
+                newKeyNotice(`Copy “${newKey.name}” now. The lines on each `, link("#/", "model's page"), " contain it too."),
                 snippet(newKey.key, "The new key"),
             ]),
             section("Your keys", table("Your keys, the newest first", [

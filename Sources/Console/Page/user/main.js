@@ -1,6 +1,7 @@
 // The users' page: its frame, and the choice between the welcome and the other pages.
 
 import { h, morph } from "../dom.js";
+import { duration } from "../format.js";
 import { hasToken } from "../node.js";
 import { pageContent, render, route, startRouter } from "../router.js";
 import { batches } from "./batches.js";
@@ -8,17 +9,26 @@ import { certificate } from "./certificate.js";
 import { keys } from "./keys.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
-import { logOut, session, startSession, takeTicket } from "./session.js";
+import { logInAgain, logOut, secondsToLoginEnd, session, startSession, takeTicket } from "./session.js";
 import { usage } from "./usage.js";
 import { contact, welcome } from "./welcome.js";
 
 const PAGES = { "": models, model, keys, usage, batches };
 const MENU = ["", "keys", "usage", "batches"];
 
+function loginWarning() {
+    const seconds = secondsToLoginEnd();
+    return h("div", { role: "status" }, seconds && h("p", { class: "notice" },
+        `Your login ends in ${duration(seconds)}. What you have typed is kept. `,
+        h("button", { type: "button", onclick: logInAgain }, "Log in again")));
+}
+
+const content = () => session.isUserChecked ? [loginWarning(), pageContent()] : h("p", { class: "none" }, "Loading …");
+
 function draw() {
     const title = session.site?.title ?? "MeshNode";
     const isLoggedIn = hasToken() && session.link === null;
-    render(isLoggedIn ? pageContent() : welcome(), MENU, route.key === "model" ? "" : route.key);
+    render(isLoggedIn ? content() : welcome(), MENU, route.key === "model" ? "" : route.key);
     document.title = isLoggedIn ? `${route.name || route.page.title} – ${title}` : title;
     morph(document.getElementById("header"), h("header", { id: "header" }, isLoggedIn && [
         h("a", { class: "name", href: "#/" }, title), h("span", { id: "user" }, session.user?.username),

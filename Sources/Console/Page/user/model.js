@@ -7,36 +7,55 @@ import { state } from "../marks.js";
 import { nodeURL, read, withQuery } from "../node.js";
 import { definitionList, filterForm, link, section, selectField, table } from "../parts.js";
 import { route } from "../router.js";
-import { abilities, maintenanceNotices, modelLink, modelState, readModels, refreshSeconds, retirement, startButton } from "./catalog.js";
-import { keyForm, newKey } from "./keys.js";
-import { snippet } from "./snippet.js";
+import { snippet } from "../snippet.js";
+import {
+    abilities, abilityName, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement, startButton,
+} from "./catalog.js";
+import { canCreateKeys, keyForm, newKey, newKeyNotice } from "./keys.js";
+import { destination, labelForm, labelHeaders, labels, pathText, readProjects } from "./labels.js";
+import { onOtherUser, recall, remember } from "./work.js";
 
 const SHELLS = [["posix", "macOS or Linux"], ["powershell", "Windows"]];
 const shellOf = query => query.get("shell") ?? (navigator.userAgent.includes("Windows") ? "powershell" : "posix");
 
-let chatModel;
-const chat = createChat({
-    model: () => chatModel, example: "Explain in two sentences what a language model is.",
+const EXAMPLE = "Explain in two sentences what a language model is.";
+
+/** The chat with each model that the user has opened. */
+const chats = new Map();
+
+onOtherUser(() => {
+    for (const chat of chats.values()) chat.clear();
+    chats.clear();
+});
+
+const openChat = name => createChat({
+    model: () => name, headers: labelHeaders, draft: recall(`draft ${name}`) || EXAMPLE, onDraft: text => remember(`draft ${name}`, text),
     describeRoute: response => [response.headers.has("x-mesh-site") ? `Ran at ${response.headers.get("x-mesh-site")}` : "Accepted"],
 });
 
 registerOwner("chat", container => {
-    if (chatModel !== route.name) chat.clear();
-    chatModel = route.name;
-    if (!container.firstChild) container.append(chat.pane);
+    if (!chats.has(route.name)) chats.set(route.name, openChat(route.name));
+    const chat = chats.get(route.name);
+    if (container.firstChild !== chat.pane) container.replaceChildren(chat.pane);
+    chat.draw();
 });
+
+function keyStatus(placeholder) {
+    if (newKey) return newKeyNotice(`The lines below contain your new key “${newKey.name}”.`);
+    if (!canCreateKeys()) return h("p", {}, `Put your API key in place of ${placeholder}.`);
+    return [h("p", {}, `Programs need an API key. Create one, or put one that you have in place of ${placeholder}.`), keyForm()];
+}
 
 function instructions(model, setup, query) {
     const client = setup.clients.find(entry => entry.name === query.get("client")) ?? setup.clients.find(entry => entry.name === "openai");
     const withKey = code => code.replaceAll(setup.keyPlaceholder, newKey?.key ?? setup.keyPlaceholder);
     return section("Use it from your computer",
-        newKey ? h("p", { role: "status" },
-            `The lines below contain your new key “${newKey.name}”. Keep it: it is not shown again once you close or reload this page.`)
-            : [h("p", {},
-                `Programs need an API key. Create one, or put one that you have in place of ${setup.keyPlaceholder}.`), keyForm()],
+        h("div", {}, keyStatus(setup.keyPlaceholder)),
         h("div", { "data-key": "choice" }, filterForm(modelLink(model.id),
             selectField("Program", "client", setup.clients.map(entry => [entry.name, entry.title]), client.name),
-            selectField("System", "shell", SHELLS, shellOf(query)))),
+            selectField("System", "shell", SHELLS, shellOf(query)),
+            setup.abilities.length > 1
+                && selectField("Example of", "ability", setup.abilities.map(name => [name, abilityName(name)]), query.get("ability")))),
         client.warnings.map(warning => h("p", { class: "notice" }, `Note: ${warning}.`)),
         h("ol", { class: "steps", "data-key": `${client.name} ${setup.shell}` },
             client.steps.map(step => h("li", {}, h("p", {}, step.text), snippet(withKey(step.code), step.text)))));
@@ -45,15 +64,18 @@ function instructions(model, setup, query) {
 const siteTable = model => section("Where your data goes", table("The sites that run this model", [
     { title: "Site", cell: site => [site.site, site.retires && h("span", { class: "detail" }, retirement(site))] },
     { title: "State", cell: site => state(site.state) },
+    { title: "Prompts and answers", isWide: true, cell: pathText },
     { title: "Takes data", isWide: true,
         cell: site => `Without a label${site.data_classes.map(name => `, or labelled ${name}`).join("")}` },
 ], model.sites, { key: site => site.site, isStacked: true }),
-h("p", { class: "muted" }, `A request may run at any of these sites. To choose one, name the model ${model.id}@SITE.`));
+h("p", { class: "muted" }, "Without a label, a request may run at any of these sites, whose operators can read it. "
+    + `To choose one in a program, name the model ${model.id}@SITE.`));
 
-function details({ model, setup }, query) {
+function details({ model, setup, projects }, query) {
     if (!model) return h("p", { class: "notice" }, "No model of this name is open to you. ", link("#/", "See your models"), ".");
     const isAbsent = model.state !== "running" && !model.start;
     return [
+        h("p", { class: "lead", dir: "auto" }, model.description, recommendation(model)),
         definitionList([
             ["State", modelState(model)], ["Abilities", abilities(model) || null],
             ["Context", model.context_tokens && `${count(model.context_tokens)} tokens`],
@@ -62,6 +84,8 @@ function details({ model, setup }, query) {
             isAbsent && h("p", { class: "notice" },
                 "This model is not running, and no site would start it for you now. Choose another, or ask the operators.")),
         maintenanceNotices([model]),
+        labelForm([model], projects),
+        destination(model),
         supportsChat(model) && section("Try it", h("div", { "data-own": "chat", "data-key": "chat" })),
         instructions(model, setup, query),
         siteTable(model),
@@ -76,7 +100,10 @@ export const model = {
         const found = (await readModels()).find(entry => entry.id === name);
         if (!found) return {};
         const [shell, address] = [shellOf(query), nodeURL("/").href.slice(0, -1)];
-        return { model: found, setup: { ...await read(withQuery("/page/setup", { model: name, shell, address })), shell } };
+        const [setup, projects] = await Promise.all([
+            read(withQuery("/page/setup", { model: name, shell, address, ability: query.get("ability"), ...labels() })), readProjects(),
+        ]);
+        return { model: found, setup: { ...setup, shell }, projects };
     },
     view: (data, { name, query }) => [h("h1", { tabindex: -1 }, name), data && details(data, query)],
 };

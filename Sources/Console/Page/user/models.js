@@ -5,23 +5,33 @@ import { DASH, count, plural } from "../format.js";
 import { field, link, table } from "../parts.js";
 import { notifyWatchers } from "../watch.js";
 import {
-    abilities, firstRows, maintenanceNotices, modelLink, modelState, readModels, refreshSeconds, retirement, sortByState, startButton,
+    abilities, firstRows, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement, sortByState,
+    startButton,
 } from "./catalog.js";
+import { passesCloud, siteNames } from "./labels.js";
+import { onOtherUser } from "./work.js";
 
 const MAX_SITES_LISTED = 4;
 
 let search = "";
+onOtherUser(() => search = "");
 
 function sites(model) {
-    const names = model.sites.length > MAX_SITES_LISTED ? plural(model.sites.length, "site")
-        : model.sites.map(site => site.site).join(", ");
+    const cloud = model.sites.some(passesCloud) ? ", some through Globus's cloud" : "";
+    const names = model.sites.length > MAX_SITES_LISTED ? `${plural(model.sites.length, "site")}${cloud}` : siteNames(model.sites);
     const classes = [...new Set(model.sites.flatMap(site => site.data_classes))];
-    return [names, classes.length > 0 && h("span", { class: "detail" }, `Also takes data labelled ${classes.join(", ")}`)];
+    return [names, classes.length > 0
+        && h("span", { class: "detail" }, `You can label your data ${classes.join(" or ")}, to keep it to the sites that take it`)];
 }
+
+const searchText = model => `${model.id} ${abilities(model)} ${model.description ?? ""}`.toLowerCase();
+
+const name = model => [link(modelLink(model.id), model.id), recommendation(model),
+    [model.description, retirement(model)].filter(Boolean).map(text => h("span", { class: "detail", dir: "auto" }, text))];
 
 function list(models) {
     const words = search.toLowerCase().split(/\s+/);
-    const found = models.filter(model => words.every(word => `${model.id} ${abilities(model)}`.toLowerCase().includes(word)));
+    const found = models.filter(model => words.every(word => searchText(model).includes(word)));
     const [rows, more] = firstRows(sortByState(found), "Type a name to find the others.");
     return [
         h("p", { class: "lead" }, "Choose a model to try it here, and to use it from your own programs."),
@@ -34,12 +44,11 @@ function list(models) {
             },
         })),
         table("Your models, the running ones first", [
-            { title: "Model", cell: model =>
-                [link(modelLink(model.id), model.id), model.retires && h("span", { class: "detail" }, retirement(model))] },
+            { title: "Model", cell: name },
             { title: "State", cell: modelState },
             { title: "Abilities", isWide: true, cell: model => abilities(model) || DASH },
             { title: "Context", isNumber: true, cell: model => count(model.context_tokens) },
-            { title: "Your data goes to", cell: sites },
+            { title: "Your data goes to", isWide: true, cell: sites },
             { title: "", cell: startButton },
         ], rows, { key: model => model.id, isStacked: true, empty: "No model matches." }),
         more,

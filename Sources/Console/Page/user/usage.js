@@ -5,7 +5,8 @@ import { h } from "../dom.js";
 import { DASH, compact, count, duration, now, plural, relativeTime } from "../format.js";
 import { read, withQuery } from "../node.js";
 import { bar, filterForm, section, selectField, table } from "../parts.js";
-import { download } from "./snippet.js";
+import { download } from "../snippet.js";
+import { startRequests } from "./catalog.js";
 
 const PERIODS = [["7", "7 days"], ["30", "30 days"], ["90", "90 days"]];
 const CSV_COLUMNS = ["day", "model", "requests", "failures", "inputTokens", "cachedTokens", "outputTokens"];
@@ -23,8 +24,10 @@ const lastDays = length => Array.from({ length }, (_, index) =>
 const csvField = value => typeof value === "number" ? value : `"${value.replace(/^[=+\-@\t\r]/, "'$&").replaceAll('"', '""')}"`;
 const csv = rows => [CSV_COLUMNS, ...rows.map(row => CSV_COLUMNS.map(name => csvField(row[name])))].map(line => `${line.join(",")}\r\n`);
 
-function limits(quotas) {
-    const scope = quota => (quota.key ? `key ${quota.key}` : quota.subject === "each user" ? "you" : quota.subject)
+const keyName = (id, keys) => `key ${keys.find(key => key.id === id)?.name ?? id}`;
+
+function limits({ quotas, keys }) {
+    const scope = quota => (quota.key ? keyName(quota.key, keys) : quota.subject === "each user" ? "you" : quota.subject)
         + (quota.models.length ? `, with ${quota.models.join(", ")}` : "");
     return table("Your limits", [
         { title: "Limit", cell: quota => `${count(quota.limit)} ${quota.unit} ${quota.window ? `a ${quota.window}` : "at once"}` },
@@ -35,11 +38,11 @@ function limits(quotas) {
     ], quotas, { isStacked: true, empty: "This node sets no limit for you. A site that runs a model may have its own." });
 }
 
-const failureTable = failures => table("Your failed requests, the newest first", [
+const failureTable = ({ failures, keys }) => table("Your failed requests, the newest first", [
     { title: "When", cell: failure => relativeTime(failure.at) },
     { title: "Model", cell: failure => failure.model },
     { title: "Reason", isWide: true, cell: failure => [failure.reason, h("span", { class: "detail" },
-        [failure.status >= 400 && `HTTP ${failure.status}`, failure.key && `key ${failure.key}`,
+        [failure.status >= 400 && `HTTP ${failure.status}`, failure.key && keyName(failure.key, keys),
             `request ${failure.requestId}`].filter(Boolean).join(", "))] },
 ], failures, { key: failure => failure.requestId, isStacked: true, empty: "None since this node started." });
 
@@ -70,19 +73,24 @@ export const usage = {
     every: 15,
     async load({ query }) {
         const days = lastDays(Number(periodOf(query)));
-        const [{ rows }, { quotas }, { failures }] = await Promise.all([
+        const [{ rows }, { quotas }, { failures }, { data: keys }] = await Promise.all([
             read(withQuery("/v1/usage", { by: "day,model", since: days[0], limit: MAX_ROWS })),
             read("/v1/quotas"), read("/v1/usage/failures"),
+            // A login by a key may not list keys.
+            read("/v1/keys").catch(() => ({ data: [] })),
         ]);
-        return { rows: rows.toSorted((a, b) => b.day.localeCompare(a.day) || tokens(b) - tokens(a)), days, quotas, failures };
+        return {
+            rows: rows.toSorted((a, b) => b.day.localeCompare(a.day) || tokens(b) - tokens(a)), days, quotas, keys,
+            failures: failures.filter(failure => !startRequests().includes(failure.requestId)),
+        };
     },
     view: (data, { query }) => [
         h("h1", { tabindex: -1 }, "Usage and limits"),
         h("p", { class: "lead" }, "What you and your keys sent to this address."),
         data && [
-            section("Limits", limits(data.quotas)),
+            section("Limits", limits(data)),
             section("Tokens per day", filterForm("#/usage", selectField("Period", "days", PERIODS, periodOf(query))), history(data)),
-            section("Failed requests", failureTable(data.failures)),
+            section("Failed requests", failureTable(data)),
         ],
     ],
 };

@@ -1,0 +1,234 @@
+// What the user sees of an open table: its first rows, the prompt, a trial and the cost.
+
+import { batchProgress, batchState } from "../batch.js";
+import { supportsChat } from "../chat.js";
+import { h } from "../dom.js";
+import { compact, count, plural } from "../format.js";
+import { bar, errorMessage, field, section, selectField } from "../parts.js";
+import { sortByState } from "./catalog.js";
+import { destination } from "./labels.js";
+import {
+    TRIAL_ROWS, changeLayout, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, tryRows,
+} from "./table.js";
+
+/**
+ * @typedef {import("./catalog.js").Model} Model
+ * @typedef {import("./table.js").Table} Table
+ * @typedef {import("./table.js").Preview} Preview
+ * @typedef {{ unit: string, window: string, key: string | null, models: string[], limit: number, remaining: number }} Quota
+ * @typedef {{ models: Model[], quotas: Quota[] }} Offer
+ * @typedef {(batch: import("../batch.js").Batch) => void} OnCreated
+ */
+
+const FORMATS = [
+    ["", "detect"], ["comma", "commas"], ["semicolon", "semicolons"], ["tab", "tabs"], ["pipe", "vertical bars"],
+    ["column", "nothing: one column"], ["lines", "nothing: one prompt a line"],
+];
+const ANSWER_KINDS = [["text", "free text"], ["choices", "one of several choices"], ["columns", "several values, each in a column"]];
+/** @type {Record<string, string[] | undefined>} */
+const NAME_FIELDS = { choices: ["Choices, with commas", "yes, no, unclear"], columns: ["Values, with commas", "dose, unit"] };
+/**
+ * `[field of a request, label, properties]`
+ * @type {[string, string, object][]}
+ */
+const NUMBER_FIELDS = [
+    ["max_tokens", "Most tokens an answer", { min: 1 }], ["temperature", "Temperature", { min: 0, max: 2, step: "any" }],
+    ["top_p", "Top p", { min: 0, max: 1, step: "any" }], ["seed", "Seed", { min: 0 }],
+];
+const MAX_COLUMNS_SHOWN = 200;
+const BYTES_PER_TOKEN = 4;
+/** What a chat template adds to a prompt, roughly. */
+const TEMPLATE_TOKENS = 30;
+/** The share of a limit that batches leave for the user's other requests. */
+const RESERVED_SHARE = 0.25;
+
+/**
+ * Rows of cells under these headings. The first `newCount` columns are the answers.
+ * @param {string} caption
+ * @param {(Node | string)[]} headings
+ * @param {string[][]} rows
+ */
+function cellTable(caption, headings, rows, newCount = 0) {
+    /** @param {(Node | string)[]} cells */
+    const shown = cells => cells.slice(0, MAX_COLUMNS_SHOWN);
+    /** @param {number} index */
+    const kind = index => index < newCount && "new";
+    return h("div", { class: "scroll", tabindex: 0 }, h("table", { class: "cells" }, h("caption", { class: "unseen" }, caption),
+        h("thead", {}, h("tr", {}, shown(headings).map((heading, index) => h("th", { scope: "col", class: kind(index) }, heading)))),
+        h("tbody", {}, rows.map(cells => h("tr", {},
+            shown(headings).map((_, index) => h("td", { class: kind(index) }, h("div", { dir: "auto" }, cells[index]))))))));
+}
+
+/**
+ * The answers stand first, so that they are in view beside a wide table.
+ * @param {import("./table.js").Results} results
+ */
+export const resultTable = ({ header, new_header: newHeader, rows }) => cellTable("The first rows with their answers",
+    [...newHeader, ...header.map((heading, index) => heading || `column ${index + 1}`)],
+    rows.map(row => [...row.new_cells, ...row.cells]), newHeader.length);
+
+/** @param {string} name */
+function insertColumn(name) {
+    const prompt = /** @type {HTMLTextAreaElement} */ (document.querySelector("textarea[name=prompt]"));
+    const before = prompt.value.slice(0, prompt.selectionStart);
+    prompt.setRangeText(`${/\S$/.test(before) ? " " : ""}{${name}}`, prompt.selectionStart, prompt.selectionEnd, "end");
+    prompt.focus();
+    setFormValues({ prompt: prompt.value });
+}
+
+/** @param {Preview} preview */
+const firstRows = ({ columns, rows, row_count: rowCount }) => [
+    h("p", {}, `${plural(rowCount, "row")}. Click a column's name to put it into the prompt.`),
+    cellTable("The first rows", columns.map(({ name }) => h("button", { type: "button", onclick: () => insertColumn(name) }, name)), rows),
+];
+
+/** @param {Table} table */
+function layoutFields({ sheets, sheet, layout, preview, fileId, activity }) {
+    /** @param {{ target: HTMLInputElement }} event */
+    const onchange = ({ target: { name, value } }) => {
+        if (name === "sheet") chooseSheet(Number(value));
+        else changeLayout({ [name]: value === "" ? null : name === "format" ? value : Number(value) });
+    };
+    const sheetOptions = [...sheet === undefined ? [["", "choose one"]] : [], ...sheets?.map(({ name }, index) => [index, name]) ?? []];
+    return h("fieldset", { class: "filter", disabled: Boolean(activity), onchange },
+        sheets && sheets.length > 1 && selectField("Which sheet?", "sheet", sheetOptions, sheet ?? ""),
+        fileId && !sheets && selectField("Cells are divided by", "format", FORMATS, preview?.format ?? layout.format ?? ""),
+        fileId && preview?.format !== "lines" && field("Row of the headings (0: none)", "header_row",
+            { type: "number", min: 0, max: 100, value: preview?.header_row ?? layout.header_row ?? "" }));
+}
+
+/** @param {string} text */
+const namesIn = text => text.split(",").map(name => name.trim()).filter(Boolean);
+
+/** @param {Model} model */
+function taskOf(model) {
+    const values = formValues();
+    const numbers = NUMBER_FIELDS.filter(([name]) => values[name]).map(([name]) => [name, Number(values[name])]);
+    const names = NAME_FIELDS[values.kind] && { [values.kind]: namesIn(values[values.kind] ?? "") };
+    return { model: model.id, prompt: values.prompt ?? "", system: values.system ?? "", parameters: Object.fromEntries(numbers), ...names };
+}
+
+/**
+ * `{ input, output }` of all rows. The output is known only after a trial of the same task.
+ * @param {import("./table.js").Task} task
+ * @param {Preview} preview
+ * @param {Table["trial"]} trial
+ */
+function estimateTokens(task, { columns, row_count: rowCount }, trial) {
+    const text = `${task.system}${task.prompt || `{${columns[0].name}}`}`;
+    /** @param {string} name */
+    const mentions = name => text.toLowerCase().split(`{${name.toLowerCase()}}`).length - 1;
+    const cellBytes = columns.reduce((sum, { name, bytes }) => sum + bytes * mentions(name), 0);
+    const input = cellBytes / BYTES_PER_TOKEN + rowCount * (new Blob([text]).size / BYTES_PER_TOKEN + TEMPLATE_TOKENS);
+    const tried = trial?.results && JSON.stringify(trial.task) === JSON.stringify(task) ? trial.batch : null;
+    const output = tried?.usage.output_tokens ? Math.round(tried.usage.output_tokens / tried.mesh.lines * rowCount) : null;
+    return { input: Math.round(input), output };
+}
+
+/**
+ * The daily limit of tokens that leaves batches the least, with that amount as `usable`.
+ * @param {Quota[]} quotas
+ * @param {Model} model
+ */
+function tightestQuota(quotas, model) {
+    /** @param {Quota} quota */
+    const applies = quota => quota.unit === "tokens" && quota.window === "day" && !quota.key
+        && (!quota.models.length || quota.models.includes(model.id));
+    return quotas.filter(applies).map(quota => ({ ...quota, usable: quota.remaining - RESERVED_SHARE * quota.limit }))
+        .sort((a, b) => a.usable - b.usable)[0];
+}
+
+/**
+ * @param {{ input: number, output: number | null }} tokens
+ * @param {Quota | undefined} quota
+ * @param {boolean} isOver
+ */
+function cost({ input, output }, quota, isOver) {
+    const amount = output === null ? `About ${compact(input)} tokens for the prompts. Try some rows to learn what the answers add.`
+        : `About ${compact(input + output)} tokens: ${compact(input)} for the prompts, and ${compact(output)} for the answers.`;
+    return h("p", { class: isOver ? "notice" : "muted" }, amount,
+        quota ? ` You have ${compact(quota.remaining)} of ${compact(quota.limit)} left today.` : " This node sets you no daily limit.",
+        isOver && " A batch leaves a quarter of that limit free, so this one will pause until it renews. It can go on for a week.");
+}
+
+/**
+ * @param {string} label
+ * @param {string} name
+ * @param {object} properties
+ */
+function textArea(label, name, properties) {
+    const value = formValues()[name] ?? "";
+    return h("label", {}, label, h("textarea", { name, value, dir: "auto", ...properties }, value));
+}
+
+/**
+ * @param {import("./table.js").Trial} trial
+ * @param {boolean} isRunning
+ */
+function trialResults({ batch, results }, isRunning) {
+    if (results && batch.status !== "failed") return resultTable(results);
+    return h("p", { class: "busy" }, batchProgress(batch), h("span", {}, batchState(batch)),
+        isRunning && h("button", { type: "button", onclick: () => stopTrial(batch) }, "Stop"));
+}
+
+/**
+ * @param {Table} table
+ * @param {Preview} preview
+ * @param {Offer} offer
+ * @param {OnCreated} onCreated
+ */
+function promptForm({ activity, trial }, preview, { models, quotas }, onCreated) {
+    const offered = sortByState(models.filter(supportsChat));
+    if (!offered.length) return h("p", { class: "notice" }, "No model that can chat is open to you.");
+    const values = formValues();
+    const model = offered.find(entry => entry.id === values.model) ?? offered[0];
+    const tokens = estimateTokens(taskOf(model), preview, trial);
+    const quota = tightestQuota(quotas, model);
+    const isOver = quota !== undefined && tokens.input + (tokens.output ?? 0) > quota.usable;
+    const [namesLabel, namesExample] = NAME_FIELDS[values.kind] ?? [];
+    /** @param {SubmitEvent} event */
+    const onsubmit = event => {
+        event.preventDefault();
+        if (event.submitter?.getAttribute("value") === "all") runTable(taskOf(model), isOver ? "7d" : "24h", onCreated);
+        else tryRows(taskOf(model));
+    };
+    /** @param {{ target: HTMLInputElement }} event */
+    const onEdit = ({ target }) => setFormValues({ model: model.id, [target.name]: target.value });
+    return h("form", { class: "ask", "data-key": "ask", onsubmit, oninput: onEdit, onchange: onEdit },
+        textArea("Prompt for each row", "prompt", {
+            rows: 4, required: preview.columns.length > 1,
+            placeholder: preview.columns.length > 1 ? `Summarize in one sentence: {${preview.columns.at(-1)?.name}}`
+                : "Empty: each row is its own prompt",
+        }),
+        h("div", { class: "filter" },
+            selectField("Model", "model", offered.map(entry => [entry.id, `${entry.id} (${entry.state})`]), model.id),
+            selectField("The answer is", "kind", ANSWER_KINDS, values.kind ?? "text"),
+            namesLabel && h("div", { class: "long", "data-key": values.kind },
+                field(namesLabel, values.kind, { required: true, placeholder: namesExample, value: values[values.kind] ?? "" }))),
+        h("details", {}, h("summary", {}, "System prompt and sampling"), textArea("System prompt", "system", { rows: 2 }),
+            h("div", { class: "filter" }, NUMBER_FIELDS.map(([name, label, properties]) =>
+                field(label, name, { type: "number", value: values[name] ?? "", ...properties })))),
+        destination(model),
+        cost(tokens, quota, isOver),
+        h("p", { class: "buttons" },
+            h("button", { disabled: Boolean(activity) }, `Try ${plural(Math.min(TRIAL_ROWS, preview.row_count), "row")}`),
+            h("button", { class: "strong", value: "all", disabled: Boolean(activity) }, `Run all ${count(preview.row_count)}`)),
+        h("div", { class: "trial" }, trial && trialResults(trial, Boolean(activity))));
+}
+
+/**
+ * @param {Table} table
+ * @param {Offer} offer
+ * @param {OnCreated} onCreated is called with the batch, when the table is run
+ */
+export function tableForm(table, offer, onCreated) {
+    const { name, preview, activity, share, problem } = table;
+    return section(name,
+        layoutFields(table),
+        h("div", {}, preview && firstRows(preview)),
+        preview && promptForm(table, preview, offer, onCreated),
+        h("div", { "data-key": "status" },
+            activity && activity !== "Trying" && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
+            problem && errorMessage(problem),
+            h("p", { class: "buttons" }, h("button", { type: "button", onclick: closeTable }, "Close this table"))));
+}

@@ -1,0 +1,220 @@
+// A table on its way to being a batch: its upload, its first rows, and a trial.
+
+import { hasEnded } from "../batch.js";
+import { call, read, upload } from "../node.js";
+import { reload } from "../router.js";
+import { notifyWatchers } from "../watch.js";
+import { labelHeaders } from "./labels.js";
+import { onOtherUser, recall, remember } from "./work.js";
+import { isZip, openWorkbook } from "./workbook.js";
+
+/**
+ * @typedef {import("../batch.js").Batch} Batch
+ * @typedef {{ model: string, prompt: string, system: string, parameters: object }} Task
+ * @typedef {{ format?: string | null, header_row?: number | null }} Layout
+ * @typedef {{ format: string, header_row: number, row_count: number, columns: { name: string, bytes: number }[], rows: string[][]
+ *     }} Preview
+ * @typedef {{ header: string[], new_header: string[], rows: { cells: string[], new_cells: string[] }[] }} Results
+ * @typedef {{ batch: Batch, task: Task, results?: Results }} Trial
+ */
+
+/**
+ * @typedef {object} Table
+ * @property {string} name
+ * @property {AbortController} controller
+ * @property {Layout} layout what the user or the workbook says of it
+ * @property {import("./workbook.js").Sheet[]} [sheets]
+ * @property {number} [sheet] the index of the chosen one
+ * @property {string} [fileId]
+ * @property {Preview | null} [preview]
+ * @property {Trial | null} [trial]
+ * @property {string | null} [activity] what the page does with it now
+ * @property {number | null} [share] how much is uploaded
+ * @property {import("../node.js").Problem | null} [problem]
+ */
+
+export const TRIAL_ROWS = 5;
+const POLL_MILLISECONDS = 500;
+/** What a closed tab leaves at the node is deleted after this long. */
+const UPLOAD_SECONDS = 86_400;
+const TRIAL_SECONDS = 3600;
+
+/**
+ * The open table.
+ * @type {Table | null}
+ */
+export let draft = null;
+/**
+ * The fields of the form, as typed. They stay for the next table.
+ * @type {Record<string, string> | undefined}
+ */
+let answers;
+
+/** @returns {Record<string, string>} */
+export const formValues = () => answers ??= recall("table") ?? {};
+
+/** @param {Record<string, string>} values */
+export function setFormValues(values) {
+    answers = { ...formValues(), ...values };
+    remember("table", answers);
+    notifyWatchers();
+}
+
+/** @param {string} path */
+const remove = path => call(path, { method: "DELETE" }).catch(() => {});
+
+export function closeTable() {
+    draft?.controller.abort();
+    if (draft?.fileId) remove(`/v1/files/${draft.fileId}`);
+    draft = null;
+    notifyWatchers();
+}
+
+onOtherUser(() => {
+    draft?.controller.abort();
+    draft = null;
+    answers = undefined;
+});
+
+/**
+ * Runs one step for the open table, and shows what it does and why it fails.
+ * @param {string} activity
+ * @param {(table: Table) => Promise<unknown>} work
+ */
+async function step(activity, work) {
+    const table = draft;
+    if (!table || table.activity) return;
+    Object.assign(table, { activity, problem: null, share: null });
+    notifyWatchers();
+    try {
+        await work(table);
+    } catch (error) {
+        const problem = /** @type {import("../node.js").Problem} */ (error);
+        if (problem.name !== "AbortError" && problem.status !== 401) table.problem = problem;
+    }
+    table.activity = null;
+    notifyWatchers();
+}
+
+/** @param {Table} table */
+async function readPreview(table) {
+    table.preview = null;
+    table.trial = null;
+    table.preview = await read("/v1/tables/preview", { method: "POST", body: { input_file_id: table.fileId, table: table.layout } });
+}
+
+/**
+ * @param {Table} table
+ * @param {Blob} content
+ * @param {string} name
+ */
+async function send(table, content, name) {
+    if (table.fileId) remove(`/v1/files/${table.fileId}`);
+    const form = new FormData();
+    form.append("purpose", "user_data");
+    form.append("expires_after[anchor]", "created_at");
+    form.append("expires_after[seconds]", String(UPLOAD_SECONDS));
+    form.append("file", content, name);
+    table.controller.signal.throwIfAborted();
+    table.fileId = (await upload("/v1/files", form, table.controller.signal, (/** @type {number} */ share) => {
+        table.share = share;
+        notifyWatchers();
+    })).id;
+    await readPreview(table);
+}
+
+/**
+ * @param {Table} table
+ * @param {number} index
+ */
+async function sendSheet(table, index) {
+    const sheet = table.sheets?.[index];
+    if (!sheet) return;
+    Object.assign(table, { sheet: index, preview: null });
+    const { blob, format } = await sheet.toCSV();
+    table.layout = { format };
+    await send(table, blob, "sheet.csv");
+}
+
+/** @param {File} file */
+export function openTable(file) {
+    closeTable();
+    draft = { name: file.name, layout: {}, controller: new AbortController() };
+    return step("Reading", async table => {
+        if (!await isZip(file)) return send(table, file, file.name);
+        table.sheets = await openWorkbook(file);
+        if (table.sheets.length === 1) await sendSheet(table, 0);
+    });
+}
+
+/** @param {number} index */
+export const chooseSheet = index => step("Reading", table => sendSheet(table, index));
+
+/** @param {Layout} change `format` or `header_row` */
+export const changeLayout = change => step("Reading", table => {
+    table.layout = { ...table.layout, ...change };
+    return readPreview(table);
+});
+
+/**
+ * @param {Table} table
+ * @param {object} task
+ * @param {object} fields
+ * @returns {Promise<Batch>}
+ */
+const createBatch = (table, task, fields) => read("/v1/batches", {
+    method: "POST", headers: labelHeaders(),
+    body: {
+        input_file_id: table.fileId, endpoint: "/v1/chat/completions", ...fields,
+        table: { ...task, format: table.preview?.format, header_row: table.preview?.header_row, from_workbook: table.sheets !== undefined },
+    },
+});
+
+/** @param {Batch} batch */
+export const isTrial = batch => batch.metadata?.trial === "true";
+
+/**
+ * @param {string} id
+ * @param {number} rows
+ * @returns {Promise<Results>}
+ */
+export const readResults = (id, rows) => read(`/v1/batches/${id}/table?preview=${rows}`);
+
+/** @param {Batch} batch */
+export const stopTrial = batch => call(`/v1/batches/${batch.id}/cancel`, { method: "POST" }).catch(() => {});
+
+/**
+ * Runs the first rows as a batch of their own, so that they get just what the others will.
+ * @param {Task} task
+ */
+export const tryRows = task => step("Trying", async table => {
+    table.trial = null;
+    const batch = await createBatch(table, { ...task, first_rows: TRIAL_ROWS }, {
+        completion_window: `${TRIAL_SECONDS}s`, output_expires_after: { anchor: "created_at", seconds: TRIAL_SECONDS },
+        metadata: { trial: "true" },
+    });
+    /** @type {Trial} */
+    const trial = { batch, task };
+    table.trial = trial;
+    const path = `/v1/batches/${batch.id}`;
+    while (!hasEnded(trial.batch)) {
+        notifyWatchers();
+        await new Promise(resolve => setTimeout(resolve, POLL_MILLISECONDS));
+        if (draft !== table) await stopTrial(batch);
+        trial.batch = await read(path);
+    }
+    trial.results = await readResults(batch.id, TRIAL_ROWS);
+    await remove(path);
+    reload();
+});
+
+/**
+ * @param {Task} task
+ * @param {string} completionWindow
+ * @param {(batch: Batch) => void} onCreated is called with the batch
+ */
+export const runTable = (task, completionWindow, onCreated) => step("Starting", async table => {
+    const batch = await createBatch(table, task, { completion_window: completionWindow, metadata: { file: table.name } });
+    if (draft === table) closeTable();
+    onCreated(batch);
+});
