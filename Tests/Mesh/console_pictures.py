@@ -18,11 +18,15 @@ import httpx
 from browser import Browser, Page
 from certificates import DAY, Authority
 from harness import PROGRAM, ROOT, Mesh
+from lone_node import entry
 from nodes import TOKENS, serving, tell, write_configuration
 from processes import free_port, wait_for
+from tables import answering, csv_of, repeating_node
 from tcp_relay import Relay
 from visitor import Visitor
 
+ABSTRACTS = ["We review 40 studies of sleep and memory.", "212 patients were randomly given the drug or a placebo.",
+             "We followed 5,000 nurses for ten years."]
 SECONDS = 120
 WIDTH_PIXELS = 1200
 #: The map grows with the page, and the names of six sites need the room.
@@ -123,6 +127,38 @@ def picture_user_page(browser: Browser, folder: pathlib.Path, path: pathlib.Path
         visitor.close()
 
 
+def picture_table(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
+    """The stand-in answers yes if a text has the word "random"."""
+    def screen(handler, body: dict) -> None:
+        abstract = body["messages"][0]["content"].partition("?")[2]
+        handler.answer(200, answering(json.dumps({"answer": "yes" if "random" in abstract else "no"})))
+
+    (folder / "papers.csv").write_text(
+        csv_of(
+            [
+                ["id", "year", "abstract"],
+                *([f"{number:03}", 2019 + number % 7, ABSTRACTS[number % 3]] for number in range(1, 1201)),
+            ]
+        )
+    )
+    with repeating_node(folder, page={"title": "Language models at Example Lab"},
+                        quotas=[{"name": "daily", "each": "user", "tokensPerDay": 2_000_000}]) as node:
+        node.configure(models=[entry(node.server, "chat-large")])
+        node.server.script = screen
+        visitor = Visitor(browser, f"{node.api}/#/batches", width=1100)
+        visitor.show_as(1100, 1800)
+        visitor.log_in(TOKENS["user"])
+        visitor.drop(folder / "papers.csv")
+        visitor.type("textarea[name=prompt]", "Is this a randomized trial? {abstract}")
+        visitor.choose("kind", "choices")
+        visitor.type("input[name=choices]", "yes, no, unclear")
+        visitor.click("Try 5 rows")
+        visitor.sees("for the answers.")
+        top = bounds(visitor, "section")["top"] - 16
+        save(visitor, path, x=0, y=top, width=1100, height=bounds(visitor, ".trial")["bottom"] + 8 - top, scale=1)
+        visitor.close()
+
+
 def start_backend(stack: contextlib.ExitStack, model: str) -> str:
     port = free_port()
     process = stack.enter_context(subprocess.Popen(
@@ -184,6 +220,8 @@ def main(directory: pathlib.Path) -> None:
         picture_map(browser, pathlib.Path(name), directory / "map.png")
         pathlib.Path(name, "page").mkdir()
         picture_user_page(browser, pathlib.Path(name, "page"), directory / "page.png")
+        pathlib.Path(name, "table").mkdir()
+        picture_table(browser, pathlib.Path(name, "table"), directory / "table.png")
 
 
 if __name__ == "__main__":

@@ -39,6 +39,7 @@ EXAMPLES = [
     ("users", "await fetch", "", ANSWER),
     ("users", "meshnode keys create", "", r"\Amk_alpha_\S+\Z"),
     ("batches", "meshnode batch submit", "", r"^completed: 1 of 1 lines.*\nanswers.jsonl\Z"),
+    ("tables", "meshnode batch submit", "printf 'id,Abstract\\n1,We drew lots.\\n' >papers.csv\n", r"\nanswers.csv\Z"),
     ("requests", "Idempotency-Key", CLIENT, r"\A\Z"),
     ("requests", "def ask", "", ANSWER),
     ("compatibility", "client.messages.create", "", ANSWER),
@@ -53,7 +54,7 @@ EXAMPLES = [
     ("data", "curl", "", r'"allowed":true'),
     ("usage", "curl", "", r"x-ratelimit-limit-tokens: 1200"),
 ]
-USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "compatibility")}
+USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "tables", "compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
     "MESHNODE_KEY=YOUR-TOKEN": "run before all others",
