@@ -95,7 +95,8 @@ actor BatchStore {
         guard let table = manifest.table, state.status.isFinal || current != nil else { return nil }
         let parts = batch.results(state.segments + (current.map { [$0] } ?? []))
         let cached = tableResults.firstIndex { $0.batch == manifest.id }
-        var results = cached.map { tableResults.remove(at: $0) } ?? TableResults(batch: manifest.id)
+        var results =
+            cached.map { tableResults.remove(at: $0) } ?? TableResults(batch: manifest.id, lineCount: table.rowCount)
         try results.scan(parts.output + parts.errors)
         tableResults = tableResults.suffix(Self.maxTableResults - 1) + [results]
         let (rows, next) = try results.page(of: try wholeFile(batch.tablePath), from: position, table.task)

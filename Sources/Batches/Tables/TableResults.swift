@@ -3,9 +3,12 @@ import Storage
 
 /// Joins a batch's rows with their results, which are on disk in the order in which they came.
 struct TableResults {
+    /// Where a result is. Compact, because there may be millions.
     private struct Location {
-        let path: String
-        let bytes: Range<Int>
+        var start = 0
+        /// 0 while the line has no result.
+        var bytes: Int32 = 0
+        var fileIndex: Int32 = 0
     }
 
     /// A page ends after this many bytes of rows, or of results.
@@ -13,19 +16,35 @@ struct TableResults {
     private static let pageResultBytes = 1 << 20
 
     let batch: String
-    /// The result of each line of the input, and how far each file has been read for that.
-    private var locations: [Int: Location] = [:]
-    private var scannedBytes: [String: Int] = [:]
+    /// By the line's number in the input, minus one.
+    private var locations: [Location]
+    /// The result files, as far as they have been read.
+    private var scanned: [FilePart] = []
 
-    init(batch: String) { self.batch = batch }
+    init(batch: String, lineCount: Int) {
+        self.batch = batch
+        locations = Array(repeating: Location(), count: lineCount)
+    }
 
     /// Finds the results that were added since the last call.
     mutating func scan(_ parts: [FilePart]) throws(StorageError) {
         for part in parts {
-            let start = scannedBytes[part.path] ?? 0
-            let end = try BatchRecord.scan(part, from: start) { locations[$0.line] = Location(path: part.path, bytes: $1) }
-            scannedBytes[part.path] = end
+            let index = scanned.firstIndex { $0.path == part.path } ?? scanned.count
+            if index == scanned.count { scanned.append(FilePart(path: part.path, bytes: 0)) }
+            let end = try BatchRecord.scan(part, from: scanned[index].bytes) { record, range in
+                guard locations.indices.contains(record.line - 1) else { return }
+                locations[record.line - 1] = Location(
+                    start: range.lowerBound, bytes: Int32(clamping: range.count), fileIndex: Int32(index))
+            }
+            scanned[index].bytes = end
         }
+    }
+
+    /// Returns nil if the line has none yet.
+    private func result(ofLine line: Int) throws(StorageError) -> [UInt8]? {
+        guard locations.indices.contains(line - 1), locations[line - 1].bytes > 0 else { return nil }
+        let location = locations[line - 1]
+        return try scanned[Int(location.fileIndex)].read(location.start..<location.start + Int(location.bytes))
     }
 
     /// - Parameter offset: where a row begins in `file`.
@@ -39,9 +58,9 @@ struct TableResults {
             guard var row = JSONCoding.decode(TableRow.self, line) else {
                 throw StorageError(.damaged, "\(file.path) has no row at byte \(next)")
             }
-            if let location = row.line.flatMap({ locations[$0] }) {
-                row.answer = task.answer(inResult: try FilePart(path: location.path, bytes: .max).read(location.bytes))
-                resultBytes += location.bytes.count
+            if let number = row.line, let result = try result(ofLine: number) {
+                row.answer = task.answer(inResult: result)
+                resultBytes += result.count
             }
             rows.append(row)
             next += line.count + 1
