@@ -336,7 +336,11 @@ def test_fifty_thousand_rows_over_two_sites_with_nodes_killed(tmp_path):
 
     with contextlib.closing(StandIn()) as first, contextlib.closing(StandIn()) as second:
         first.script = second.script = script
-        with Federation(tmp_path, None, [], [entry(first)], [entry(second)]) as mesh:
+        models = [entry(server) for server in (first, second)]
+        # The node's memory grows with the rows in flight, which are at most two for each slot.
+        for model in models:
+            model["backend"]["slots"] = 64
+        with Federation(tmp_path, None, [], models[:1], models[1:]) as mesh:
             created = create(mesh.a.client, csv_of([["id", "abstract"], *rows]), prompt="{abstract}")
             path = f"/v1/batches/{created.raise_for_status().json()['id']}"
             for count, victim in ((10_000, mesh.b), (25_000, mesh.a)):
@@ -346,9 +350,14 @@ def test_fifty_thousand_rows_over_two_sites_with_nodes_killed(tmp_path):
                 victim.start()
             await_done(len(rows))
             result = result_of(mesh.a.client, created)
-            assert mesh.c.client.get(f"{path}/table").content == result
+            # A static token that is not random counts only within its site.
+            sibling = mesh.add("a", "n2")
+            wait_for("it knows the batch", lambda: sibling.client.get(path).is_success, SECONDS)
+            assert hash(sibling.client.get(f"{path}/table").content) == hash(result)
+            assert sibling.client.post(f"{path}/retry").json()["error"]["code"] == "no_rows_to_run"
             note_memory()
             assert [site["site"] for site in mesh.a.client.get(path).json()["mesh"]["sites"]] == ["b", "c"]
-    assert rows_of(result)[1:] == [[*row, row[1].partition(".")[0], ""] for row in rows]
+    for found, row in zip(rows_of(result)[1:], rows, strict=True):
+        assert found == [*row, row[1].partition(".")[0], ""]
     print("peak memory of the node, in MB:", max(peaks) / 1e6)
     assert max(peaks) < 100e6
