@@ -201,14 +201,16 @@ def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathl
         record_property(name, value)
 
 
+@pytest.mark.parametrize("label", ["", "unknown-label"])
 @pytest.mark.parametrize("client", ["claude-code", "codex", "aider"])
-def test_the_steps_of_the_users_page(client: str, mesh: Mesh, installed: pathlib.Path, tmp_path: pathlib.Path):
+def test_the_steps_of_the_users_page(
+        client: str, label: str, mesh: Mesh, installed: pathlib.Path, tmp_path: pathlib.Path):
     """As on a machine without `meshnode`: files written by hand, and lines pasted into a terminal."""
     note = f"note-{secrets.token_hex(8)}"
     project = tmp_path / "project"
     subprocess.run(["git", "init", "-q", project], check=True)
     (project / "note.txt").write_text(f"{note}\n")
-    setup = mesh.get(f"/page/setup?model={MODEL}", role="user").json()
+    setup = mesh.get(f"/page/setup?model={MODEL}{label and '&dataClass='}{label}", role="user").json()
     *files, terminal, _ = next(entry["steps"] for entry in setup["clients"] if entry["name"] == client)
     for step in files:
         path = tmp_path / re.search(r"~/(\S+),", step["text"])[1]
@@ -223,6 +225,10 @@ def test_the_steps_of_the_users_page(client: str, mesh: Mesh, installed: pathlib
         ["sh", "-ec", "\n".join([*exports, 'exec "$@"']), "sh", program, *arguments], cwd=project,
         stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=240,
         env={"HOME": str(tmp_path), "PATH": os.environ["PATH"]})
+    if label:
+        # The node's refusal shows that the client has sent the label.
+        assert label in done.stdout + done.stderr and note not in done.stdout
+        return
     assert f"It says {note}" in done.stdout + (project / "note.txt").read_text(), done.stdout + done.stderr
 
 
