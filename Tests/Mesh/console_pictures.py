@@ -118,7 +118,7 @@ def picture_overview(browser: Browser, folder: pathlib.Path, path: pathlib.Path)
 def picture_user_page(browser: Browser, folder: pathlib.Path, path: pathlib.Path) -> None:
     with Mesh(ROOT / "topology/demo.json5", folder) as mesh:
         visitor = Visitor(browser, mesh.node("argonne").api, width=1100)
-        visitor.show_as(1100, 1400)
+        visitor.show_as(1100, 1800)
         visitor.log_in(mesh.tokens["user"])
         visitor.click("chat-large")
         visitor.click("Create a key")

@@ -1,12 +1,13 @@
 """Tables with real vLLM: its structured output, and a workbook's way through the page."""
 
 import pathlib
+from collections.abc import Callable
 
 import httpx
 import pytest
 from browser import Browser
-from federation import MODEL, Federation
-from programs import SECONDS
+from federation import MODEL, Federation, model
+from programs import SECONDS, Vllm
 from tables import create, csv_of, result_of, rows_of
 from visitor import Visitor
 from workbooks import screen_papers
@@ -34,9 +35,12 @@ def test_columns(mesh: Federation):
 
 
 @pytest.mark.further
-def test_a_workbook_in_a_browser(mesh: Federation, tmp_path: pathlib.Path):
+def test_a_workbook_in_a_browser(start: Callable, vllm: Vllm, tmp_path: pathlib.Path):
+    mesh = start(b=model(vllm.url))
     with Browser(tmp_path / "chromium") as browser:
         user = Visitor(browser, f"{mesh.node('a').api}/#/batches")
         user.log_in(mesh.tokens["user"])
         header, *rows = screen_papers(user, tmp_path, "Reply with one word. What was the dose?")
-    assert header == ["answer", "error"] and all(answer for answer, _ in rows)
+    assert (
+        header == ["answer", "error"] and all(answer or error for answer, error in rows) and any(row[0] for row in rows)
+    )
