@@ -242,6 +242,23 @@ def test_reasoning_is_no_part_of_an_answer(node):
     ]
 
 
+def test_many_comments_above_the_header(node):
+    content = "# Made by an instrument\n" * 60 + "id\ttext\n" + "1\tHello\n" * 100
+    assert rows_of(result_of(node.client, create(node.client, content, prompt="{text}", first_rows=1)), "\t") == [
+        ["id", "text", "answer", "error"],
+        ["1", "Hello", "Hello", ""],
+    ]
+
+
+def test_other_forms_of_a_response(node, monkeypatch):
+    parts = [{"type": "thinking", "text": "Hm."}, {"type": "text", "text": "Par"}, {"type": "text", "text": "is"}]
+    responses = {"parts": answering(parts), "error": {"error": {"message": "Out of memory."}}}
+    monkeypatch.setattr(
+        node.server, "script", lambda handler, body: handler.answer(200, responses[body["messages"][0]["content"]])
+    )
+    assert answers(node, responses) == [["Paris", ""], ["", "Out of memory."]]
+
+
 def test_extracted_values_are_checked(node):
     texts = ['{"dose": "5", "unit": "mg"}', '```json\n{"dose": 2.5, "unit": null}\n```', '{"dose": "5"}', "Five mg."]
     found = answers(node, texts, columns=["dose", "unit"])

@@ -23,7 +23,7 @@ extension TableTask {
         guard let status = result?["response"]?["status_code"]?.integer, let body = result?["response"]?["body"] else {
             return TableAnswer(error: result?["error"]?["message"]?.text ?? "the result cannot be read")
         }
-        guard status < 300 else {
+        guard status < 300, body["error"]?.isNull ?? true else {
             let message = body["error"]?["message"]?.text ?? body["error"]?.text ?? body["message"]?.text ?? body.text
             return TableAnswer(error: message ?? "the server answered \(status)")
         }
@@ -31,13 +31,19 @@ extension TableTask {
         if let refusal = choice["message"]?["refusal"]?.text, !refusal.isBlank {
             return TableAnswer(error: "the model refused: \(refusal)")
         }
-        let text = Self.withoutReasoning(choice["message"]?["content"]?.text ?? "")
+        let text = Self.withoutReasoning(Self.text(of: choice["message"]?["content"] ?? .null))
         let answer = isStructured ? structuredAnswer(in: text) : TableAnswer(values: [text])
         switch choice["finish_reason"]?.text {
         case "length": return TableAnswer(values: answer.values, error: "the answer was cut at the limit of tokens")
         case "content_filter": return TableAnswer(values: answer.values, error: "the answer was cut by the server's filter")
         default: return text.isEmpty ? TableAnswer(error: "the answer is empty") : answer
         }
+    }
+
+    /// Some servers answer with a list of parts, of which only some are text.
+    private static func text(of content: WireValue) -> String {
+        let parts = (content.items ?? []).filter { $0["type"]?.text == "text" }
+        return content.text ?? parts.compactMap { $0["text"]?.text }.joined()
     }
 
     /// A server without a parser for reasoning leaves it in the text. Its opening tag may be part of the chat template.

@@ -8,7 +8,6 @@ struct TableUpload {
     private static let pieceBytes = 128 << 10
     /// The layout is found in this many bytes.
     private static let sampleBytes = 512 << 10
-    private static let maxHeaderRow = 100
 
     private let bytes: Int
     private let read: (Range<Int>) async throws(APIError) -> [UInt8]
@@ -63,7 +62,7 @@ struct TableUpload {
                 throw .invalidTableField("format", "one of \(TableFormat.allCases.map(\.rawValue).joined(separator: ", "))")
             }
         }
-        hints.headerRow = try options.optionalInteger("header_row", in: 0...maxHeaderRow)
+        hints.headerRow = try options.optionalInteger("header_row", in: 0...TableLayout.maxHeaderRow)
         return hints
     }
 

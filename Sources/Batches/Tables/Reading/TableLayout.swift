@@ -23,6 +23,8 @@ struct TableLayout: Equatable {
 
     /// The name of the only column of `TableFormat.lines`.
     static let lineColumn = "text"
+    /// Exports of instruments and databases have dozens of lines of comments above their header.
+    static let maxHeaderRow = 100
     static let maxHeaderBytes = 128 << 10
 
     /// Finds the likeliest layout that has the prompt's columns, or else the likeliest of all.
@@ -107,7 +109,7 @@ private struct TableSample {
     }
 
     private static let maxRecords = 200
-    private static let maxTitleRecords = 20
+    private static let maxOtherHeaders = 20
     private static let regularFit = 0.9
     private static let pieceBytes = 4096
 
@@ -154,7 +156,7 @@ private struct TableSample {
         let counts = Dictionary(records.map { ($0.extent, 1) }, uniquingKeysWith: +)
         guard let usualExtent = counts.max(by: { ($0.value, $0.key) < ($1.value, $1.key) })?.key else { return nil }
         let mostFilled = min(records.map(\.filledCells).max() ?? 0, usualExtent)
-        let index = records.prefix(Self.maxTitleRecords).firstIndex { record in
+        let index = records.prefix { $0.number <= TableLayout.maxHeaderRow }.firstIndex { record in
             // pandas leaves the heading of its first column empty.
             let isFull = 2 * record.filledCells > mostFilled || record.extent == 2 && usualExtent == 2
             return record.cells.count >= usualExtent && isFull
@@ -164,7 +166,7 @@ private struct TableSample {
 
     /// Those above the guess, and those that follow an empty row. Any other could be data that has a column's name as its text.
     private func otherHeaders(than guessed: Int) -> [TableRecord] {
-        records.prefix(Self.maxTitleRecords).enumerated().filter { index, record in
+        records.prefix(Self.maxOtherHeaders).enumerated().filter { index, record in
             guard index != guessed else { return false }
             if format == .column { return true }
             return record.cells.count > 1 && (index < guessed || record.number > records[index - 1].number + 1)
