@@ -13,7 +13,7 @@ extension JoinFolder {
         }
     }
 
-    /// That folder, if it holds a node.
+    /// The folder of `meshnode share`; nil until a node is set up in it.
     package static var shared: JoinFolder? { forSharing.flatMap { $0.isComplete ? $0 : nil } }
 
     package var federationDirectory: String { path + "/federation" }

@@ -20,7 +20,8 @@ public final class IdentityVerifier: Sendable {
             userResult: Result<RequestUser, VouchingRefusal>
         ) {
             (self.peer, self.issuedAt, self.expiresAt) = (peer, issuedAt, expiresAt)
-            (self.asserted, self.vouching) = (asserted, vouching)
+            self.asserted = asserted
+            self.vouching = vouching
             self.userResult = userResult
         }
     }
