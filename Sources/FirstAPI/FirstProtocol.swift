@@ -67,7 +67,7 @@ enum FirstPath: Equatable {
 
     private static func route(_ parts: ArraySlice<String>) -> InferenceRoute? {
         let path = "/v1/" + parts.joined(separator: "/")
-        return InferenceRoute.allCases.first { $0.path.description == path }
+        return InferenceRoute.allCases.first { $0.path.description == path && $0 != .tasks }
     }
 
     var method: HTTPMethod {

@@ -59,7 +59,7 @@ extension UserPageCapability {
         }
         let (routes, needs) = try api.usableModel(name, for: call)
         let usable = routes.candidates.filter { router.permits($0, for: needs) }
-        let requests = FirstRequest.all(for: usable.capabilityNames)
+        let requests = FirstRequest.all(for: usable.capabilityNames, endpoints: usable.endpointNames)
         let request = requests.first { $0.ability == call.exchange.query("ability") } ?? requests[0]
         let guides = SetupGuide.all(
             node: address, model: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,

@@ -190,6 +190,9 @@ extension NodeAPI {
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
+        if let member = scan.endpoint {
+            try routes.route(endpoint: JSONScanner.text(bytes, in: member.name), &needs, router)
+        }
         if scan.hasImages, !routes.offers(.images) {
             guard facts.hasToolImagesOnly else {
                 throw APIError(
@@ -231,6 +234,7 @@ extension NodeAPI {
         if router.isTracing { request.trace = call.trace }
         if draft.body != nil || !draft.rewriters.isEmpty { request.replace(body: draft.body, rewriters: draft.rewriters) }
         request.locate(scan)
+        if let member = scan.endpoint { request.address(to: member, in: bytes) }
         request.dialect = call.dialect
         if let dialect = draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id

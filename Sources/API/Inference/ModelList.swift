@@ -122,6 +122,7 @@ extension NodeAPI {
             $0.field("max_model_len", contextTokens)
             // Anthropic's API defines `capabilities` as a different object.
             if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
+            if !usable.endpointNames.isEmpty { $0.field("endpoints", usable.endpointNames) }
             if let summary = usable.summary(preferring: router.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
             if usable.bestState != .running { describeStart(routes, needs, &$0) }

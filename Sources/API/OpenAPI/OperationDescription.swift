@@ -177,6 +177,7 @@ extension InferenceRoute {
         case .imageVariations: "Variations of an image (OpenAI)"
         case .classify: "Classify texts (vLLM)"
         case .pooling: "Run a pooling model, for example to get one vector per token (vLLM)"
+        case .tasks: "Call one of a model's own endpoints, for example to segment an image (FIRST)"
         }
     }
 
@@ -192,6 +193,7 @@ extension InferenceRoute {
             case .score: #""text_1":"warm","text_2":["cold","hot"]"#
             case .tokenize: #""prompt":"Hello.""#
             case .detokenize: #""tokens":[9707,13]"#
+            case .tasks: #""endpoint":"segment""#
             case .images: #""prompt":"a lighthouse at night""#
             case .transcriptions, .translations, .imageEdits, .imageVariations: nil
             }
@@ -204,6 +206,7 @@ extension InferenceRoute {
             [.init(schema: [:]), .init(type: "text/event-stream")]
         case .speech: [.init(type: "audio/*")]
         case .transcriptions, .translations: [.init(schema: .anything), .init(type: "text/plain", schema: .text)]
+        case .tasks: [.init(schema: .anything), .init(type: "*/*")]
         default: [.init(schema: .anything)]
         }
     }
@@ -212,6 +215,7 @@ extension InferenceRoute {
 
     /// The fields that this node reads or requires.
     private var schema: Schema {
+        if self == .tasks { return ["model": .name, "endpoint": .name] }
         let count = Schema.optional(.maybe(.count(1...InferenceBody.maxTokenCount)))
         var fields: [(String, Schema)] = [
             ("model", .name), ("stream", .optional(.maybe(.boolean))),

@@ -118,7 +118,7 @@ extension Schema {
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
         "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
-        "description": .optional(.text),
+        "description": .optional(.text), "endpoints": .optional([.text]),
         "retires": .maybe(.text), "successor": .maybe(.text),
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
         "sites": [

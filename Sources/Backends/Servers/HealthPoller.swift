@@ -84,9 +84,11 @@ final class HealthPoller: Sendable {
         let wanted = Set(models.map(\.upstreamModel))
         guard let gateway = server.gateway else {
             let beganAt = JobClock.now
+            let taskModels = Set(models.filter(\.variant.takesOnlyTasks).map(\.upstreamModel))
             var report = await ServerPoll(
-                pool: context.pool, loop: context.loop, server: server, profile: profile, wanted: wanted, timeout: timeout,
-                discovered: follower?.discovered
+                pool: context.pool, loop: context.loop, server: server, profile: profile,
+                wanted: wanted.subtracting(taskModels),
+                timeout: timeout, discovered: follower?.discovered, taskModels: taskModels
             ).run()
             // A poll without an answer says nothing about the server's make.
             if report.isUp, !isFinished {

@@ -45,10 +45,44 @@ struct ServerPoll {
     let timeout: UInt64
     /// The wanted models that `discover` entries have found; nil if no entry follows the server's list.
     var discovered: Set<String>?
+    /// The models that take only tasks. The server need not list them.
+    var taskModels: Set<String> = []
 
     var deadline: UInt64 { loop.now &+ timeout }
 
     func run() async -> Report {
+        if wanted.isEmpty, discovered == nil, !taskModels.isEmpty { return await reportOnTaskServer() }
+        var report = await reportOnListedModels()
+        guard report.isUp else { return report }
+        for name in taskModels where report.models[name] == nil { report.models[name] = Observation(state: .running) }
+        return report
+    }
+
+    /// A server of tasks runs if it answers, unless its `/health` says otherwise. It need not have that route.
+    private func reportOnTaskServer() async -> Report {
+        let health: BufferedHTTPResponse
+        do throws(TransportError) { health = try await get("/health") } catch { return report(after: error) }
+        switch health.status {
+        case 401:
+            server.report("the server refuses this site's key")
+            return Report(unlistedState: .failed)
+        case 503: return Report(unlistedState: reportedState(health) ?? .starting)
+        // Python's own server answers 501 to a method that it lacks.
+        case 500, 502, 504...: return Report(unlistedState: .failed)
+        default:
+            var report = Report(unlistedState: .stopped)
+            for name in taskModels { report.models[name] = Observation(state: .running) }
+            return report
+        }
+    }
+
+    private func report(after error: TransportError) -> Report {
+        // Log only what needs an operator.
+        if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
+        return Report(unlistedState: .offline, error: error)
+    }
+
+    private func reportOnListedModels() async -> Report {
         do throws(TransportError) {
             let list = try await get("/v1/models")
             if list.status == 401 { server.report("the server refuses this site's key") }
@@ -64,11 +98,7 @@ struct ServerPoll {
             try await identify(by: first)
             if let report = try await reportUnlessReady() { return report }
             return try await report(on: cards)
-        } catch {
-            // Log only what needs an operator.
-            if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
-            return Report(unlistedState: .offline, error: error)
-        }
+        } catch { return report(after: error) }
     }
 
     /// Any server may be asked for its health while it has no model to generate with.
@@ -280,10 +310,12 @@ extension InferenceServer {
 
     /// Requests the server's model list once, with its key.
     ///
-    /// - Parameter deadline: Monotonic nanoseconds.
-    package func probe(_ pool: ConnectionPool, deadline: UInt64) async -> ServerProbe {
+    /// - Parameters:
+    ///   - takesOnlyTasks: asks for `/health` instead, which the server need not have.
+    ///   - deadline: Monotonic nanoseconds.
+    package func probe(_ pool: ConnectionPool, takesOnlyTasks: Bool = false, deadline: UInt64) async -> ServerProbe {
         // A FIRST gateway has no model list at this path, so request the cluster's jobs, as the node's polls do.
-        let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? "\(basePath)/v1/models"
+        let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? basePath + (takesOnlyTasks ? "/health" : "/v1/models")
         await credential?.prepare()
         let fields = authorizedFields("Accept", "application/json")
         do throws(TransportError) {
@@ -294,6 +326,7 @@ extension InferenceServer {
                 guard gateway == nil else { return .lists(models: nil) }
                 let list = try? JSONDecoder().decode(Models.self, from: Data(response.body))
                 return .lists(models: list?.data.map(\.id))
+            case 404 where takesOnlyTasks, 405 where takesOnlyTasks, 501 where takesOnlyTasks: return .lists(models: nil)
             case 401, 403: return .refusesKey(response.status)
             default: return .answers(response.status)
             }

@@ -86,6 +86,10 @@ package struct ModelConfiguration: Equatable, Sendable {
                 "is set, but only the backends openai and job list adapters; allowed: an entry for each")
         }
         description.visit(table)
+        if description.endpoints != nil, !backend.takesTasks {
+            table.reading?["endpoints"].fail(
+                "is set, but this backend cannot pass tasks on; allowed: with a server or a job")
+        }
         table.choice("policy", &policy)
         table.written(if: promptCache != .user).choice("promptCache", &promptCache)
         table.section("access", &access)
@@ -114,7 +118,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         }
         id = "\(discover) at \(backend.urls.first ?? "")"
         guard fields.holds("discover") else { return }
-        for key in ["id", "aliases", "adapters", "start", "retires", "successor"] where fields.holds(key) {
+        for key in ["id", "aliases", "adapters", "start", "retires", "successor", "endpoints"] where fields.holds(key) {
             fields[key].fail("is set with discover, which stands for many models; allowed: in an entry of that one model")
         }
         if backend.kind != .openai || backend.upstreamModel != nil {
@@ -137,6 +141,13 @@ package struct ModelDescription: Equatable, Sendable {
     var engine: String?
     package var contextTokens: Int?
     package var capabilities: [ModelCapability]?
+    package var endpoints: TaskEndpoints?
+
+    /// The capabilities for the catalog. A model with endpoints has no others than those that are declared.
+    var capabilityNames: [String]? {
+        let names = capabilities?.map(\.rawValue)
+        return endpoints == nil ? names : (names ?? []) + Capabilities.tasks.names
+    }
 }
 
 /// Reads the fields next to `id` in the model's object.
@@ -158,6 +169,25 @@ extension ModelDescription: ConfigurationSection {
             names.claim(capability?.rawValue ?? "", by: item)
             return capability ?? .chat
         }
+        visitEndpoints(table)
+    }
+
+    private mutating func visitEndpoints(_ table: SettingsTable) {
+        var names = endpoints?.names
+        var isTiedToSite = endpoints?.isTiedToSite ?? false
+        let unique = UniqueNames()
+        table.list("endpoints", &names, atLeast: 1, atMost: TaskEndpoints.maxCount) { item in
+            let name = item.string(
+                length: 1...TaskEndpoints.maxNameBytes, allowed: TaskEndpoints.allowedNames, where: TaskEndpoints.isValid)
+            unique.claim(name, by: item)
+            if InferenceRoute.allCases.contains(where: { $0.path.description == "/v1/\(name)" && $0 != .tasks }) {
+                item.fail("found \(name), whose tokens a task would not count; allowed: its capability in capabilities")
+            }
+            return name
+        }
+        table.flag("tiedToSite", &isTiedToSite)
+        if isTiedToSite, names == nil { table.reading?["tiedToSite"].fail("is set without endpoints; allowed: with them") }
+        endpoints = names.map { TaskEndpoints(names: $0, isTiedToSite: isTiedToSite) }
     }
 
     /// These values go into response headers, so they must be visible ASCII.
@@ -228,12 +258,13 @@ extension ModelConfiguration {
             id: id, aliases: aliases, state: .unknown, backend: backend.kind.rawValue,
             repository: Fact(description.repository, .declared), revision: Fact(description.revision, .declared),
             dtype: Fact(description.dtype, .declared), contextTokens: Fact(description.contextTokens, .declared),
-            capabilities: Fact(description.capabilities?.map(\.rawValue), .declared),
+            capabilities: Fact(description.capabilityNames, .declared),
             engine: Fact(description.engine, .declared), policy: policy.rawValue, access: configuration.rules(of: self),
             highAssurance: data.highAssurance, dataClasses: data.dataClasses,
             path: path, retirement: retirement)
         variant.promptCache = promptCache
         variant.summary = description.summary
+        variant.endpoints = description.endpoints
         return variant
     }
 }

@@ -32,6 +32,8 @@ extension BackendConfiguration {
         }
     }
 
+    var takesTasks: Bool { kind == .openai || kind == .job }
+
     package var needsGlobus: Bool { if case .job(let job) = self { job.endpoint != nil } else { kind == .globusCompute } }
 
     /// The `backend` of a model. Its `kind` decides which table reads the other fields.

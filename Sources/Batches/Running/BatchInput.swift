@@ -217,7 +217,7 @@ struct BatchLine {
     let model: String
 
     /// The routes that batches support.
-    static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages]
+    static let routes: [InferenceRoute] = [.chat, .completions, .embeddings, .responses, .rerank, .score, .messages, .tasks]
     static let routeList = routes.map(\.path.description).joined(separator: ", ")
     static let maxCustomIDBytes = 512
     static let notAnObject = "this line does not begin with `{`: each line must be one request as a JSON object"
@@ -251,7 +251,7 @@ struct BatchLine {
         }
         guard let body = members.body else { throw .missing("body", "the request, an object") }
         let bytes = UnsafeRawBufferPointer(rebasing: line[body])
-        do throws(JSONSyntaxError) { scan = try InferenceBody.scan(bytes) } catch {
+        do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: []) } catch {
             throw BatchFault("invalid_value", parameter: error.field ?? "body", "invalid request body: \(error.reason)")
         }
         guard let model = scan.model, !model.isEmpty else { throw .missing("model", "in the body") }

@@ -84,7 +84,9 @@ struct BatchLane: Sendable {
             let error = response.error
             let reason = attempt.reason ?? error.message ?? "the response has the status \(response.status)"
             guard let wait = BatchWait(after: outcome, code: error.code, message: reason) else {
-                let result = response.result(line: work.position.line, customID: customID, tag: job.tag)
+                let result = await offLoop(.parsing(response.body.count)) {
+                    response.result(line: work.position.line, customID: customID, tag: job.tag)
+                }
                 let failure = outcome == .answered ? await tableError(in: result.1) : reason
                 if let failure { job.recordFailure(failure) }
                 return BatchRun.Ending(outcome: failure == nil ? .answered : .failed, result: result)
@@ -95,7 +97,8 @@ struct BatchLane: Sendable {
             if error.code == .memoryShortage, 2 * work.text.count <= api.memory.limit.value {
                 return BatchRun.Ending(outcome: .noCapacity, wait: BatchWait(.noFreeSlot, error.message))
             }
-            guard !run.isStopped, attempt.isExhausted else {
+            // A response that is too large would be so again.
+            guard !run.isStopped, attempt.isExhausted || error.code == .limitExceeded else {
                 return BatchRun.Ending(outcome: .broken, wait: BatchWait(.serverErrors, error.message))
             }
             job.recordFailure(error.message)
@@ -238,7 +241,7 @@ private final class LineSink: ResponseSink {
         return LineResponse(
             status: status, requestID: header("x-request-id") ?? "", site: header("x-mesh-site") ?? "",
             retryAfterSeconds: header("retry-after").flatMap { Int($0) }, isFinal: header("x-should-retry") == "false",
-            body: body)
+            body: body, contentType: header("content-type") ?? "")
     }
 
     func startResponse(_ status: Int) { self.status = status }

@@ -12,6 +12,7 @@ struct LineResponse: Sendable {
     var retryAfterSeconds: Int?
     var isFinal: Bool
     var body: [UInt8]
+    var contentType = ""
 
     /// Maximum size of one response. A larger one fails its line.
     static let maxBytes = 64 << 20
@@ -36,7 +37,7 @@ struct LineResponse: Sendable {
         let tokens = status < 300 ? TokenCount(reportedBy: body) : TokenCount()
         let record = BatchRecord(line: line, site: site, input: tokens.input, output: tokens.output)
         var response = Array(#"{"status_code":\#(status),"request_id":"\#(jsonEscaped(requestID))","body":"#.utf8)
-        response += isObject ? body : Array("\"\(jsonEscaped(String(decoding: body, as: UTF8.self)))\"".utf8)
+        response += bodyAsJSON
         response.append(UInt8(ascii: "}"))
         return (record, record.text(tag: tag, customID: customID, response: response, error: Self.null))
     }
@@ -52,10 +53,28 @@ struct LineResponse: Sendable {
 
     private static let null = Array("null".utf8)
 
-    /// Whether the body is a JSON object; servers may return anything.
-    private var isObject: Bool {
+    /// Servers may return anything. An object or an array stays as it is, other text becomes a string, and bytes become base64.
+    private var bodyAsJSON: [UInt8] {
+        if isObjectOrArray { return body }
+        let isText = contentType.isEmpty || contentType.hasPrefix("text/") || contentType.contains("json")
+        if isText, let text = String(validating: body, as: UTF8.self) { return Array(jsonQuoted(text).utf8) }
+        return Array(#"{"content_type":\#(jsonQuoted(contentType)),"base64":"\#(base64Encoded(body))"}"#.utf8)
+    }
+
+    private var isObjectOrArray: Bool {
         var visitor = IgnoringVisitor()
-        return body.withUnsafeBytes { bytes in (try? JSONScanner.object(bytes, visitor: &visitor)) != nil }
+        return body.withUnsafeBytes { bytes in
+            if (try? JSONScanner.object(bytes, visitor: &visitor)) != nil { return true }
+            guard let start = bytes.firstIndex(where: { !WireJSON.isSpace($0) }) else { return false }
+            var end = start + 1
+            do throws(JSONSyntaxError) {
+                try JSONScanner.array(bytes, in: start..<bytes.count) { (element, _) throws(JSONSyntaxError) in
+                    end = element.upperBound
+                }
+            } catch { return false }
+            // Only the closing bracket may follow.
+            return bytes[end...].count { !WireJSON.isSpace($0) } == 1
+        }
     }
 
     private struct IgnoringVisitor: JSONFieldVisitor {

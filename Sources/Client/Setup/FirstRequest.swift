@@ -11,7 +11,7 @@ package struct FirstRequest: Sendable {
         case sound
     }
 
-    /// The capability, as the catalog names it.
+    /// The capability, as the catalog names it, or `task` and an endpoint.
     package let ability: String
     let path: String
     /// The body without `model`.
@@ -116,8 +116,9 @@ package struct FirstRequest: Sendable {
     ]
 
     /// The requests for a model's capabilities, the most usual first. A model of which nothing is known is taken to chat.
-    package static func all(for capabilities: [String]) -> [FirstRequest] {
-        let known = all.filter { capabilities.contains($0.ability) }
+    package static func all(for capabilities: [String], endpoints: [String] = []) -> [FirstRequest] {
+        let tasks = endpoints.map { Self("task \($0)", "/v1/tasks", ["endpoint": .text($0)]) }
+        let known = all.filter { capabilities.contains($0.ability) } + tasks
         return known.isEmpty ? [all[0]] : known
     }
 

@@ -217,6 +217,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var promptCache = PromptCacheScope.all
     /// What its site tells users about it.
     public var summary: String?
+    /// Nil unless it takes tasks.
+    public var endpoints: TaskEndpoints?
 
     public static let maxSummaryBytes = 500
 
@@ -310,7 +312,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints
         case summary = "description"
     }
 
@@ -362,6 +364,7 @@ extension Variant {
             highAssurance: try container.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
+        endpoints = try container.decodeIfPresent(TaskEndpoints.self, forKey: .endpoints)
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
         promptCache = try container.decodeIfPresent(String.self, forKey: .promptCache).flatMap(PromptCacheScope.init) ?? .all
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
@@ -414,6 +417,7 @@ extension Variant {
         try container.encodeIfPresent(path, forKey: .path)
         try container.encodeIfPresent(retirement, forKey: .retirement)
         try container.encodeIfPresent(parent, forKey: .parent)
+        try container.encodeIfPresent(endpoints, forKey: .endpoints)
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }

@@ -220,17 +220,20 @@ extension Doctor {
         for server in backends.servers {
             let models = backends.models.filter { $0.runs(on: server) && !$0.variant.isRetired(nowSeconds: now) }
             if models.isEmpty, !backends.followed.contains(where: { $0.server === server }) { continue }
+            let expected = models.filter { !$0.variant.takesOnlyTasks }.map(\.upstreamModel)
+            let takesOnlyTasks = expected.isEmpty && !models.isEmpty
             let probe = Blocking.run {
                 await worker.run { context in
                     await server.probe(
-                        context.pool, deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
+                        context.pool, takesOnlyTasks: takesOnlyTasks,
+                        deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
             if case .unreachable = probe, !models.isEmpty, models.allSatisfy({ $0.singleServer?.settings.command != nil }) {
                 add([.ok("backend", "\(models.map(\.id).listed) is stopped, and start.command starts it on demand")])
                 continue
             }
-            add(Self.evaluate(probe, server, expected: models.map(\.upstreamModel)))
+            add(Self.evaluate(probe, server, expected: expected))
         }
         checkJobs()
         checkGlobus(log)

@@ -52,6 +52,10 @@ final class ResponseTap {
     private(set) var firstAt: UInt64 = 0
     /// Number of events that carry text, which approximates the number of tokens.
     var textEvents = 0
+    /// Whether the content is passed on unread.
+    private var isOpaque = false
+    /// False if the response is known to be in another format.
+    private(set) var mayBeJSON = true
 
     deinit { deferred?.deallocate() }
 
@@ -62,6 +66,15 @@ final class ResponseTap {
         scanner = ResponseScanner(isEventStream: isEventStream)
         self.publicName = publicName.map { jsonEscaped($0) }
         (deferredCount, bytes, firstAt, textEvents) = (0, 0, 0, 0)
+        isOpaque = false
+        mayBeJSON = true
+    }
+
+    /// Makes the response that has just begun pass unread and unchanged.
+    func ignoreContent(mayBeJSON: Bool) {
+        publicName = nil
+        isOpaque = true
+        self.mayBeJSON = mayBeJSON
     }
 
     /// Whether any part of a response has arrived.
@@ -78,7 +91,7 @@ final class ResponseTap {
         bytes &+= part.count
         scanDeferred()
         guard let publicName else {
-            scanner.scan(part)
+            if !isOpaque { scanner.scan(part) }
             return part
         }
         renamed.removeAll()

@@ -64,6 +64,7 @@ extension Router {
 
     /// The token counts that the server reported. Missing ones are estimated.
     private func tokens(of request: InferenceRequest, from server: NodeID, isComplete: Bool) -> TokenCount {
+        if request.route == .tasks { return TokenCount(isEstimated: false) }
         let tap = request.inFlight.tap
         var reported = tap.reportedUsage
         if server != me, server.siteName != me.siteName {

@@ -36,6 +36,7 @@ extension Choice {
             return .otherDtype(candidate.variant.dtype.value)
         }
         if let variant = needs.variant, VariantKey(of: candidate.variant) != variant { return .otherVariant }
+        if let endpoint = needs.endpoint, !candidate.variant.lists(endpoint: endpoint) { return .lacksEndpoint }
         if needs.policy == .pinned, let order = needs.order, !order.contains(candidate.node.siteName) { return .notPinned }
         return nil
     }

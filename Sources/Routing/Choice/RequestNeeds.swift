@@ -60,6 +60,7 @@ extension RequestNeeds {
             var revision: String?
             var dtype: String?
             var variant: VariantKey?
+            var endpoint: String?
             var data = DataRestrictions.none
         }
 
@@ -102,6 +103,12 @@ extension RequestNeeds {
         set { pinned.variant = newValue }
     }
 
+    /// The endpoint that a task is for; nil for other requests.
+    public var endpoint: String? {
+        get { pins?.values.endpoint }
+        set { pinned.endpoint = newValue }
+    }
+
     /// The requirements that the request's data places on the serving site.
     public var data: DataRestrictions {
         get { pins?.values.data ?? .none }
@@ -111,8 +118,8 @@ extension RequestNeeds {
 
 /// What a variant can do, as a set.
 public struct Capabilities: OptionSet, Sendable, Hashable {
-    public let rawValue: UInt16
-    public init(rawValue: UInt16) { self.rawValue = rawValue }
+    public let rawValue: UInt32
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
 
     public static let chat = Capabilities(rawValue: 1)
     public static let completions = Capabilities(rawValue: 2)
@@ -131,10 +138,12 @@ public struct Capabilities: OptionSet, Sendable, Hashable {
     public static let imageGeneration = Capabilities(rawValue: 16384)
     /// vLLM's API for models that return classes or per-token vectors.
     public static let pooling = Capabilities(rawValue: 32768)
+    /// The model lists endpoints of its own.
+    public static let tasks = Capabilities(rawValue: 65536)
 
     /// Capabilities that few servers have and that must be reported. All others are assumed unless a server says otherwise.
     static let rare: Capabilities = [
-        .rerank, .score, .tokenization, .transcription, .speech, .imageGeneration, .pooling,
+        .rerank, .score, .tokenization, .transcription, .speech, .imageGeneration, .pooling, .tasks,
     ]
     static let common = Capabilities(rawValue: .max).subtracting(rare)
 
@@ -143,7 +152,7 @@ public struct Capabilities: OptionSet, Sendable, Hashable {
         ("chat", .chat), ("completions", .completions), ("embeddings", .embeddings), ("tools", .tools), ("images", .images),
         ("structuredOutput", .structuredOutput), ("logprobs", .logprobs), ("audio", .audio), ("reasoning", .reasoning),
         ("rerank", .rerank), ("score", .score), ("tokenization", .tokenization), ("transcription", .transcription),
-        ("speech", .speech), ("imageGeneration", .imageGeneration), ("pooling", .pooling),
+        ("speech", .speech), ("imageGeneration", .imageGeneration), ("pooling", .pooling), ("tasks", .tasks),
     ]
 
     public init(names: [String]) {

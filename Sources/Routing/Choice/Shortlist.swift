@@ -146,7 +146,7 @@ private struct EligibilityFilter {
     init(_ needs: borrowing RequestNeeds) {
         isPlain =
             needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && needs.revision == nil && needs.dtype == nil
-            && needs.variant == nil && needs.policy != .pinned
+            && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned
         needsVouching = !needs.ignoresAccess && needs.user != nil
     }
 

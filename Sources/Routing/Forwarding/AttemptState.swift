@@ -9,7 +9,7 @@ struct UpstreamForm {
     var generatedBody: GeneratedBody?
     /// The model's name inside its quotes, relative to the body's start.
     var modelRange: Range<Int>
-    /// Edits to the body other than the model name, in order, that make a site continue a response.
+    /// Edits to the body other than the model name, in order: they make a site continue a response, or cut a task's endpoint.
     var splices: [BodySplice] = []
     /// The edit that makes a stream report its usage. Nil if the client asked for that or the request does not support it.
     var usageSplice: BodySplice?

@@ -77,7 +77,7 @@ public struct HeaderForwarding: Sendable, Equatable {
     }
 
     /// Prefixes of the headers in which proxies pass on a user's identity, address and tokens: oauth2-proxy, Authelia, Authentik, Pomerium, Kong,
-    /// Apache and nginx modules, and the load balancers of Amazon, Azure, Cloudflare and Google.
+    /// Apache and nginx modules, FIRST, and the load balancers of Amazon, Azure, Cloudflare and Google.
     private static let proxyPrefixes: [StaticString] = [
         "forwarded", "remote-", "cf-access-", "cf-connecting-ip", "true-client-ip", "oidc", "shib-", "mellon-", "ssl-client",
         "tailscale-user-",
@@ -85,7 +85,7 @@ public struct HeaderForwarding: Sendable, Equatable {
     private static let proxyPrefixesAfterX: [StaticString] = [
         "forwarded-", "real-ip", "client-ip", "client-cert", "cluster-client-ip", "auth-", "remote-", "amzn-oidc-",
         "amzn-mtls-", "ms-token-", "ms-client-principal", "goog-iap-", "goog-authenticated-user-", "authentik-", "pomerium-",
-        "vouch-", "webauth-", "consumer-", "credential-", "userinfo", "ssl-client",
+        "vouch-", "webauth-", "consumer-", "credential-", "userinfo", "ssl-client", "first-user-",
     ]
 
     private static func isKey(_ name: UnsafeRawBufferPointer) -> Bool {

@@ -22,6 +22,8 @@ public final class InferenceRequest {
     var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
+    /// What is cut from a task's body before a server gets it.
+    var endpointRemoval: Range<Int>?
     /// Where the body has its generation parameters.
     public var parameterRanges = ParameterRanges.unknown
     /// ID of the request's API key, or nil for another kind of token.

@@ -8,6 +8,8 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
     case rerank, score, tokenize, detokenize
     case transcriptions, translations, speech, images, imageEdits, imageVariations
     case classify, pooling
+    /// A request for one of the endpoints that a model lists.
+    case tasks
 
     /// The path on inference servers and between nodes.
     public var path: StaticString {
@@ -30,6 +32,7 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         case .imageVariations: "/v1/images/variations"
         case .classify: "/classify"
         case .pooling: "/pooling"
+        case .tasks: "/v1/tasks"
         }
     }
 
@@ -52,6 +55,7 @@ public enum InferenceRoute: UInt8, CaseIterable, Sendable {
         case .images, .imageEdits, .imageVariations: .imageGeneration
         // Nodes of release ce80511 lack these routes and never advertise this capability.
         case .classify, .pooling: .pooling
+        case .tasks: .tasks
         }
     }
 
@@ -123,7 +127,7 @@ extension InferenceRoute {
         case .responses: [BodyRequirement((.input, [.string, .array]), (.prompt, [.object]))]
         case .speech: [BodyRequirement((.input, [.string]))]
         case .images: [BodyRequirement((.prompt, [.string]))]
-        case .messages, .countTokens, .rerank, .score, .tokenize, .detokenize, .classify, .pooling: []
+        case .messages, .countTokens, .rerank, .score, .tokenize, .detokenize, .classify, .pooling, .tasks: []
         // Forms: validating their files is left to the server.
         case .transcriptions, .translations, .imageEdits, .imageVariations: []
         }
@@ -131,6 +135,9 @@ extension InferenceRoute {
 
     /// Checks a body against the route's requirements.
     public func check(_ body: InferenceBody) throws(UnmetRequirement) {
+        if self == .tasks, body.endpoint == nil {
+            throw UnmetRequirement(field: "endpoint", message: "\(path) needs the field `endpoint`", isMissing: true)
+        }
         for requirement in demands {
             var isMet = false
             for entry in requirement.fields {
@@ -186,6 +193,7 @@ extension InferenceRoute {
     public func scan(
         _ bytes: UnsafeRawBufferPointer, contentTypes: @autoclosure () -> [String]
     ) throws(JSONSyntaxError) -> InferenceBody {
+        if self == .tasks { return try InferenceBody.scanTask(bytes) }
         guard isForm else { return try InferenceBody.scan(bytes) }
         let types = contentTypes()
         guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {

@@ -31,7 +31,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// - Parameter decorate: writes our own fields into the head.
     @inline(never)
     func run(decorate: (any ResponseSink) -> Void) async -> Attempt {
-        let isStream = source.status == 200 && source.isEventStream
+        let isStream = source.status == 200 && source.isEventStream && request.route != .tasks
         if request.sink.isHeadCommitted {
             guard isStream else { return failedWithoutStream() }
         } else {
@@ -131,6 +131,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
 
     /// False if the body is empty or an incomplete JSON object.
     private func isCompleteBody(_ body: UnsafeRawBufferPointer) -> Bool {
+        guard request.inFlight.tap.mayBeJSON else { return true }
         guard let first = body.first(where: { $0 != 32 && $0 != 10 && $0 != 13 && $0 != 9 }) else { return false }
         guard first == UInt8(ascii: "{") else { return true }
         var visitor = NoFields()

@@ -18,7 +18,9 @@ enum RequestWriter {
     static func start(
         _ request: InferenceRequest, to server: InferenceServer, authorization: String?, _ connection: HTTPClientConnection
     ) {
-        if server.basePath.isEmpty {
+        if request.route == .tasks {
+            request.startTask(at: server, connection)
+        } else if server.basePath.isEmpty {
             connection.startRequest("POST", request.attempt.form.route.path)
         } else {
             connection.startRequest("POST", server.basePath + request.attempt.form.route.path.description)

@@ -81,7 +81,7 @@ extension Router {
     @inline(never)
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
         request.attempt.model = model
-        if case let scope = model.served.variant.promptCache, scope != .all {
+        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
             request.attempt.form.salt = cacheSalt(of: request, in: scope)
         }
         request.attempt.parameters = parameters(of: request)
@@ -283,7 +283,9 @@ extension Router {
             call.authorization = server.authorization
             call.wasSentToServer = true
             RequestWriter.start(request, to: server, authorization: call.authorization, connection)
-            return RequestWriter.finish(request, to: connection, call.destination, server.party, policies.headers)
+            // A task's server trusts a header that names the user, so it gets only those that are known to be harmless.
+            let party = request.route == .tasks ? .otherSite : server.party
+            return RequestWriter.finish(request, to: connection, call.destination, party, policies.headers)
         case .peer(let peer, let queues):
             try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(
@@ -333,6 +335,7 @@ extension Router {
         }
         request.earlyHead?.didGetSlot()
         request.inFlight.tap.begin(isEventStream: connection.isEventStream, publicName: call.destination.publicName)
+        if request.route == .tasks { request.inFlight.tap.ignoreContent(mayBeJSON: connection.declaresJSON) }
         if request.route.mayRespondWithBytes { observeDescription(of: connection, request) }
         let attempt = await relay(
             TimedResponse(source: connection, clock: call.clock, inFlight: request.inFlight),

@@ -131,7 +131,7 @@ extension Exclusion {
         switch self {
         case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
         case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
-            .otherRevision, .otherDtype, .otherVariant, .notPinned:
+            .otherRevision, .otherDtype, .otherVariant, .notPinned, .lacksEndpoint:
             false
         }
     }

@@ -132,7 +132,7 @@ extension Router {
     func failure(after error: ServerError, of server: InferenceServer?, _ request: InferenceRequest, site: String) async
         -> RoutingFailure?
     {
-        let cause = error.cause
+        let cause = request.route == .tasks ? error.causeOfTask : error.cause
         if let model = request.attempt.model {
             switch cause {
             case .lacksModel:

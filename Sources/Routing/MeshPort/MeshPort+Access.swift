@@ -138,7 +138,7 @@ extension MeshPort {
         _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
     ) async throws(QuotaRefusal) -> QuotaReservation? {
         guard let quotas = router.quotas, peer.siteName != router.me.site else { return nil }
-        let tokens = request.needs.promptTokens + request.needs.answerTokens
+        let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
         return try await quotas.take(
             QuotaRequest(
                 user: user, project: request.project, model: request.needs.model, parent: request.inFlight.parentModel,

@@ -201,6 +201,7 @@ extension MeshPort {
         guard let named = scan.model, bytes[named].elementsEqual(model.id.utf8) else {
             throw HTTPSyntaxError(status: 400, reason: "the model in the body does not match Meshnode-Model")
         }
+        if request.route == .tasks { try address(request, to: scan.endpoint, in: bytes, of: model) }
         request.body = range
         request.form.modelRange = named
         request.attempt.form.modelRange = named
@@ -211,6 +212,17 @@ extension MeshPort {
         if model.pool != nil { request.needs.affinity = AffinityKey.of(scan, bytes, model: model.id) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
+    }
+
+    /// The entry node's word does not count: only a listed endpoint is reached.
+    @inline(never)
+    private func address(
+        _ task: InferenceRequest, to member: EndpointMember?, in bytes: UnsafeRawBufferPointer, of model: LocalModel
+    ) throws(HTTPSyntaxError) {
+        if let member { task.address(to: member, in: bytes) }
+        guard let endpoint = task.needs.endpoint, model.variant.lists(endpoint: endpoint) else {
+            throw HTTPSyntaxError(status: 400, reason: "\(model.id) does not list this endpoint at site \(router.me.site)")
+        }
     }
 
     // MARK: Refusals

@@ -69,6 +69,8 @@ public final class QuotaRules: Sendable {
         var appliedQuotas = AppliedQuotas(at: now)
         for (index, meter) in meters.enumerated() {
             let amount = meter.amount(tokens)
+            // A task has no tokens, so only a limit that allows nothing concerns it.
+            if amount == 0, meter.limit > 0 { continue }
             var decision = leavesHeadroom ? meter.refusalForHeadroom(amount, now: now) : nil
             if decision == nil { decision = meter.tryTake(amount, now: now) }
             if decision == nil, case .counted(let counter, _, _) = meter.count {

@@ -8,6 +8,8 @@ import Glibc
 public struct InferenceBody: Sendable {
     /// The model, inside the quotes, escapes undecoded (`JSONScanner.text` decodes them).
     public internal(set) var model: Range<Int>?
+    /// Nil unless the body is a task that names one.
+    public internal(set) var endpoint: EndpointMember?
     /// The whole value of `stream_options`, to splice `include_usage` in; nil where absent or null.
     public internal(set) var streamOptions: Range<Int>?
     public internal(set) var stream = false

@@ -1,0 +1,54 @@
+import Base
+import Gossip
+import Transport
+
+// A task is a request for one of a model's own endpoints. A node reads its `model` and `endpoint`, and nothing else of it or of its response.
+
+extension Variant {
+    public func lists(endpoint: String) -> Bool { endpoints?.names.contains(endpoint) == true }
+
+    /// Whether its server needs no OpenAI route.
+    public var takesOnlyTasks: Bool { endpoints != nil && capabilities.value == Capabilities.tasks.names }
+}
+
+extension InferenceRequest {
+    /// Records the endpoint of a task.
+    ///
+    /// - Parameter bytes: the body that `member` is in.
+    @inline(never)
+    public func address(to member: EndpointMember, in bytes: UnsafeRawBufferPointer) {
+        needs.endpoint = JSONScanner.text(bytes, in: member.name)
+        endpointRemoval = member.removal
+    }
+
+    /// Begins the head of a task for a server. As behind a FIRST gateway, the server gets the endpoint in its path instead of the body, and the
+    /// user in a header.
+    @inline(never)
+    func startTask(at server: InferenceServer, _ connection: HTTPClientConnection) {
+        guard let endpoint = needs.endpoint, let endpointRemoval, !server.isGateway else {
+            return connection.startRequest("POST", server.basePath + route.path.description)
+        }
+        attempt.form.splices = [BodySplice(endpointRemoval, [])]
+        connection.startRequest("POST", "\(server.basePath)/v1/\(endpoint)")
+        if let user = inFlight.user { connection.field("X-First-User-Id", percentEncoded(user.identity.person)) }
+    }
+}
+
+extension ServerError {
+    /// The cause of a task's error. Only the status counts, because the words of language models' servers mean nothing here.
+    var causeOfTask: Cause {
+        switch status {
+        case _ where isEndpointFault: .broken
+        case 429, 503: .busy
+        case ..<500: .badRequest
+        default: .broken
+        }
+    }
+}
+
+extension HTTPClientConnection {
+    var declaresJSON: Bool {
+        head.first(.contentType).map { beginsFolded(UnsafeRawBufferPointer(rebasing: headBytes[$0]), "application/json") }
+            ?? false
+    }
+}
