@@ -103,7 +103,10 @@ package final class BackendsCapability: Capability {
     /// Whether every server and endpoint has been polled once.
     package var hasProbedAllBackends: Bool { unprobed.withLock { $0.isEmpty } }
 
-    package func start() { watch(activeConfiguration.withLock { $0 }) }
+    package func start() {
+        watch(activeConfiguration.withLock { $0 })
+        watchClientCertificates()
+    }
 
     /// False while a server of this node runs a request, so that the node does not exit during other nodes' requests.
     package var isIdle: Bool {
@@ -126,16 +129,17 @@ package final class BackendsCapability: Capability {
         }
         let old = activeConfiguration.withLock { $0 }
         let new = try ActiveConfiguration(next, lists: lists, site: globus, proxy: node.links.proxy, log: log, keeping: old)
-        let authorities = try new.backends.renewedAuthorities(new.configuration)
+        let renewals = try new.backends.tlsContexts.map { (tls) throws(CommandFailure) in try tls.prepareRenewal() }
         return {
-            for (source, context) in authorities { source.replace(with: context) }
+            for renew in renewals { renew() }
             self.serve(new, after: old)
             self.refresh()
         }
     }
 
-    /// Offers what the servers of `discover` entries list now.
+    /// Renews client certificates, and offers what the servers of `discover` entries list now.
     package func refresh() {
+        renewClientCertificates()
         // Read first: a poll that is noted later may have a list that this call does not see.
         let polled = awaitingRefresh.withLock { servers in
             defer { servers.removeAll() }
@@ -227,6 +231,37 @@ package final class BackendsCapability: Capability {
     /// Many models may change at once, and each publication takes time for all of them. So one that has not begun covers later changes too.
     private func modelDidChange() {
         if !isPublicationPending.exchange(true, ordering: .sequentiallyConsistent) { Task { await self.publishModels() } }
+    }
+
+    // MARK: Client certificates
+
+    private static let certificateCheckNanoseconds: UInt64 = 2_000_000_000
+
+    private var outdatedCertificates: [RenewableTLS] {
+        activeConfiguration.withLock { $0.backends }.tlsContexts.filter(\.isOutdated)
+    }
+
+    private func watchClientCertificates() {
+        workers[0].spawn { context in
+            let alarm = Alarm(loop: context.loop)
+            while true {
+                await alarm.sleep(nanoseconds: Self.certificateCheckNanoseconds)
+                if !self.outdatedCertificates.isEmpty { Signals.requestRefresh() }
+            }
+        }
+    }
+
+    private func renewClientCertificates() {
+        for tls in outdatedCertificates {
+            let file = tls.settings.clientCertificate?.certificateFile ?? ""
+            do throws(CommandFailure) {
+                try tls.prepareRenewal()()
+                log.info("a client certificate was renewed: file=\(file)")
+            } catch {
+                // The certificate and the key may not be replaced at the same moment.
+                log.warnThrottled("certificate \(file)", "a new client certificate is not used yet: reason=\(error.message)")
+            }
+        }
     }
 
     // MARK: Polling

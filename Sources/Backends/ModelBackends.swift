@@ -15,7 +15,7 @@ package struct ModelBackends: Sendable {
     package let followed: [(url: String, server: InferenceServer)]
 
     /// The servers, by a key that is equal for equivalent configurations.
-    private let serversByKey: [String: InferenceServer]
+    private let serversByKey: [String: Connected]
 
     /// The URLs under which `discover` entries follow a server.
     func followedURLs(of server: InferenceServer) -> [String] { followed.filter { $0.server === server }.map(\.url) }
@@ -62,10 +62,10 @@ package struct ModelBackends: Sendable {
             var own: [InferenceServer] = []
             for backend in model.backend.eachServer {
                 guard let (key, make) = Self.serverFactory(backend, configuration, proxy, log) else { continue }
-                let server = if let known = servers[key] { known } else { try make() }
-                servers[key] = server
-                list(server)
-                own.append(server)
+                let connected = if let known = servers[key] { known } else { try make() }
+                servers[key] = connected
+                list(connected.server)
+                own.append(connected.server)
             }
             if model.discover != nil {
                 followed += zip(model.backend.urls, own).map { ($0, $1) }
@@ -80,7 +80,7 @@ package struct ModelBackends: Sendable {
         self.servers = order
         self.models = models
         self.followed = followed
-        serversByKey = servers.filter { entry in order.contains { $0 === entry.value } }
+        serversByKey = servers.filter { entry in order.contains { $0 === entry.value.server } }
         endpoints = running?.backends.endpoints ?? site.map { Self.endpoints(globus, $0) } ?? []
     }
 
@@ -103,22 +103,29 @@ package struct ModelBackends: Sendable {
         }
     }
 
+    /// A server, and the TLS context that it alone uses.
+    private struct Connected: Sendable {
+        let server: InferenceServer
+        let tls: RenewableTLS?
+    }
+
+    /// The TLS contexts of all `https` servers.
+    var tlsContexts: [RenewableTLS] { serversByKey.values.compactMap(\.tls) }
+
     /// Returns a server's deduplication key and a closure that creates it, or nil if the backend is not a server.
     private static func serverFactory(
         _ backend: BackendConfiguration, _ configuration: NodeConfiguration, _ proxy: HTTPProxy?, _ log: Logger
-    ) -> (String, () throws(CommandFailure) -> InferenceServer)? {
+    ) -> (String, () throws(CommandFailure) -> Connected)? {
         switch backend {
         case .openAI(let server):
             let token = "\(server.tokenFile ?? "") \(server.tokenCommand.map { "\($0)" } ?? "")"
-            let key =
-                "openai \(server.url) \(server.keyFile ?? "") \(server.keyEnvironment ?? "") \(token) \(server.caFile ?? "")"
+            let key = "openai \(server.url) \(server.keyFile ?? "") \(server.keyEnvironment ?? "") \(token) \(server.tls)"
             return (
                 key,
                 { () throws(CommandFailure) in
                     try makeServer(
-                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server),
-                        caFile: server.caFile, proxy: proxy,
-                        configuration, log)
+                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server), tls: server.tls,
+                        proxy: proxy, configuration, log)
                 }
             )
         case .first(let server):
@@ -130,49 +137,27 @@ package struct ModelBackends: Sendable {
                 "first \(shared)",
                 { () throws(CommandFailure) in
                     try makeServer(
-                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server),
-                        caFile: server.caFile, proxy: proxy,
-                        gateway: server, configuration, log)
+                        server.url, credential: ServerCredential(log: log, proxy: proxy).of(server), tls: server.tls,
+                        proxy: proxy, gateway: server, configuration, log)
                 }
             )
         case .simulated(let url):
             return (
                 "simulated \(url)",
                 { () throws(CommandFailure) in
-                    try makeServer(url, credential: nil, caFile: nil, proxy: proxy, configuration, log)
+                    try makeServer(url, credential: nil, tls: ServerTLS(), proxy: proxy, configuration, log)
                 }
             )
         case .globusCompute, .job: return nil
         }
     }
 
-    /// Reloads the servers' CA certificates. Returns each TLS source with its replacement context.
-    func renewedAuthorities(_ configuration: NodeConfiguration) throws(CommandFailure) -> [(TLSSource, TLSContext)] {
-        var renewed: [(TLSSource, TLSContext)] = []
-        let models = byID
-        for model in configuration.models {
-            let file: String?
-            switch model.backend {
-            case .openAI(let server): file = server.caFile
-            case .first(let gateway): file = gateway.caFile
-            case .simulated: file = nil
-            case .globusCompute, .job: continue
-            }
-            for source in models[model.id]?.backend.servers.map(\.upstream.secured) ?? []
-            where source.tls != nil && !renewed.contains(where: { $0.0 === source }) {
-                renewed.append((source, try TLSContext.client(caFile: file)))
-            }
-        }
-        return renewed
-    }
-
     private static func makeServer(
-        _ url: String, credential: Credential?, caFile: String?, proxy: HTTPProxy?,
-        gateway: FirstBackend? = nil,
+        _ url: String, credential: Credential?, tls files: ServerTLS, proxy: HTTPProxy?, gateway: FirstBackend? = nil,
         _ configuration: NodeConfiguration, _ log: Logger
-    ) throws(CommandFailure) -> InferenceServer {
+    ) throws(CommandFailure) -> Connected {
         guard let address = WebAddress(url) else { throw CommandFailure(exitCode: 2, message: "\(url) is not a valid URL") }
-        let tls = address.scheme == "https" ? try TLSContext.client(caFile: caFile) : nil
+        let tls = address.scheme == "https" ? try RenewableTLS(files) : nil
         var settings = Upstream.Settings()
         settings.connectTimeout = nanoseconds(configuration.timeouts.connectSeconds)
         let dialPath = proxy?.dialPath(to: address.host) ?? .direct
@@ -181,7 +166,8 @@ package struct ModelBackends: Sendable {
             settings.idleLifetime = min(settings.idleLifetime, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
         }
         let upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings,
+            target: HostPort(host: address.host, port: UInt16(address.port)), secured: tls?.source ?? TLSSource(nil),
+            settings: settings,
             dialPath: dialPath)
         // Request paths include their own /v1.
         var path = address.path.withoutTrailingSlashes
@@ -189,12 +175,13 @@ package struct ModelBackends: Sendable {
             FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
         }
         if firstGateway == nil { path = path.withoutRoute }
-        return InferenceServer(
+        let server = InferenceServer(
             upstream: upstream, basePath: firstGateway?.basePath ?? path, credential: credential,
             gateway: firstGateway
         ) { message in
             log.warnThrottled("server \(url) \(message.prefix(80))", "\(url): \(message)")
         }
+        return Connected(server: server, tls: tls)
     }
 
     private static func model(

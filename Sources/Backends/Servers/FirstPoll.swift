@@ -19,6 +19,7 @@ struct FirstPoll {
         do throws(TransportError) {
             // Check this first: it is the only route that reports a cluster's maintenance without a token.
             let status = try await get("/status", fields: [("Accept", "application/json")])
+            if let report = server.report(ofCertificateRefusal: status) { return report }
             if status.status == 503 { return ServerPoll.Report(unlistedState: .maintenance) }
             if status.status == 200, (try? WireJSON.parse(status.body))?[gateway.cluster]?.truth == false {
                 return ServerPoll.Report(unlistedState: .maintenance)

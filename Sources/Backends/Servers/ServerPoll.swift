@@ -62,6 +62,7 @@ struct ServerPoll {
     private func reportOnTaskServer() async -> Report {
         let health: BufferedHTTPResponse
         do throws(TransportError) { health = try await get("/health") } catch { return report(after: error) }
+        if let report = server.report(ofCertificateRefusal: health) { return report }
         switch health.status {
         case 401:
             server.report("the server refuses this site's key")
@@ -79,12 +80,14 @@ struct ServerPoll {
     private func report(after error: TransportError) -> Report {
         // Log only what needs an operator.
         if error.isRefusal { server.report("the server cannot be reached: \(error.message)") }
-        return Report(unlistedState: .offline, error: error)
+        return Report(
+            unlistedState: .offline, reason: CertificateRefusal(error).map { "its server \($0.description)" }, error: error)
     }
 
     private func reportOnListedModels() async -> Report {
         do throws(TransportError) {
             let list = try await get("/v1/models")
+            if let report = server.report(ofCertificateRefusal: list) { return report }
             if list.status == 401 { server.report("the server refuses this site's key") }
             let listed = list.status == 200 ? await offLoop(.parsing(list.body.count)) { ModelCard.list(list.body) } : nil
             guard let cards = list.status == 503 ? [] : listed else {
@@ -277,6 +280,7 @@ package enum ServerProbe: Sendable, Equatable {
     case lists(models: [String]?)
     /// The server rejects the key or requires one; the status is 401 or 403.
     case refusesKey(Int)
+    case refusesCertificate(CertificateRefusal)
     /// The server responds with another status.
     case answers(Int)
     case unreachable(String)
@@ -305,6 +309,13 @@ extension InferenceServer {
         return try await send()
     }
 
+    /// Nil unless the response is a refusal of this node's certificate, which is then logged.
+    func report(ofCertificateRefusal response: BufferedHTTPResponse) -> ServerPoll.Report? {
+        guard let refusal = CertificateRefusal(status: response.status, body: response.body) else { return nil }
+        report("the server \(refusal.description): check backend.clientCertificate")
+        return ServerPoll.Report(unlistedState: .failed, reason: "its server \(refusal.description)")
+    }
+
     /// Whether a key is sent to the server.
     package var hasKey: Bool { credential != nil }
 
@@ -321,6 +332,9 @@ extension InferenceServer {
         do throws(TransportError) {
             let response = try await pool.request(
                 upstream, target: path, fields: fields, limit: Self.maxResponseBytes, deadline: deadline)
+            if let refusal = CertificateRefusal(status: response.status, body: response.body) {
+                return .refusesCertificate(refusal)
+            }
             switch response.status {
             case 200:
                 guard gateway == nil else { return .lists(models: nil) }
@@ -330,7 +344,7 @@ extension InferenceServer {
             case 401, 403: return .refusesKey(response.status)
             default: return .answers(response.status)
             }
-        } catch { return .unreachable(error.message) }
+        } catch { return CertificateRefusal(error).map(ServerProbe.refusesCertificate) ?? .unreachable(error.message) }
     }
 
     private struct Models: Decodable {

@@ -112,8 +112,7 @@ package struct OpenAIBackend: Equatable, Sendable {
     /// The source of a bearer token that changes at run time, instead of a key: a file (absolute path) or a command.
     package var tokenFile: String?
     package var tokenCommand: TokenCommandConfiguration?
-    /// The CA root for verifying the server, instead of the system's; `https` only.
-    package var caFile: String?
+    package var tls = ServerTLS()
     /// The model's name at the server, if it differs from `id`.
     package var upstreamModel: String?
     /// Maximum concurrent requests of one server; nil to query it.
@@ -134,21 +133,13 @@ extension OpenAIBackend: ConfigurationSection {
         table.text("keyEnvironment", &keyEnvironment) { $0.environmentVariable() }
         table.file("tokenFile", &tokenFile)
         TokenCommandConfiguration.visit(&tokenCommand, table)
-        table.file("caFile", &caFile)
+        tls.visit(table, urls: urls)
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         guard let fields = table.reading else { return }
         if one == nil, several.isEmpty { _ = fields["url"].webAddress() }
         fields.allowOne(of: ["url", "urls"])
         fields.allowOne(of: ["keyFile", "keyEnvironment", "tokenFile", "tokenCommand"])
-        Self.checkCertificateFile(fields, url: url)
-    }
-
-    /// Rejects `caFile` unless the URL is `https`.
-    static func checkCertificateFile(_ fields: ConfigurationFields, url: String) {
-        guard fields["caFile"].isPresent, fields["url"].isPresent, WebAddress(url)?.scheme == "http" else { return }
-        fields["caFile"].fail(
-            "is set with an http:// url, where no certificate is checked; allowed: with https:// only")
     }
 }
 
@@ -191,8 +182,7 @@ package struct FirstBackend: Equatable, Sendable {
     package var upstreamModel: String?
     /// Maximum concurrent requests; nil treats it like any server that reports no slot count.
     package var slots: Int?
-    /// The CA root for verifying the gateway, instead of the system's; `https` only.
-    package var caFile: String?
+    package var tls = ServerTLS()
     /// Maximum job duration at the cluster, in seconds. If nil, the remaining walltime is not reported.
     var walltimeSeconds: Double?
     /// The source of the token for this site's account: exactly one of these three.
@@ -211,7 +201,7 @@ extension FirstBackend: ConfigurationSection {
         table.text("framework", &framework, Self.label)
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
-        table.file("caFile", &caFile)
+        tls.visit(table, urls: [url])
         table.seconds("walltimeSeconds", &walltimeSeconds, in: Self.walltimeSecondsRange)
         table.section("token", &token)
         table.file("tokenFile", &tokenFile)
@@ -221,7 +211,6 @@ extension FirstBackend: ConfigurationSection {
             fields["token"].fail("is missing; allowed: an object { … }, or tokenFile or tokenCommand instead")
         }
         fields.allowOne(of: ["token", "tokenFile", "tokenCommand"])
-        OpenAIBackend.checkCertificateFile(fields, url: url)
     }
 
     private static func label(_ cursor: ConfigurationCursor) -> String {

@@ -1,3 +1,4 @@
+import Backends
 import Base
 import Client
 import Configuration
@@ -111,6 +112,27 @@ extension Doctor {
             return [.warn("tls", summary, "install a new certificate soon")]
         }
         return [.ok("tls", summary)]
+    }
+
+    /// Checks the certificates that the node presents to servers and gateways.
+    func checkClientCertificates() -> [Finding] {
+        let files = Set(configuration.models.compactMap { $0.backend.tls?.clientCertificate?.certificateFile })
+        return files.sorted().map { file in
+            let certificate: Certificate
+            do { certificate = try Certificate(pemFile: file) } catch {
+                return .fail("backend", "\(error)", "check backend.clientCertificate")
+            }
+            let now = Int64(wallSeconds())
+            let end = Timestamp.text(seconds: certificate.notAfter)
+            let advice = "write a new one to that file: the node takes it up without a restart"
+            if certificate.notAfter <= now {
+                return .fail("backend", "the client certificate \(file) expired at \(end)", advice)
+            }
+            let summary = "the client certificate \(file) is valid until \(end)"
+            // Short-lived certificates are renewed by a program, usually after two thirds of their lifetime.
+            let warningSeconds = min(Self.apiWarningDays * 86_400, (certificate.notAfter - certificate.notBefore) / 4)
+            return certificate.notAfter - now < warningSeconds ? .warn("backend", summary, advice) : .ok("backend", summary)
+        }
     }
 
     private func checkAPIIssuer(_ files: CertificateConfiguration) -> Finding {

@@ -216,6 +216,7 @@ extension Doctor {
         do throws(CommandFailure) {
             backends = try ModelBackends(configuration, site: nil, proxy: try configuration.proxy?.httpProxy(), log: log)
         } catch { return add([.fail("backend", error.message)]) }
+        add(checkClientCertificates())
         let now = wallSeconds()
         for server in backends.servers {
             let models = backends.models.filter { $0.runs(on: server) && !$0.variant.isRetired(nowSeconds: now) }
@@ -265,6 +266,12 @@ extension Doctor {
                     "backend", "\(name) answers \(status)\(server.hasKey ? ": it refuses the key" : ": it requires a key")",
                     "check keyFile, keyEnvironment, tokenFile or tokenCommand of the model's backend")
             ]
+        case .refusesCertificate(let refusal):
+            let advice =
+                refusal == .missing
+                ? "set clientCertificate: { certificateFile, keyFile } in the model's backend"
+                : "ask the server's operators for a new one, and write it to the files of backend.clientCertificate"
+            return [.fail("backend", "\(name) \(refusal.description)", advice)]
         case .answers(let status):
             return [
                 .fail("backend", "\(name) answers \(status) to /v1/models", "is its url the server's base URL with /v1?")

@@ -47,16 +47,18 @@ enum Preflight {
         }
         for model in configuration.models {
             let field = "model \(model.id)"
-            let (key, rootsFile): (String?, String?)
+            let key: String?
             switch model.backend {
-            case .openAI(let server): (key, rootsFile) = (server.keyFile ?? server.tokenFile, server.caFile)
+            case .openAI(let server): key = server.keyFile ?? server.tokenFile
             case .first(let gateway):
-                (key, rootsFile) = (gateway.tokenFile, gateway.caFile)
+                key = gateway.tokenFile
                 secret(field, gateway.token?.secretFile)
             case .simulated, .globusCompute, .job: continue
             }
             if let key { open(field) { try TokenFile(path: key).readNow() } }
-            if let rootsFile { open(field) { try TLSContext.client(caFile: rootsFile) } }
+            if let tls = model.backend.tls, tls.caFile != nil || tls.clientCertificate != nil {
+                open(field) { try tls.context() }
+            }
         }
         return problems + commandProblems(of: configuration).filter { !$0.dependsOnPath }.map(\.text)
     }

@@ -26,6 +26,9 @@ extension Relay {
             }
         }
         if error.body.count >= limit { error.shorten() }
+        if server != nil, let refusal = CertificateRefusal(status: error.status, body: error.body) {
+            error.blameSite(site, for: refusal)
+        }
         if let failure = await router.failure(after: error, of: server, request, site: site) {
             retract()
             return .failed(failure)

@@ -160,6 +160,10 @@ extension Router {
             Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
         }
         let body = await drain(connection, limit: Self.maxErrorBytes)
+        if let refusal = CertificateRefusal(status: status, body: body) {
+            let message = "the FIRST gateway of site \(me.site) \(refusal.description)"
+            return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
+        }
         return await handleGatewayError(FirstError(status: status, body: body), seconds, server, request, fields: fields)
     }
 

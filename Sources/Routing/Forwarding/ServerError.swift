@@ -38,6 +38,14 @@ package struct ServerError {
         self.isEndpointFault = isEndpointFault
     }
 
+    /// Makes a refusal of the node's certificate an outage of the site. Its status would blame the request.
+    mutating func blameSite(_ site: String, for refusal: CertificateRefusal) {
+        let message = "the server of site \(site) \(refusal.description)"
+        self = ServerError(
+            status: 502, body: Array(openAIError(message: message, type: "server_error", code: nil).utf8),
+            isEndpointFault: true)
+    }
+
     package var cause: Cause {
         if isEndpointFault { return .broken }
         switch status {

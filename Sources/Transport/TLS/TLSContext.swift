@@ -132,6 +132,8 @@ public final class TLSContext: @unchecked Sendable {
 
     private func loadCertificate(_ settings: Settings) throws(TransportError) {
         guard let certificate = settings.certificateFile, let key = settings.keyFile else { return }
+        // Otherwise OpenSSL would ask the terminal for an encrypted key's passphrase.
+        SSL_CTX_set_default_passwd_cb(context) { _, _, _, _ in -1 }
         guard SSL_CTX_use_certificate_chain_file(context, certificate) == 1 else {
             throw TransportError(.tls, "cannot use certificate \(certificate): \(openSSLReason())")
         }
