@@ -124,7 +124,9 @@ extension FirstCluster {
 
 extension FirstModel {
     /// Writes the capabilities under the names that `alcf-ai` uses to configure coding agents.
-    fileprivate func describeCapabilities(_ writer: inout JSONWriter) {
+    func describeCapabilities(_ writer: inout JSONWriter) {
+        writer.field("schema_version", 1)
+        writer.field("streaming", !usableCapabilities.isDisjoint(with: [.chat, .completions]))
         let protocols: [(Capabilities, [String])] = [
             (.chat, ["chat_completions", "responses", "messages"]), (.completions, ["completions"]),
             (.embeddings, ["embeddings"]),
@@ -133,7 +135,13 @@ extension FirstModel {
         if let contextTokens { writer.field("context_window_tokens", contextTokens) }
         writer.field("input_modalities", ["text"] + (knownCapabilities.contains(.images) ? ["image"] : []))
         writer.object("tool_calling") { $0.field("supported", usableCapabilities.contains([.chat, .tools])) }
-        writer.object("reasoning") { $0.field("supported", knownCapabilities.contains(.reasoning)) }
+        writer.object("reasoning") {
+            $0.field("supported", knownCapabilities.contains(.reasoning))
+            guard knownCapabilities.contains(.reasoning) else { return }
+            $0.field("separate_output", true)
+            if let reasoning { $0.field("effort_levels", reasoning.levels.map(\.rawValue)) }
+            if let level = reasoning?.defaultLevel { $0.field("default_effort", level.rawValue) }
+        }
     }
 }
 
@@ -151,6 +159,7 @@ struct FirstModel: Equatable {
     var usableCapabilities: Capabilities
     /// The capabilities that the model is known to have.
     var knownCapabilities: Capabilities = []
+    var reasoning: ReasoningLevels?
 
     /// The labels that FIRST's clients put into URLs on their own, whatever the actual engine.
     static let frameworks = ["vllm", "api"]
@@ -182,7 +191,7 @@ extension FirstModel {
             etaSeconds: best.variant.etaSeconds,
             contextTokens: candidates.compactMap { $0.variant.contextTokens.value }.min(),
             usableCapabilities: candidates.reduce(into: []) { $0.formUnion($1.usableCapabilities) },
-            knownCapabilities: candidates.reduce(into: []) { $0.formUnion($1.capabilities ?? []) })
+            knownCapabilities: candidates.knownCapabilities, reasoning: candidates.reasoningLevels)
     }
 }
 

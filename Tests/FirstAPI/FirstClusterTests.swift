@@ -89,9 +89,10 @@ import Testing
             cluster.details(of: "b"),
             #"""
             [{"id":"b","object":"model","cluster":"sophia","framework":"vllm","display_name":"b","capabilities":{
+              "schema_version":1,"streaming":true,
               "api_protocols":["chat_completions","responses","messages","completions","embeddings"],
               "context_window_tokens":8192,"input_modalities":["text","image"],"tool_calling":{"supported":true},
-              "reasoning":{"supported":true}}}]
+              "reasoning":{"supported":true,"separate_output":true}}}]
             """#)
     }
 

@@ -142,7 +142,7 @@ def test_models(claude: anthropic.Anthropic):
     assert models[SIMULATED].type == "model" and models[SIMULATED].display_name == SIMULATED
     assert claude.models.retrieve(SIMULATED).created_at.tzinfo is not None
     # Its list of what a model can do is another than ours.
-    assert models[SIMULATED].capabilities is None
+    assert models[SIMULATED].capabilities.batch.supported
     with pytest.raises(anthropic.NotFoundError) as missing:
         claude.models.retrieve("comon")
     assert missing.value.type == "not_found_error"

@@ -17,8 +17,16 @@ extension NodeAPI {
             "models", .get, "/v1/models", role: .user, handler: listModels,
             .init(
                 .models, "List the models you may use",
-                query: [.init(name: "all", text: "include models whose sites are all offline", schema: .boolean)],
-                response: ["object": .text, "data": [.named("Model")]]))
+                query: [
+                    .init(name: "all", text: "include models whose sites are all offline", schema: .boolean),
+                    .init(name: "limit", text: "maximum number of models; default all", schema: .count(ModelPage.limits)),
+                    .init(name: "after_id", text: "start after this id"),
+                    .init(name: "before_id", text: "end before this id"),
+                ],
+                response: [
+                    "object": .text, "data": [.named("Model")], "has_more": .boolean, "first_id": .maybe(.text),
+                    "last_id": .maybe(.text),
+                ]))
         registry.route(
             "model", .get, "/v1/models/{id}", role: .user, handler: showModel,
             .init(

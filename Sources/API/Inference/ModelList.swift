@@ -10,25 +10,26 @@ extension NodeAPI {
         var needs = RequestNeeds(model: "")
         try admit(call.caller, &needs)
         await awaitCatalogs(on: call.exchange.worker.loop)
-        let view = router.view
         guard let includesOffline = Bool(call.exchange.query("all") ?? "false") else {
             throw .invalidParameter("all", "all must be true or false")
         }
+        let page = try ModelPage(call).cut(from: listedModels(needs, call.caller, includesOffline: includesOffline))
         let text = JSONWriter.object { root in
             root.field("object", "list")
             if includesOffline { root.field("role", call.caller?.role.name) }
             root.array("data") { list in
-                for id in view.models {
-                    guard let routes = view.routes[id], includesOffline || isListed(routes),
-                        mayUse(routes, needs, call.caller)
-                    else {
-                        continue
-                    }
-                    describe(routes, needs, isAnthropicClient: call.isAnthropicClient, &list)
-                }
+                for routes in page.models { describe(routes, needs, isAnthropicClient: call.isAnthropicClient, &list) }
             }
+            root.pageFields(ids: page.models.map(\.id), hasMore: page.hasMore)
         }
         await call.json(text)
+    }
+
+    /// The models that a caller may use, sorted by ID.
+    package func listedModels(_ needs: RequestNeeds, _ caller: Caller?, includesOffline: Bool = false) -> [ModelRoutes] {
+        let view = router.view
+        let usable = view.models.compactMap { view.routes[$0] }.filter { mayUse($0, needs, caller) }
+        return usable.filter { includesOffline || isListed($0) }
     }
 
     /// `GET /v1/models/{id}`; the ID may contain slashes.
@@ -120,8 +121,7 @@ extension NodeAPI {
             $0.field("context_tokens", contextTokens)
             // vLLM's name for it.
             $0.field("max_model_len", contextTokens)
-            // Anthropic's API defines `capabilities` as a different object.
-            if !isAnthropicClient { $0.field("capabilities", usable.capabilityNames) }
+            usable.writeFacts(isAnthropicClient: isAnthropicClient, to: &$0)
             if !usable.endpointNames.isEmpty { $0.field("endpoints", usable.endpointNames) }
             if let summary = usable.summary(preferring: router.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
@@ -186,9 +186,7 @@ extension [Candidate] {
     package var contextTokens: Int? { compactMap { $0.variant.contextTokens.value }.min() }
 
     /// The union of the variants' capabilities.
-    package var capabilityNames: [String] {
-        reduce(into: Capabilities()) { $0.formUnion($1.capabilities ?? []) }.names
-    }
+    package var capabilityNames: [String] { knownCapabilities.names }
 }
 
 extension Router {

@@ -119,6 +119,9 @@ extension Schema {
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
         "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
         "description": .optional(.text), "endpoints": .optional([.text]),
+        "max_input_tokens": .maybe(.integer), "max_tokens": .maybe(.integer), "lifecycle": .word(["active", "deprecated"]),
+        "retires_at": .maybe(.time), "shutdown_date": .maybe(.text), "reasoning_levels": [.enumeration(ReasoningLevel.self)],
+        "default_reasoning_level": .maybe(.text),
         "retires": .maybe(.text), "successor": .maybe(.text),
         "start": .optional(["site": .text, "in_progress": .boolean, "eta_seconds": .maybe(.number), "job": .maybe(.text)]),
         "sites": [

@@ -142,6 +142,7 @@ package struct ModelDescription: Equatable, Sendable {
     package var contextTokens: Int?
     package var capabilities: [ModelCapability]?
     package var endpoints: TaskEndpoints?
+    var reasoning: ReasoningLevels?
 
     /// The capabilities for the catalog. A model with endpoints has no others than those that are declared.
     var capabilityNames: [String]? {
@@ -170,6 +171,20 @@ extension ModelDescription: ConfigurationSection {
             return capability ?? .chat
         }
         visitEndpoints(table)
+        visitReasoning(table)
+    }
+
+    private mutating func visitReasoning(_ table: SettingsTable) {
+        var levels = reasoning?.levels ?? []
+        var defaultLevel = reasoning?.defaultLevel
+        table.list("reasoningLevels", &levels, atMost: ReasoningLevel.allCases.count, unique: true) {
+            $0.enumeration(ReasoningLevel.self) ?? .medium
+        }
+        table.text("defaultReasoningLevel", &defaultLevel) { $0.enumeration(ReasoningLevel.self) ?? .medium }
+        if let defaultLevel, !levels.contains(defaultLevel) {
+            table.reading?["defaultReasoningLevel"].fail("found \(defaultLevel.rawValue); allowed: one of reasoningLevels")
+        }
+        reasoning = levels.isEmpty ? nil : ReasoningLevels(levels: levels, defaultLevel: defaultLevel)
     }
 
     private mutating func visitEndpoints(_ table: SettingsTable) {
@@ -195,6 +210,8 @@ extension ModelDescription: ConfigurationSection {
         cursor.string(length: 1...256, allowed: "a text in visible ASCII", where: Names.isVisible)
     }
 }
+
+extension ReasoningLevel: SettingText {}
 
 /// A model capability, as named in the catalog.
 package enum ModelCapability: String, CaseIterable, Sendable, SettingText {
@@ -265,6 +282,7 @@ extension ModelConfiguration {
         variant.promptCache = promptCache
         variant.summary = description.summary
         variant.endpoints = description.endpoints
+        variant.reasoning = description.reasoning
         return variant
     }
 }

@@ -219,6 +219,7 @@ public struct Variant: Codable, Sendable, Equatable {
     public var summary: String?
     /// Nil unless it takes tasks.
     public var endpoints: TaskEndpoints?
+    public var reasoning: ReasoningLevels?
 
     public static let maxSummaryBytes = 500
 
@@ -312,7 +313,7 @@ extension Variant {
     private enum Key: String, CodingKey {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
-        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints
+        case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints, reasoning
         case summary = "description"
     }
 
@@ -365,6 +366,7 @@ extension Variant {
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
         endpoints = try container.decodeIfPresent(TaskEndpoints.self, forKey: .endpoints)
+        reasoning = try container.decodeIfPresent(ReasoningLevels.self, forKey: .reasoning)
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
         promptCache = try container.decodeIfPresent(String.self, forKey: .promptCache).flatMap(PromptCacheScope.init) ?? .all
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
@@ -418,6 +420,7 @@ extension Variant {
         try container.encodeIfPresent(retirement, forKey: .retirement)
         try container.encodeIfPresent(parent, forKey: .parent)
         try container.encodeIfPresent(endpoints, forKey: .endpoints)
+        try container.encodeIfPresent(reasoning, forKey: .reasoning)
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
