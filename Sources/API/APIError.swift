@@ -23,6 +23,8 @@ package struct APIError: Error, Sendable {
         package var etaSeconds: Double?
         /// Whether the body includes `eta_seconds`, even if null. Set when no site runs the model.
         package var includesETA = false
+        /// Set if the model is being started.
+        package var start: RoutingFailure.Start?
         /// A JSON object whose members are added to `error`.
         package var members: String?
         /// A JSON object with extra details, for FIRST's error format.
@@ -76,7 +78,8 @@ package struct APIError: Error, Sendable {
             retryAfterSeconds: failure.retryAfterSeconds)
         self.etaSeconds = failure.etaSeconds
         self.includesETA = failure.kind == .noneRunning
-        if failure.isStarting { self.members = #"{"starting":true}"# }
+        self.start = failure.start
+        if failure.start != nil { self.members = #"{"starting":true}"# }
         if failure.kind.isQuota { markAsQuotaRejection(failure) }
     }
 

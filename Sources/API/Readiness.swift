@@ -32,7 +32,7 @@ package struct Readiness: Sendable {
 /// Right after startup a node does not know what other sites offer, and must not claim that they lack a model.
 extension NodeAPI {
     /// Waits for the catalogs of the other nodes, for a few seconds at most.
-    func awaitCatalogs(on loop: Loop) async {
+    package func awaitCatalogs(on loop: Loop) async {
         while readiness.awaitsCatalogs { await Alarm(loop: loop).sleep(nanoseconds: 10_000_000) }
     }
 

@@ -32,6 +32,7 @@ package struct FirstCapability: Capability {
             .init(
                 .callbacks, "Receive the progress of a batch that runs on a site's own files", body: .init(schema: [:]),
                 response: ["stop": .boolean]))
+        registerFederated(in: &registry)
         registry.resources[.siteBatch] = handleSiteBatchQuery
         if let siteBatches { registry.personalData.append(siteBatches.store) }
     }

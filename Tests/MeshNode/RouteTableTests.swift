@@ -96,6 +96,8 @@ private let registered = Result {
                 "/resource_server/api/streaming/error/", "/resource_server/api/streaming/done/",
                 // This handler checks the token itself, except for `/health` and `/status`.
                 "/resource_server/",
+                // This one checks it on every path.
+                "/federated/v1/", "/deployments/",
             ])
         for entry in table.routes where entry.path.hasPrefix("/mesh/") && entry.operations.first?.method == .post {
             #expect(entry.role == .operate)

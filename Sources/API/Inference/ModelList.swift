@@ -102,20 +102,24 @@ extension NodeAPI {
         }
     }
 
+    /// Writes the members that OpenAI's SDKs require of a model, and then those that Anthropic's do.
+    package func writeIdentity(ofModel id: String, to writer: inout JSONWriter) {
+        writer.field("id", id)
+        writer.field("object", "model")
+        writer.field("created", settings.startedAt)
+        writer.field("owned_by", settings.federation)
+        writer.field("type", "model")
+        writer.field("display_name", id)
+        writer.field("created_at", Timestamp.text(seconds: settings.startedAt))
+    }
+
     private func describe(
         _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
     ) {
         let usable = routes.candidates.filter { router.permits($0, for: needs) }
         writer.object {
-            $0.field("id", routes.id)
-            $0.field("object", "model")
-            $0.field("created", settings.startedAt)
-            $0.field("owned_by", settings.federation)
-            // The fields that Anthropic's SDKs read.
-            $0.field("type", "model")
-            $0.field("display_name", routes.id)
-            $0.field("created_at", Timestamp.text(seconds: settings.startedAt))
+            writeIdentity(ofModel: routes.id, to: &$0)
             $0.field("state", usable.bestState.rawValue)
             let contextTokens = usable.contextTokens
             $0.field("context_tokens", contextTokens)

@@ -160,14 +160,16 @@ extension RoutingFailure {
     /// The failure for a model that will not be running before the client's wait limit.
     ///
     /// - Parameter seconds: The estimated time until it runs; nil if unknown, 0 if overdue.
-    static func stillStarting(_ model: String, at site: String, _ seconds: Double?) -> RoutingFailure {
+    static func stillStarting(_ model: String, at site: String, _ seconds: Double?, typicalSeconds: Double? = nil)
+        -> RoutingFailure
+    {
         guard let seconds, seconds > 0 else {
             let reason = seconds == nil ? "its start time is unknown" : "it is late"
             var failure = RoutingFailure(
                 .noneRunning, status: 503, "\(model) is being started at site \(site): \(reason)",
                 retryAfterSeconds: unknownStartRetrySeconds)
             failure.site = site
-            failure.isStarting = true
+            failure.start = Start(typicalSeconds: typicalSeconds)
             return failure
         }
         let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsRange.upperBound))
@@ -176,7 +178,7 @@ extension RoutingFailure {
             retryAfterSeconds: max(1, min(wholeSeconds, 600)))
         failure.etaSeconds = seconds.rounded(.up)
         failure.site = site
-        failure.isStarting = true
+        failure.start = Start(typicalSeconds: typicalSeconds)
         return failure
     }
 

@@ -133,7 +133,8 @@ extension Router {
                 left = 0
             }
             if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
-                var failure = RoutingFailure.stillStarting(model, at: site, seconds)
+                var failure = RoutingFailure.stillStarting(
+                    model, at: site, seconds, typicalSeconds: variant.start?.knownSeconds)
                 if variant.runsAsJobs, let reason = variant.stateReason { failure.message += " (\(reason))" }
                 return failure
             }

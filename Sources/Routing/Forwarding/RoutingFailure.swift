@@ -47,6 +47,11 @@ public struct RoutingFailure: Error, Sendable {
         }
     }
 
+    public struct Start: Sendable {
+        /// How long a whole start of the model takes; nil if unknown.
+        public var typicalSeconds: Double?
+    }
+
     public struct Facts: Sendable {
         public var kind: Kind
         /// Whether the candidate was unreachable, so that it never saw the request.
@@ -66,8 +71,8 @@ public struct RoutingFailure: Error, Sendable {
         public var retryAfterSeconds: Int?
         /// Seconds until the model is expected to run, or nil if unknown.
         public var etaSeconds: Double?
-        /// Whether the model is being started.
-        public var isStarting = false
+        /// Set if the model is being started.
+        public var start: Start?
         /// A backend's error response, which is relayed unchanged if this failure is final.
         public var upstreamResponse: (status: Int, contentType: String, body: [UInt8])?
     }
