@@ -166,13 +166,13 @@ package struct ModelBackends: Sendable {
             settings.idleLifetime = min(settings.idleLifetime, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
         }
         let upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), secured: tls?.source ?? TLSSource(nil),
+            target: HostPort(host: address.host, port: UInt16(address.port)), securedBy: tls?.source ?? TLSSource(nil),
             settings: settings,
             dialPath: dialPath)
         // Request paths include their own /v1.
         var path = address.path.withoutTrailingSlashes
         let firstGateway = gateway.map {
-            FirstGateway(path: path, cluster: $0.cluster, framework: $0.framework, walltimeSeconds: $0.walltimeSeconds)
+            FirstGateway(path: path, version: $0.gatewayVersion)
         }
         if firstGateway == nil { path = path.withoutRoute }
         let server = InferenceServer(

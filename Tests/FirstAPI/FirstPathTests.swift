@@ -40,3 +40,17 @@ import Testing
         #expect(Self.known.filter(\.1.isPublic).map(\.0) == ["health", "health/", "status"])
     }
 }
+
+@Suite struct FederatedPathTests {
+    @Test func aSlugHasTildesForSlashes() {
+        let path = FederatedPath("/deployments/sophia~openai%7Egpt-oss/v1/tasks/")
+        #expect(path?.deployment == "sophia/openai/gpt-oss")
+        #expect(path?.route == .tasks)
+    }
+
+    @Test(arguments: [
+        "/federated/v1", "/federated/v1/completions", "/deployments//v1/models", "/deployments/v1/models",
+        "/deployments/%zz/v1/models", "/deployments/a/b/v1/models", "/federated/v1/models//",
+    ])
+    func rejectsOtherPaths(_ path: String) { #expect(FederatedPath(path) == nil) }
+}

@@ -5,11 +5,13 @@ import Gossip
 import Routing
 import Transport
 
-/// One poll of the models of a cluster behind a FIRST gateway.
+/// One poll of the models of a cluster behind a FIRST gateway of version 1.
 struct FirstPoll {
     let pool: ConnectionPool
     let server: InferenceServer
-    let gateway: FirstGateway
+    /// The path of the gateway's URL.
+    let basePath: String
+    let cluster: FirstGateway.Cluster
     /// The gateway's names of the models to report on.
     let wanted: Set<String>
     /// The deadline of each request, in monotonic nanoseconds.
@@ -21,7 +23,7 @@ struct FirstPoll {
             let status = try await get("/status", fields: [("Accept", "application/json")])
             if let report = server.report(ofCertificateRefusal: status) { return report }
             if status.status == 503 { return ServerPoll.Report(unlistedState: .maintenance) }
-            if status.status == 200, (try? WireJSON.parse(status.body))?[gateway.cluster]?.truth == false {
+            if status.status == 200, (try? WireJSON.parse(status.body))?[cluster.name]?.truth == false {
                 return ServerPoll.Report(unlistedState: .maintenance)
             }
             return try await states()
@@ -31,21 +33,21 @@ struct FirstPoll {
     }
 
     private func states() async throws(TransportError) -> ServerPoll.Report {
-        let response = try await getWithToken("/\(gateway.cluster)/jobs")
-        if let state = state(impliedBy: response, of: "the jobs of \(gateway.cluster)") {
+        let response = try await getWithToken("/\(cluster.name)/jobs")
+        if let state = state(impliedBy: response, of: "the jobs of \(cluster.name)") {
             return ServerPoll.Report(unlistedState: state)
         }
         let jobs =
             response.status == 200
             ? FirstJobs(
-                response.body, framework: gateway.framework, walltimeSeconds: gateway.walltimeSeconds,
+                response.body, framework: cluster.framework, walltimeSeconds: cluster.walltimeSeconds,
                 nowSeconds: Double(mesh_realtime_ns()) / 1e9) : nil
         // Without the job list a model's state is unknown; being listed implies nothing.
         var report = ServerPoll.Report(unlistedState: jobs == nil ? .unknown : .failed)
         report.models = jobs?.models ?? [:]
         let missing = wanted.subtracting(report.models.keys)
         if jobs == nil {
-            server.report("the FIRST gateway did not report the jobs of \(gateway.cluster): \(Self.describe(response))")
+            server.report("the FIRST gateway did not report the jobs of \(cluster.name): \(Self.describe(response))")
         } else if !missing.isEmpty {
             try await addListed(missing, &report)
         }
@@ -60,7 +62,7 @@ struct FirstPoll {
             return
         }
         guard response.status == 200,
-            let listing = FirstListing(response.body, cluster: gateway.cluster, framework: gateway.framework)
+            let listing = FirstListing(response.body, cluster: cluster.name, framework: cluster.framework)
         else {
             report.unlistedState = .unknown
             return server.report("the FIRST gateway did not report its models: \(Self.describe(response))")
@@ -70,7 +72,7 @@ struct FirstPoll {
                 report.models[model] = Observation(state: .stopped)
             } else {
                 server.report(
-                    "the FIRST gateway does not list \(model) at \(gateway.cluster)/\(gateway.framework) for this site's account"
+                    "the FIRST gateway does not list \(model) at \(cluster.name)/\(cluster.framework) for this site's account"
                 )
             }
         }
@@ -98,7 +100,7 @@ struct FirstPoll {
 
     private func get(_ path: String, fields: [(StaticString, String)]) async throws(TransportError) -> BufferedHTTPResponse {
         try await pool.request(
-            server.upstream, target: gateway.path + path, fields: fields, limit: InferenceServer.maxResponseBytes,
+            server.upstream, target: basePath + path, fields: fields, limit: InferenceServer.maxResponseBytes,
             deadline: deadline)
     }
 

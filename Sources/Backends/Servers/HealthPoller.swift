@@ -97,8 +97,14 @@ final class HealthPoller: Sendable {
             }
             return report
         }
+        guard case .one(let cluster) = gateway.version else {
+            return await FederatedPoll(
+                pool: context.pool, loop: context.loop, server: server, models: models, timeout: timeout
+            ).run()
+        }
         let poll = FirstPoll(
-            pool: context.pool, server: server, gateway: gateway, wanted: wanted, deadline: context.loop.now &+ timeout)
+            pool: context.pool, server: server, basePath: gateway.path, cluster: cluster, wanted: wanted,
+            deadline: context.loop.now &+ timeout)
         return await poll.run()
     }
 

@@ -325,8 +325,10 @@ extension InferenceServer {
     ///   - takesOnlyTasks: asks for `/health` instead, which the server need not have.
     ///   - deadline: Monotonic nanoseconds.
     package func probe(_ pool: ConnectionPool, takesOnlyTasks: Bool = false, deadline: UInt64) async -> ServerProbe {
-        // A FIRST gateway has no model list at this path, so request the cluster's jobs, as the node's polls do.
-        let path = gateway.map { "\($0.path)/\($0.cluster)/jobs" } ?? basePath + (takesOnlyTasks ? "/health" : "/v1/models")
+        let takesOnlyTasks = takesOnlyTasks && gateway == nil
+        var path = basePath + (takesOnlyTasks ? "/health" : "/v1/models")
+        // A gateway of version 1 has no such list, so request the cluster's jobs, as the node's polls do.
+        if let gateway, case .one(let cluster) = gateway.version { path = "\(gateway.path)/\(cluster.name)/jobs" }
         await credential?.prepare()
         let fields = authorizedFields("Accept", "application/json")
         do throws(TransportError) {
@@ -337,7 +339,6 @@ extension InferenceServer {
             }
             switch response.status {
             case 200:
-                guard gateway == nil else { return .lists(models: nil) }
                 let list = try? JSONDecoder().decode(Models.self, from: Data(response.body))
                 return .lists(models: list?.data.map(\.id))
             case 404 where takesOnlyTasks, 405 where takesOnlyTasks, 501 where takesOnlyTasks: return .lists(models: nil)

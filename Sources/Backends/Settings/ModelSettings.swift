@@ -88,7 +88,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         description.visit(table)
         if description.endpoints != nil, !backend.takesTasks {
             table.reading?["endpoints"].fail(
-                "is set, but this backend cannot pass tasks on; allowed: with a server or a job")
+                "is set, but this backend cannot pass tasks on; allowed: with a server, a job, or FIRST 2")
         }
         table.choice("policy", &policy)
         table.written(if: promptCache != .user).choice("promptCache", &promptCache)

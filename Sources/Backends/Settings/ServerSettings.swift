@@ -13,7 +13,7 @@ package enum BackendConfiguration: Equatable, Sendable {
     case globusCompute(GlobusComputeBackend)
     /// A simulated server that returns synthetic text labeled as such. `url` is its base URL.
     case simulated(url: String)
-    /// A cluster behind a FIRST gateway, version 1.
+    /// A FIRST gateway, or one of its clusters.
     case first(FirstBackend)
 }
 
@@ -32,7 +32,9 @@ extension BackendConfiguration {
         }
     }
 
-    var takesTasks: Bool { kind == .openai || kind == .job }
+    var takesTasks: Bool {
+        if case .first(let gateway) = self { gateway.version == 2 } else { kind == .openai || kind == .job }
+    }
 
     package var needsGlobus: Bool { if case .job(let job) = self { job.endpoint != nil } else { kind == .globusCompute } }
 
@@ -176,8 +178,12 @@ extension TokenCommandConfiguration {
 package struct FirstBackend: Equatable, Sendable {
     /// The gateway's base URL, such as `https://first.example.org/resource_server`.
     package var url: String
+    /// Empty for version 2.
     var cluster: String
     var framework: String
+    var version = 1
+    /// For version 2: the one deployment to use; nil lets the gateway choose.
+    var deployment: String?
     /// The model's name at the gateway, if it differs from `id`.
     package var upstreamModel: String?
     /// Maximum concurrent requests; nil treats it like any server that reports no slot count.
@@ -197,8 +203,8 @@ extension FirstBackend: ConfigurationSection {
 
     package mutating func visit(_ table: SettingsTable) {
         table.text("url", &url) { $0.webAddress() }
-        table.text("cluster", &cluster, Self.label)
-        table.text("framework", &framework, Self.label)
+        table.written(if: version != 1).integer("version", &version, in: 1...2)
+        visitPlace(table)
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         tls.visit(table, urls: [url])
@@ -211,6 +217,31 @@ extension FirstBackend: ConfigurationSection {
             fields["token"].fail("is missing; allowed: an object { … }, or tokenFile or tokenCommand instead")
         }
         fields.allowOne(of: ["token", "tokenFile", "tokenCommand"])
+    }
+
+    /// Declares where the model is at the gateway, which each version names in its own way.
+    private mutating func visitPlace(_ table: SettingsTable) {
+        var cluster = version == 1 ? self.cluster : nil
+        var framework = version == 1 ? self.framework : nil
+        table.text("cluster", &cluster, Self.label)
+        table.text("framework", &framework, Self.label)
+        table.text("deployment", &deployment) {
+            $0.string(length: 1...256, allowed: "a deployment of the gateway, such as sophia/openai/gpt-oss-120b") { name in
+                name.utf8.allSatisfy { Names.isLetter($0) || Names.isDigit($0) || "-_./:~".utf8.contains($0) }
+                    && name.first != "."
+            }
+        }
+        guard let fields = table.reading else { return }
+        self.cluster = cluster ?? (version == 1 ? Self.label(fields["cluster"]) : "")
+        self.framework = framework ?? (version == 1 ? Self.label(fields["framework"]) : "")
+        for key in version == 1 ? ["deployment"] : ["cluster", "framework", "walltimeSeconds"] where fields.holds(key) {
+            fields[key].fail("is set for a gateway of version \(version); allowed: with version: \(version == 1 ? 2 : 1)")
+        }
+    }
+
+    var gatewayVersion: FirstGateway.Version {
+        guard version == 1 else { return .two(deployment: deployment) }
+        return .one(FirstGateway.Cluster(name: cluster, framework: framework, walltimeSeconds: walltimeSeconds))
     }
 
     private static func label(_ cursor: ConfigurationCursor) -> String {

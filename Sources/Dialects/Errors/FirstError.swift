@@ -10,6 +10,12 @@ package struct FirstError: Equatable {
     /// The invalid field of the request.
     package var parameter: String?
     package var retryAfterSeconds: Int?
+    /// Set if a gateway of version 2 has no replica of the model ready.
+    package var coldStart: ColdStart?
+
+    package struct ColdStart: Equatable {
+        package var etaSeconds: Double?
+    }
 
     package init(status: Int, code: String? = nil, message: String) {
         self.status = status
@@ -25,6 +31,9 @@ package struct FirstError: Equatable {
         case .some(let error) where error.pairs != nil:
             code = error["code"]?.scalarText
             message = error["message"]?.scalarText ?? message
+            if status == 503, let eta = error["info"]?.pairs?.first(where: { $0.name == "startup_eta_sec" })?.value {
+                coldStart = ColdStart(etaSeconds: eta.scalarText.flatMap { Double($0) })
+            }
             addFields(error["info"]?["errors"], pathKey: "field", messageKey: "message")
         case .string(let text):
             message = root["message"]?.scalarText ?? text

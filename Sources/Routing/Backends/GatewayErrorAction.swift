@@ -14,7 +14,7 @@ enum GatewayErrorAction {
 
     init(_ error: FirstError, retryAfterSeconds: Int?, site: String) {
         // The inference server's own response, if the gateway wrapped it in its message.
-        if let upstream = UpstreamRefusal(inText: error.message) {
+        if let upstream = UpstreamRefusal(inText: error.message) ?? UpstreamRefusal(relayedIn: error) {
             self.init(upstream, site: site)
             return
         }
@@ -25,7 +25,7 @@ enum GatewayErrorAction {
             self = .failure(RoutingFailure(.unreachable, status: 502, message), operatorMessage: message)
         case 404, 405, 501:
             self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
-        case 400 where error.code == "unsupported_framework":
+        case 400 where error.code == "unsupported_framework" || error.code == "resource_spec_invalid":
             self = .failure(RoutingFailure(.unreachable, status: 502, summary), operatorMessage: summary)
         case 408:
             self = .failure(RoutingFailure(.deadline, status: 504, summary), operatorMessage: nil)
@@ -91,6 +91,13 @@ struct UpstreamRefusal: Equatable {
         else { return nil }
         status = response.status
         body = Self.openAIBody(response.body ?? "", status: status)
+    }
+
+    /// A gateway of version 2 passes a server's rejection on with its status, and with its body as the message.
+    init?(relayedIn error: FirstError) {
+        guard error.code == "internal_error", (400..<500).contains(error.status) else { return nil }
+        status = error.status
+        body = Self.openAIBody(error.message, status: status)
     }
 
     private static func openAIBody(_ text: String, status: Int) -> String {

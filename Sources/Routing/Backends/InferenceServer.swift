@@ -16,6 +16,7 @@ public final class InferenceServer: Sendable {
     package let limit = ServerLimit()
     package let checks = HealthChecks()
     package let turns = ServerTurns()
+    package let gatewayStarts = GatewayStarts()
     let suspects = Locked(SuspectRuns())
     private let lastProgress = Atomic<UInt64>(0)
     private let tokenCount = Locked<Double?>(nil)
@@ -122,26 +123,4 @@ public final class InferenceServer: Sendable {
         if isSleeping { hasSlept.store(true, ordering: .relaxed) }
         return hasSlept.load(ordering: .relaxed)
     }
-}
-
-/// The location of a site's models behind a FIRST gateway (argonne-lcf/FIRST, version 1). Requests go to `{gateway}/{cluster}/{framework}/v1/…`;
-/// states come from `{gateway}/{cluster}/jobs` and `{gateway}/list-endpoints`.
-public struct FirstGateway: Sendable, Equatable {
-    /// The path of the gateway's URL without a trailing slash, such as `/resource_server`.
-    public var path: String
-    public var cluster: String
-    /// A label in the gateway's catalog, such as `vllm`; not a protocol.
-    public var framework: String
-    /// The walltime limit of a job, in seconds. The gateway reports only elapsed time, never this limit.
-    public var walltimeSeconds: Double?
-
-    public init(path: String, cluster: String, framework: String, walltimeSeconds: Double? = nil) {
-        self.path = path
-        self.cluster = cluster
-        self.framework = framework
-        self.walltimeSeconds = walltimeSeconds
-    }
-
-    /// The path prefix before `/v1/…`.
-    public var basePath: String { "\(path)/\(cluster)/\(framework)" }
 }

@@ -286,6 +286,15 @@ public final class LocalModel: Sendable {
         }
     }
 
+    /// Takes the model out right after its gateway has said that it is starting.
+    func didFindStarting(_ start: Observation) {
+        amend {
+            $0.state = start.state
+            $0.etaSeconds = start.etaSeconds
+            $0.reason = start.reason
+        }
+    }
+
     /// Takes a server out of the pool right after it could not be reached, until a poll finds it again.
     func didLose(_ server: InferenceServer) {
         pool?.amend(server) { $0 = Observation(state: .offline) }

@@ -82,13 +82,21 @@ extension LocalModel {
         } ?? .some(TokenFailure.noThread.description)
     }
 
+    package var warmUpRequest: WarmUpRequest {
+        let variant = variant
+        if variant.takesOnlyTasks, let endpoint = variant.endpoints?.names.first {
+            return WarmUpRequest(model: upstreamModel, endpoint: endpoint)
+        }
+        let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
+        return WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
+    }
+
     private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
         switch backend {
         case .pool: return
         case .tasks(let tasks): tasks.warmUp(onFailure: failed)
         case .server(let server):
-            let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
-            let request = WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
+            let request = warmUpRequest
             let target = server.basePath + request.path.description
             spawn { context in
                 await server.credential?.prepare()
@@ -110,8 +118,14 @@ extension LocalModel {
 
 /// The cheapest request that a model answers.
 package struct WarmUpRequest: Sendable {
-    let path: StaticString
-    let body: String
+    package let path: StaticString
+    package let body: String
+
+    /// A task without arguments, which its server rejects at once.
+    init(model: String, endpoint: String) {
+        path = InferenceRoute.tasks.path
+        body = #"{"model":\#(jsonQuoted(model)),"endpoint":\#(jsonQuoted(endpoint))}"#
+    }
 
     package init(model: String, embedsOnly: Bool) {
         path = embedsOnly ? "/v1/embeddings" : "/v1/chat/completions"

@@ -171,6 +171,14 @@ extension Router {
         _ error: FirstError, _ retryAfterSeconds: Int?, _ server: InferenceServer, _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
+        let now = request.loop.now
+        if let model = request.attempt.model,
+            let start = server.gatewayStarts.record(
+                error, retryAfterSeconds: retryAfterSeconds, of: model.upstreamModel, now: now)
+        {
+            model.didFindStarting(start.observation(now: now))
+            return .ended(.failed(.stale("the FIRST gateway of site \(me.site) is starting \(model.id)")))
+        }
         let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
         return .ended(await action.perform(server, request, site: me.site, fields: fields))
     }
