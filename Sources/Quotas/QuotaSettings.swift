@@ -58,6 +58,7 @@ extension QuotaRule {
         table.integer("requestsPerMinute", &requestsPerMinute, in: 0...1_000_000_000)
         table.integer("tokensPerMinute", &tokensPerMinute, in: 0...1_000_000_000_000)
         table.integer("tokensPerDay", &tokensPerDay, in: 0...1_000_000_000_000)
+        table.written(if: cachedTokenWeight != 1).number("cachedTokenWeight", &cachedTokenWeight, in: 0...1)
         table.integer("concurrentRequests", &concurrentRequests, in: 0...1_000_000)
         table.flag("shared", &isShared)
     }

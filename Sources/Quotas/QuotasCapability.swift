@@ -101,6 +101,7 @@ package struct QuotasCapability: Capability {
                     item.field("limit", allowance.status.limit)
                     item.field("remaining", max(0, allowance.status.remaining))
                     item.field("resetSeconds", allowance.status.resetSeconds)
+                    item.field("cachedTokenWeight", allowance.cachedTokenWeight)
                 }
             })
     }
@@ -133,7 +134,7 @@ extension Schema {
                 "rule": .maybe(.text), "subject": .text, "key": .maybe(.text), "models": [.text],
                 "unit": .word(["requests", "tokens"]), "window": .maybe(.enumeration(QuotaKey.Window.self)),
                 "limit": .integer,
-                "remaining": .integer, "resetSeconds": .number,
+                "remaining": .integer, "resetSeconds": .number, "cachedTokenWeight": .number,
             ]
         ]
     ]

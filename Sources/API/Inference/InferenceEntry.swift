@@ -124,7 +124,7 @@ extension NodeAPI {
 
     @inline(never)
     private func settle(_ quotas: QuotaReservation, _ call: Call, promptTokens: Int) {
-        quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens))
+        quotas.settle(call.inFlight.tokensUsed(prompt: promptTokens), cached: call.inFlight.tokenCount.cached)
     }
 
     /// Sends an error, and remembers it for the user if it ends an inference request that the router has not seen.

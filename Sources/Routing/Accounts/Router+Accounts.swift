@@ -79,7 +79,8 @@ extension Router {
         return TokenCount(
             input: reported.inputTokens ?? request.estimatedInputTokens,
             output: max(reported.outputTokens ?? 0, isOutputKnown ? 0 : request.estimatedOutputTokens),
-            cached: reported.cachedTokens ?? 0, isEstimated: reported.inputTokens == nil || !isOutputKnown)
+            cached: min(reported.cachedTokens ?? 0, reported.inputTokens ?? 0),
+            isEstimated: reported.inputTokens == nil || !isOutputKnown)
     }
 
     /// Records a finished request for which this node is the entry node.

@@ -51,7 +51,9 @@ extension MeshPort {
                 let ticket = model.pool == nil ? nil : router.beginDemand(admitted.request, at: model, from: peer)
                 let ran = await run(admitted.request, model, queues: fields.mayQueue, from: peer, exchange)
                 if let ticket { router.endDemand(ticket, wasRefused: !ran && fields.mayQueue) }
-                admitted.quotas?.settle(ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil)
+                admitted.quotas?.settle(
+                    ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil,
+                    cached: inFlight.tokenCount.cached)
             }
             inFlight.end()
             router.counters.runningForOthers.subtract(1, ordering: .relaxed)

@@ -22,6 +22,8 @@ public struct QuotaRule: Sendable, Hashable {
     /// Token limits count prompts and responses.
     public var tokensPerMinute: Int?
     public var tokensPerDay: Int?
+    /// What a prompt's token counts if the server had it in its cache.
+    public var cachedTokenWeight = 1.0
     /// Maximum number of in-flight requests at one node.
     public var concurrentRequests: Int?
     /// Whether all nodes with this rule share one count. Concurrent requests are always counted per node.

@@ -150,7 +150,11 @@ public final class QuotaRules: Sendable {
     private func meters(of rule: QuotaRule, _ subject: String, _ request: QuotaRequest) -> [QuotaMeter] {
         let description = rule.subjectDescription(for: request, at: site)
         func meter(_ limit: Int?, _ count: (Int) -> QuotaMeter.Count) -> QuotaMeter? {
-            limit.map { QuotaMeter(rule: rule.name, subject: description, limit: $0, count: count($0)) }
+            limit.map {
+                QuotaMeter(
+                    rule: rule.name, subject: description, limit: $0, count: count($0),
+                    cachedTokenWeight: rule.cachedTokenWeight)
+            }
         }
         func counted(_ limit: Int?, _ unit: QuotaKey.Unit, _ window: QuotaKey.Window) -> QuotaMeter? {
             meter(limit) { limit in
@@ -247,9 +251,11 @@ public struct QuotaAllowance: Sendable {
     /// Nil for a limit on concurrent requests.
     public let window: QuotaKey.Window?
     public let status: QuotaStatus
+    public let cachedTokenWeight: Double
 
     fileprivate init(_ meter: QuotaMeter, key: String?, models: [String], now: UInt64) {
         (rule, subject, self.key, self.models) = (meter.rule.isEmpty ? nil : meter.rule, meter.subject, key, models)
+        cachedTokenWeight = meter.cachedTokenWeight
         switch meter.count {
         case .counted(let counter, let unit, let window):
             (self.unit, self.window, status) = (unit, window, counter.status(nowMilliseconds: now))
@@ -272,8 +278,10 @@ final class QuotaMeter: Sendable {
     let subject: String
     let limit: Int
     let count: Count
+    let cachedTokenWeight: Double
 
-    init(rule: String, subject: String, limit: Int, count: Count) {
+    init(rule: String, subject: String, limit: Int, count: Count, cachedTokenWeight: Double = 1) {
+        self.cachedTokenWeight = cachedTokenWeight
         self.rule = rule
         self.subject = subject
         self.limit = limit
@@ -310,13 +318,15 @@ final class QuotaMeter: Sendable {
 
     /// - Parameters:
     ///   - used: the tokens that the request used, or nil if it does not count.
+    ///   - cached: those among them that the server had in its cache.
     ///   - tokens: the estimate that was reserved.
-    func settle(_ used: Int?, _ tokens: TokenEstimate, takenAt: UInt64) {
+    func settle(_ used: Int?, cached: Int = 0, _ tokens: TokenEstimate, takenAt: UInt64) {
         switch count {
         case .inFlight(let running): running.end()
         case .counted(let counter, let unit, _):
             let taken = amount(tokens)
-            let difference = unit == .tokens ? (used ?? 0) - taken : used == nil ? -taken : 0
+            let discount = Int(Double(cached) * (1 - cachedTokenWeight))
+            let difference = unit == .tokens ? (used ?? 0) - discount - taken : used == nil ? -taken : 0
             if difference != 0 { counter.settle(difference, nowMilliseconds: takenAt) }
         }
     }
@@ -348,9 +358,11 @@ public struct QuotaReservation: Sendable {
 
     /// Replaces the reserved estimate with the actual usage. Call this once, when the request has ended.
     ///
-    /// - Parameter used: the tokens used, or nil if the request never ran and does not count.
-    public func settle(_ used: Int?) {
-        for meter in meters { meter.settle(used, tokens, takenAt: appliedQuotas.at) }
+    /// - Parameters:
+    ///   - used: the tokens used, or nil if the request never ran and does not count.
+    ///   - cached: those among them that the server had in its cache.
+    public func settle(_ used: Int?, cached: Int = 0) {
+        for meter in meters { meter.settle(used, cached: used == nil ? 0 : cached, tokens, takenAt: appliedQuotas.at) }
     }
 }
 

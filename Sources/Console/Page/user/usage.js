@@ -28,7 +28,8 @@ const keyName = (id, keys) => `key ${keys.find(key => key.id === id)?.name ?? id
 
 function limits({ quotas, keys }) {
     const scope = quota => (quota.key ? keyName(quota.key, keys) : quota.subject === "each user" ? "you" : quota.subject)
-        + (quota.models.length ? `, with ${quota.models.join(", ")}` : "");
+        + (quota.models.length ? `, with ${quota.models.join(", ")}` : "")
+        + (quota.unit === "tokens" && quota.cachedTokenWeight < 1 ? `; a cached token counts ${quota.cachedTokenWeight}` : "");
     return table("Your limits", [
         { title: "Limit", cell: quota => `${count(quota.limit)} ${quota.unit} ${quota.window ? `a ${quota.window}` : "at once"}` },
         { title: "Counts", isWide: true, cell: scope },
