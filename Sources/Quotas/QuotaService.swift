@@ -26,6 +26,8 @@ package actor QuotaService {
     private static let stepsPerTick = 4
     /// Timeout for a request to another node.
     private static let requestTimeoutSeconds = 2.0
+    /// A question about a month leaves its request time to borrow afterwards.
+    private static let questionTimeoutSeconds = 1.0
     /// Maximum age of the saved state, which also records when this node was last running.
     private static let maximumAgeMilliseconds: UInt64 = 60_000
     /// Writing may take about one part in this many of the node's time.
@@ -79,6 +81,13 @@ package actor QuotaService {
                     return nil
                 }
             } catch { return nil }
+        }
+        ledger.connectMonths { node, body in
+            guard let address = router.view.mesh[node]?.identity?.mesh else { return nil }
+            let response = try? await mesh.post(
+                QuotaLedger.monthPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
+                limit: QuotaLedger.questionBytes, seconds: Self.questionTimeoutSeconds)
+            return response.map { ($0.status, Array($0.body)) }
         }
         Task(executorPreference: loop) { await self.run(router) }
     }
@@ -136,7 +145,7 @@ extension QuotaSnapshot {
         counts.count != other.counts.count || barred != other.barred
             || !members.elementsEqual(
                 other.members, by: { $0.node == $1.node && $0.countsUs == $1.countsUs && $0.without == $1.without })
-            || Set(counts) != Set(other.counts)
+            || Set(counts) != Set(other.counts) || Set(months ?? []) != Set(other.months ?? [])
     }
 }
 
@@ -162,7 +171,7 @@ package final class QuotaFile: Sendable {
         if let snapshot = Self.snapshot(at: path) { return snapshot }
         let aside = path + ".damaged"
         rename(path, aside)
-        log.warning("the quota file was damaged, so today's counts restart on this node; it is set aside as \(aside)")
+        log.warning("the quota file was damaged, so the counts restart on this node; it is set aside as \(aside)")
         return nil
     }
 

@@ -58,6 +58,7 @@ extension QuotaRule {
         table.integer("requestsPerMinute", &requestsPerMinute, in: 0...1_000_000_000)
         table.integer("tokensPerMinute", &tokensPerMinute, in: 0...1_000_000_000_000)
         table.integer("tokensPerDay", &tokensPerDay, in: 0...1_000_000_000_000)
+        table.integer("tokensPerMonth", &tokensPerMonth, in: 0...100_000_000_000_000)
         table.written(if: cachedTokenWeight != 1).number("cachedTokenWeight", &cachedTokenWeight, in: 0...1)
         table.integer("concurrentRequests", &concurrentRequests, in: 0...1_000_000)
         table.flag("shared", &isShared)
@@ -67,7 +68,7 @@ extension QuotaRule {
     private func check(_ fields: ConfigurationFields, projects known: [Project]) {
         if fields.cursor.isPresent, !limitsAnything {
             fields.cursor.fail(
-                "limits nothing; allowed: at least one of requestsPerMinute, tokensPerMinute, tokensPerDay, concurrentRequests"
+                "limits nothing; allowed: at least one of requestsPerMinute, tokensPerMinute, tokensPerDay, tokensPerMonth, concurrentRequests"
             )
         }
         if isForPeers, each == .key || each == .site {

@@ -23,7 +23,7 @@ package struct QuotasCapability: Capability {
             "quotas", .get, "/mesh/quotas", role: .viewer, handler: showQuotas,
             .init(
                 .mesh, "Quota usage, fullest first",
-                text: "Quotas that this node has used, lent or borrowed in the current minute or day; 500 at most.",
+                text: "Quotas that this node has used, lent or borrowed in the current minute, day or month; 500 at most.",
                 response: .quotas))
         registry.route(
             "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
@@ -31,7 +31,7 @@ package struct QuotasCapability: Capability {
                 .models, "What is left of your limits at this node",
                 text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
                 response: .ownQuotas))
-        registry.peerRoutes.append(service.route(node.trust))
+        registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
         registry.metrics.append(addMetrics)
     }
 
@@ -84,7 +84,7 @@ package struct QuotasCapability: Capability {
         try api.admit(caller, &needs)
         let (view, identity) = (router.view, caller.user.identity)
         let keys = caller.key.map { [$0] } ?? api.keys?.list(of: identity.subject) ?? []
-        let allowances = router.quotas?.allowances(
+        let allowances = await router.quotas?.allowances(
             of: caller.user, keys: keys.filter { $0.expiresAt > needs.nowSeconds }.map { ($0.id, $0.limits.tokensPerDay) },
             projects: api.projects?.membership(of: identity).names ?? [],
             models: view.models.filter { view.routes[$0].map { api.mayUse($0, needs, caller) } ?? false },

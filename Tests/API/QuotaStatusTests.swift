@@ -8,7 +8,7 @@ import Testing
         "durations as OpenAI writes them, never shorter than they are",
         arguments: [
             (0.0, "0s"), (0.001, "1s"), (59.0, "59s"), (59.2, "1m0s"), (360.0, "6m0s"), (3600.0, "1h0m0s"),
-            (86_399.0, "23h59m59s"), (-1.0, "0s"), (Double.infinity, "24h0m0s"),
+            (86_399.0, "23h59m59s"), (-1.0, "0s"), (Double.infinity, "744h0m0s"),
         ])
     func durations(_ seconds: Double, _ text: String) {
         #expect(QuotaStatus(limit: 1, remaining: 1, resetSeconds: seconds).resetText == text)

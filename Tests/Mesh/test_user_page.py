@@ -70,6 +70,7 @@ def node(tmp_path: pathlib.Path, clock: Clock) -> Iterator[Node]:
         ]
         quotas = [
             {"name": "daily", "each": "user", "tokensPerDay": 100_000, "concurrentRequests": 9},
+            {"name": "allocation", "each": "user", "tokensPerMonth": 2_000_000, "cachedTokenWeight": 0.1},
             {"name": "hidden", "each": "user", "users": ["viewer"], "requestsPerMinute": 777},
         ]
         path = write_configuration(
@@ -389,6 +390,8 @@ def test_usage_limits_and_failures_are_the_users_own(user: Visitor, node: Node, 
         "100,000 tokens a day",
         f"{spent['remaining']:,}",
         "9 requests at once",
+        "2,000,000 tokens a month",
+        "a cached token counts 0.1",
         "4 requests",
         "mistyped",
         "the server at site other answered 422",

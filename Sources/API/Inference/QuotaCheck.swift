@@ -117,7 +117,7 @@ extension QuotaStatus {
         return status
     }
 
-    private var wholeSeconds: Int { Int(min(max(resetSeconds, 0), 86_400).rounded(.up)) }
+    private var wholeSeconds: Int { Int(min(max(resetSeconds, 0), Double(QuotaRefusal.maxRetrySeconds)).rounded(.up)) }
 
     /// The time until the reset in OpenAI's format: `1s`, `6m0s`, `23h59m59s`. Short enough to avoid a heap allocation.
     var resetText: String {

@@ -55,11 +55,31 @@ public struct LocalQuota: Sendable {
 public struct QuotaKey: Hashable, Codable, Sendable {
     public enum Unit: String, Codable, Sendable { case requests, tokens }
 
-    /// The period that a limit applies to: a UTC minute or day.
+    /// The period that a limit applies to: a minute, a day or a calendar month, in UTC.
     public enum Window: String, Codable, Sendable, CaseIterable {
-        case minute, day
+        case minute, day, month
 
-        public var milliseconds: UInt64 { self == .minute ? 60_000 : 86_400_000 }
+        /// The windows in which nodes hold shares. A month is shared one day at a time (`MonthlyUsage`).
+        public static let withShares: [Window] = [.minute, .day]
+
+        /// Its length; of a month, the greatest.
+        public var milliseconds: UInt64 {
+            switch self {
+            case .minute: 60_000
+            case .day: 86_400_000
+            case .month: 31 * 86_400_000
+            }
+        }
+
+        /// The number of the window that contains a time, both counted from 1970.
+        public func number(at wall: UInt64) -> UInt64 {
+            self == .month ? CalendarMonth.number(ofDay: wall / Window.day.milliseconds) : wall / milliseconds
+        }
+
+        /// When a window begins, in milliseconds since 1970.
+        public func start(of number: UInt64) -> UInt64 {
+            self == .month ? CalendarMonth.firstDay(of: number) &* Window.day.milliseconds : number &* milliseconds
+        }
     }
 
     /// The rule's name in the configuration; the same at all nodes that share it.
@@ -98,7 +118,7 @@ public struct QuotaKey: Hashable, Codable, Sendable {
     }
 }
 
-/// One number for each kind of window: either a window number counted from 1970, or a count.
+/// One number for each kind of window with shares: either a window number counted from 1970, or a count.
 public struct QuotaWindows: Hashable, Codable, Sendable {
     public var minute: UInt64
     public var day: UInt64
@@ -152,6 +172,11 @@ public enum QuotaDecision: Sendable, Equatable {
 public struct QuotaReport: Sendable, Equatable {
     public var status: QuotaStatus
     public var count: QuotaSnapshot.Count
+
+    init(status: QuotaStatus, count: QuotaSnapshot.Count) {
+        self.status = status
+        self.count = count
+    }
 
     /// Returns nil if the account's window has ended or nothing was taken, lent or borrowed.
     init?(_ account: QuotaAccount, wall: UInt64) {

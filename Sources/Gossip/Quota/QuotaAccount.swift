@@ -43,7 +43,7 @@ struct QuotaAccount: Sendable {
         self.quota.limit = Self.clamped(quota.limit)
         stableHash = quota.isShared ? quota.key.stableHash : 0
         windowMilliseconds = quota.key.window.milliseconds
-        window = now / windowMilliseconds
+        window = quota.key.window.number(at: now)
     }
 
     static func clamped(_ amount: Int) -> Int { min(max(amount, 0), maxAmount) }
@@ -56,7 +56,7 @@ struct QuotaAccount: Sendable {
 
     /// Advances the time and applies a changed limit.
     mutating func update(limit: Int, now: UInt64) {
-        let current = now / windowMilliseconds
+        let current = quota.key.window.number(at: now)
         let limit = Self.clamped(limit)
         if quota.limit != limit {
             quota.limit = limit
@@ -101,12 +101,12 @@ struct QuotaAccount: Sendable {
 
     /// Adjusts the amount taken at `moment`. Has no effect if that window has ended.
     mutating func settle(_ difference: Int, takenAt moment: UInt64) {
-        guard moment / windowMilliseconds == window else { return }
+        guard quota.key.window.number(at: moment) == window else { return }
         taken = Self.clamped(taken + min(max(difference, -Self.maxAmount), Self.maxAmount))
     }
 
     func status(now: UInt64) -> QuotaStatus {
-        let end = (window &+ 1) &* windowMilliseconds
+        let end = quota.key.window.start(of: window &+ 1)
         // Count what other nodes could still lend, unless they are known to be exhausted.
         let maximum = now < exhaustedUntil ? available : max(available, quota.limit - taken - lent)
         return QuotaStatus(
@@ -114,7 +114,7 @@ struct QuotaAccount: Sendable {
     }
 
     /// Whether the account's window has ended.
-    func isOver(now: UInt64) -> Bool { now / windowMilliseconds > window }
+    func isOver(now: UInt64) -> Bool { quota.key.window.number(at: now) > window }
 
     // MARK: Borrowing
 

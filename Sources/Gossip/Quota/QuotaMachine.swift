@@ -319,6 +319,7 @@ extension QuotaMachine {
     private mutating func lend(_ want: QuotaLoanRequest.Want, to peer: NodeID, wall: UInt64) -> Int {
         // A site's own limit is never lent to other sites.
         guard want.key.site == nil || want.key.site == peer.site else { return 0 }
+        guard QuotaKey.Window.withShares.contains(want.key.window) else { return 0 }
         // The peer's clock may be ahead of ours, but only within the allowed skew.
         let latest = QuotaWindows(at: wall &+ settings.clockMilliseconds)[want.key.window]
         guard want.window <= latest else { return 0 }

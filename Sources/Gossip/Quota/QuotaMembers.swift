@@ -168,7 +168,7 @@ struct QuotaMembers: Sendable {
     /// - Parameter present: the current windows.
     mutating func onReply(_ reply: QuotaReply, from id: NodeID, present: QuotaWindows, now: Instant) {
         guard !isSettled, let member = byName[id], !member.countsUs else { return }
-        for window in QuotaKey.Window.allCases where reply.used[window] > 0 {
+        for window in QuotaKey.Window.withShares where reply.used[window] > 0 {
             exclude(window, reply.used[window], present: present)
             exclude(window, reply.used[window] - 1, present: present)
         }
@@ -191,7 +191,7 @@ struct QuotaMembers: Sendable {
         membershipVersion += 1
         // A member that did not count us, or never said since when, may have used the whole limit.
         let isConfirmed = allCount && byName.values.allSatisfy { $0.countsUs || $0.requestedAt == nil }
-        if !isConfirmed { for window in QuotaKey.Window.allCases { exclude(window, present[window], present: present) } }
+        if !isConfirmed { for window in QuotaKey.Window.withShares { exclude(window, present[window], present: present) } }
     }
 
     /// The members to ask now to count us.
@@ -209,7 +209,7 @@ struct QuotaMembers: Sendable {
 
     mutating func restore(_ snapshot: QuotaSnapshot, downSeconds: Double, present: QuotaWindows, now: Instant) {
         for pair in snapshot.barred {
-            for window in QuotaKey.Window.allCases { exclude(window, pair[window], present: present) }
+            for window in QuotaKey.Window.withShares { exclude(window, pair[window], present: present) }
         }
         for member in snapshot.members {
             let hash = member.node.digestHash

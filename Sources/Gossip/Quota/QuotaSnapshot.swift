@@ -67,6 +67,8 @@ public struct QuotaSnapshot: Codable, Sendable, Equatable {
     /// Windows in which this node has no shares.
     public var barred: [QuotaWindows]
     public var counts: [Count]
+    /// The shared monthly limits; nil if there are none.
+    public var months: [MonthlyUsage]?
 
     public init(
         at: UInt64, isComplete: Bool = false, members: [Member] = [], barred: [QuotaWindows] = [], counts: [Count] = []

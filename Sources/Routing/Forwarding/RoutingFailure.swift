@@ -18,7 +18,7 @@ public struct RoutingFailure: Error, Sendable {
         case highAssurance = "identity_high_assurance"
         case dataPolicy = "data_policy_refused"
         case overloaded = "mesh_overloaded"
-        /// A quota of the serving site is exceeded. `quotaSpent` is for a daily quota or one that allows nothing.
+        /// A quota of the serving site is exceeded. `quotaSpent` is for a daily or monthly quota, or one that allows nothing.
         case overQuota = "rate_limit_exceeded"
         case quotaSpent = "insufficient_quota"
         case unreachable = "mesh_upstream_failed"

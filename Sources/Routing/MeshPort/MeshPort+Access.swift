@@ -166,7 +166,9 @@ extension Router {
     /// The failure for a response that says a site's quota is exceeded. The client gets the site's message if no other site serves the request.
     func overQuota(_ connection: HTTPClientConnection, site: String) async -> RoutingFailure {
         // No `Retry-After` means that a retry cannot succeed.
-        let seconds = connection.head.first(.retryAfter) == nil ? nil : connection.retryAfterSeconds(maximum: 86_400)
+        let seconds =
+            connection.head.first(.retryAfter) == nil
+            ? nil : connection.retryAfterSeconds(maximum: QuotaRefusal.maxRetrySeconds)
         let upstreamError = FirstError(
             status: 429, body: await drain(connection),
             otherwise: "a quota of site \(site) would be exceeded by this request")

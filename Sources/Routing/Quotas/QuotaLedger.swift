@@ -7,6 +7,7 @@ import Gossip
 public final class QuotaLedger: Sendable {
     private let counters: Locked<[QuotaKey: QuotaCounter]>
     let shared: SharedQuotas
+    private let months: SharedMonths
     private let maxKeys: Int
 
     /// - Parameters:
@@ -23,12 +24,13 @@ public final class QuotaLedger: Sendable {
             QuotaMachine(
                 me: me, isAlone: isAlone, settings: settings, memory: memory, numbersFrom: UInt64.random(in: 0 ... .max),
                 now: Self.now, wall: wall))
+        months = SharedMonths(me: me, days: shared, maxKeys: maxKeys, restoring: memory?.months ?? [])
         var table: [QuotaKey: QuotaCounter] = [:]
         for count in (memory?.counts ?? []).prefix(maxKeys) where !count.quota.isShared {
             let local = LocalCount(count.quota.key)
             local.remember(count, wall: wall)
             table[count.quota.key] = QuotaCounter(
-                key: count.quota.key, limit: count.quota.limit, isShared: false, local: local, shared: shared)
+                key: count.quota.key, limit: count.quota.limit, isShared: false, local: local, shared: shared, months: nil)
         }
         counters = Locked(table)
     }
@@ -46,7 +48,8 @@ public final class QuotaLedger: Sendable {
             if let known, known.limit == limit, known.isShared == isShared { return known }
             if known == nil, table.count >= maxKeys { Self.makeRoom(in: &table, for: maxKeys / 8) }
             let counter = QuotaCounter(
-                key: key, limit: limit, isShared: isShared, local: known?.local ?? LocalCount(key), shared: shared)
+                key: key, limit: limit, isShared: isShared, local: known?.local ?? LocalCount(key), shared: shared,
+                months: isShared && key.window == .month ? months : nil)
             table[key] = counter
             return counter
         }
@@ -81,7 +84,8 @@ public final class QuotaLedger: Sendable {
 
     private func reports() -> [QuotaReport] {
         let wall = Self.wall
-        return locals.compactMap { $0.report(wall: wall) } + shared.read { $0.reports(wall: wall) }
+        let leased = shared.read { $0.reports(wall: wall) }.filter { !MonthlyUsage.isPartOfMonth($0.count.quota.key) }
+        return locals.compactMap { $0.report(wall: wall) } + leased + months.used(wall: wall).map { $0.report(wall: wall) }
     }
 
     private var locals: [LocalCount] { counters.withLock { $0.values.filter { !$0.isShared }.map(\.local) } }
@@ -95,8 +99,10 @@ public final class QuotaLedger: Sendable {
         let wall = Self.wall
         var memory = shared.read { $0.memory(isComplete: isComplete, wall: wall) }
         memory.counts += locals.compactMap { $0.report(wall: wall)?.count }.filter {
-            isComplete || $0.quota.key.window == .day
+            isComplete || $0.quota.key.window != .minute
         }
+        let usedMonths = months.used(wall: wall)
+        memory.months = usedMonths.isEmpty ? nil : usedMonths
         return memory
     }
 }
@@ -136,12 +142,35 @@ extension QuotaLedger {
         }
     }
 
+    /// The path on which a node says what it has used of a monthly limit.
+    public static let monthPath: StaticString = "/meshnode/v1/quota/month"
+    /// Maximum size of such a question and of its answer, in bytes.
+    public static let questionBytes = 8 << 10
+
+    public var monthRoute: MeshRoute { months.route }
+
+    /// Enables asking other nodes about monthly limits.
+    ///
+    /// - Parameter post: as for `connect`, but to `monthPath`.
+    public func connectMonths(_ post: @escaping @Sendable (NodeID, [UInt8]) async -> (status: Int, body: [UInt8])?) {
+        months.connect { node, question in
+            guard let body = try? JSONEncoder().encode(question), let response = await post(node, Array(body)) else {
+                return nil
+            }
+            // A node of an earlier version has no such route, and no monthly limits.
+            if response.status == 404 { return .empty(on: question.day) }
+            return response.status == 200
+                ? try? JSONDecoder().decode(MonthlyUsage.Tally.self, from: Data(response.body)) : nil
+        }
+    }
+
     // MARK: - Time
 
     /// Call this about once per second.
     ///
     /// - Parameter nodes: all nodes known to gossip.
     public func onTick(_ nodes: [(id: NodeID, state: NodeState)]) {
+        months.onTick(nodes)
         shared.update { $0.onTick(nodes, now: Self.now, wall: Self.wall) }
     }
 
@@ -163,8 +192,11 @@ public final class QuotaCounter: Sendable {
     /// The count used if the limit is not shared.
     let local: LocalCount
     private let shared: SharedQuotas
+    /// Set for a shared monthly limit.
+    private let months: SharedMonths?
 
-    init(key: QuotaKey, limit: Int, isShared: Bool, local: LocalCount, shared: SharedQuotas) {
+    init(key: QuotaKey, limit: Int, isShared: Bool, local: LocalCount, shared: SharedQuotas, months: SharedMonths?) {
+        self.months = months
         self.key = key
         self.limit = limit
         self.isShared = isShared
@@ -176,7 +208,8 @@ public final class QuotaCounter: Sendable {
     ///
     /// - Returns: nil if that is not enough but other nodes may have some left. Call `take` in that case.
     public func tryTake(_ amount: Int, nowMilliseconds: UInt64) -> QuotaDecision? {
-        isShared
+        if let months { return months.tryTake(amount, of: key, limit: limit, wall: nowMilliseconds) }
+        return isShared
             ? shared.take(amount, of: key, limit: limit, wall: nowMilliseconds)
             : local.take(amount, limit: limit, wall: nowMilliseconds)
     }
@@ -186,6 +219,7 @@ public final class QuotaCounter: Sendable {
     /// - Parameter deadline: monotonic nanoseconds, accurate to about 250 ms. Only what other nodes have lent by then is available.
     public func take(_ amount: Int, nowMilliseconds: UInt64, deadline: UInt64) async -> QuotaDecision {
         if let decision = tryTake(amount, nowMilliseconds: nowMilliseconds) { return decision }
+        if let months { return await months.take(amount, of: key, limit: limit, wall: nowMilliseconds, deadline: deadline) }
         return await shared.wait(for: amount, of: key, limit: limit, wall: nowMilliseconds, deadline: deadline)
     }
 
@@ -193,15 +227,21 @@ public final class QuotaCounter: Sendable {
     ///
     /// - Parameter nowMilliseconds: the time of the reservation. A window that has ended is not changed.
     public func settle(_ difference: Int, nowMilliseconds: UInt64) {
-        if isShared {
+        if let months {
+            months.settle(difference, of: key, takenAt: nowMilliseconds)
+        } else if isShared {
             shared.settle(difference, of: key, takenAt: nowMilliseconds)
         } else {
             local.settle(difference, takenAt: nowMilliseconds)
         }
     }
 
+    /// Learns what other nodes have used, if `status` would otherwise be far off.
+    func refresh(nowMilliseconds: UInt64) async { await months?.refresh(key, limit: limit, wall: nowMilliseconds) }
+
     public func status(nowMilliseconds: UInt64) -> QuotaStatus {
-        isShared
+        if let months { return months.status(of: key, limit: limit, wall: nowMilliseconds) }
+        return isShared
             ? shared.status(of: key, limit: limit, wall: nowMilliseconds) : local.status(limit: limit, wall: nowMilliseconds)
     }
 }

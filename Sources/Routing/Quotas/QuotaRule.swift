@@ -22,6 +22,7 @@ public struct QuotaRule: Sendable, Hashable {
     /// Token limits count prompts and responses.
     public var tokensPerMinute: Int?
     public var tokensPerDay: Int?
+    public var tokensPerMonth: Int?
     /// What a prompt's token counts if the server had it in its cache.
     public var cachedTokenWeight = 1.0
     /// Maximum number of in-flight requests at one node.
@@ -55,7 +56,8 @@ public struct QuotaRule: Sendable, Hashable {
     public var isForPeers: Bool { each == .peer || !peers.isEmpty }
 
     public var limitsAnything: Bool {
-        requestsPerMinute != nil || tokensPerMinute != nil || tokensPerDay != nil || concurrentRequests != nil
+        requestsPerMinute != nil || tokensPerMinute != nil || tokensPerDay != nil || tokensPerMonth != nil
+            || concurrentRequests != nil
     }
 }
 
@@ -179,10 +181,13 @@ public struct QuotaRefusal: Error, Sendable {
         case nothing
     }
 
+    /// The longest window.
+    public static let maxRetrySeconds = Int(QuotaKey.Window.month.milliseconds / 1000)
+
     public let reason: Reason
     public let unit: QuotaKey.Unit
-    /// Whether the quota is daily, so that a short wait does not help.
-    private let isDaily: Bool
+    /// Whether the quota is for a day or a month, so that a short wait does not help.
+    private let isLongTerm: Bool
     /// The message for the client: the rule, what it allows to whom, and what to do.
     public let message: String
     /// Nil if a retry cannot succeed.
@@ -196,11 +201,11 @@ public struct QuotaRefusal: Error, Sendable {
         switch meter.count {
         case .inFlight:
             unit = .requests
-            isDaily = false
+            isLongTerm = false
             allowed = "\(meter.limit) requests at once"
         case .counted(_, let counted, let window):
             unit = counted
-            isDaily = window == .day
+            isLongTerm = window != .minute
             allowed = "\(meter.limit) \(counted.rawValue) a \(window.rawValue)"
         }
         let rule = "\(meter.rule.isEmpty ? "" : "quota \(meter.rule) of site \(site): ")\(meter.subject) may have"
@@ -216,7 +221,8 @@ public struct QuotaRefusal: Error, Sendable {
                 + "site \(site) for more"
         } else {
             reason = .spent
-            let milliseconds = max(1, Int((min(max(status.resetSeconds, 0), 86_400) * 1000).rounded(.up)))
+            let milliseconds = max(
+                1, Int((min(max(status.resetSeconds, 0), Double(Self.maxRetrySeconds)) * 1000).rounded(.up)))
             retryAfterMilliseconds = milliseconds
             let left = max(0, status.remaining)
             let wants = unit == .tokens ? "\(left) are left, and this request may need \(amount)" : "all are in use"
@@ -229,8 +235,8 @@ public struct QuotaRefusal: Error, Sendable {
     public var retryAfterSeconds: Int? { retryAfterMilliseconds.map { ($0 + 999) / 1000 } }
 
     /// The OpenAI error code and type.
-    public var code: String { isDaily || reason == .nothing ? Self.spentCode : "rate_limit_exceeded" }
-    public var type: String { isDaily || reason == .nothing ? Self.spentCode : unit.rawValue }
+    public var code: String { isLongTerm || reason == .nothing ? Self.spentCode : "rate_limit_exceeded" }
+    public var type: String { isLongTerm || reason == .nothing ? Self.spentCode : unit.rawValue }
     private static let spentCode = "insufficient_quota"
 }
 

@@ -168,7 +168,7 @@ public final class QuotaRules: Sendable {
         return [
             meter(rule.concurrentRequests) { _ in .inFlight(inFlightCount(Subject(rule: rule.name, subject: subject))) },
             counted(rule.requestsPerMinute, .requests, .minute), counted(rule.tokensPerMinute, .tokens, .minute),
-            counted(rule.tokensPerDay, .tokens, .day),
+            counted(rule.tokensPerDay, .tokens, .day), counted(rule.tokensPerMonth, .tokens, .month),
         ].compactMap { $0 }
     }
 
@@ -196,7 +196,7 @@ public final class QuotaRules: Sendable {
     ///   - now: milliseconds since 1970.
     public func allowances(
         of user: RequestUser, keys: [(id: String, tokensPerDay: Int?)], projects: [String], models: [String], now: UInt64
-    ) -> [QuotaAllowance] {
+    ) async -> [QuotaAllowance] {
         var found: [QuotaAllowance] = []
         for rule in ruleTable.withLock({ $0.rules }) {
             let ruleModels = rule.models.isEmpty ? models : rule.models.filter(models.contains)
@@ -212,8 +212,9 @@ public final class QuotaRules: Sendable {
             for request in requests where found.count < QuotaAllowance.maxCount {
                 guard let subject = rule.subject(of: request, at: site) else { continue }
                 let covered = rule.each == .model ? [request.model] : rule.models.isEmpty ? [] : ruleModels
-                found += meters(of: rule, subject, request).map {
-                    QuotaAllowance($0, key: request.key, models: covered, now: now)
+                for meter in meters(of: rule, subject, request) {
+                    if case .counted(let counter, _, _) = meter.count { await counter.refresh(nowMilliseconds: now) }
+                    found.append(QuotaAllowance(meter, key: request.key, models: covered, now: now))
                 }
             }
         }

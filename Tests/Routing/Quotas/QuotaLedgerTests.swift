@@ -109,7 +109,7 @@ struct QuotaLedgerTests {
         let ledger = QuotaLedger()
         let minute = QuotaWindows(at: QuotaLedger.wall).minute
         for isShared in [true, false] {
-            for window in QuotaKey.Window.allCases {
+            for window in QuotaKey.Window.withShares {
                 let counter = ledger.counter(of: Self.key("\(isShared)", window), limit: 100, isShared: isShared)
                 _ = counter.tryTake(40, nowMilliseconds: QuotaLedger.wall)
             }

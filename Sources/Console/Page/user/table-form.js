@@ -126,13 +126,13 @@ function estimateTokens(task, { columns, row_count: rowCount }, trial) {
 }
 
 /**
- * The daily limit of tokens that leaves batches the least, with that amount as `usable`.
+ * The daily or monthly limit of tokens that leaves batches the least, with that amount as `usable`.
  * @param {Quota[]} quotas
  * @param {Model} model
  */
 function tightestQuota(quotas, model) {
     /** @param {Quota} quota */
-    const applies = quota => quota.unit === "tokens" && quota.window === "day" && !quota.key
+    const applies = quota => quota.unit === "tokens" && quota.window !== "minute" && !quota.key
         && (!quota.models.length || quota.models.includes(model.id));
     return quotas.filter(applies).map(quota => ({ ...quota, usable: quota.remaining - RESERVED_SHARE * quota.limit }))
         .sort((a, b) => a.usable - b.usable)[0];
@@ -147,7 +147,8 @@ function cost({ input, output }, quota, isOver) {
     const amount = output === null ? `About ${compact(input)} tokens for the prompts. Try some rows to learn what the answers add.`
         : `About ${compact(input + output)} tokens: ${compact(input)} for the prompts, and ${compact(output)} for the answers.`;
     return h("p", { class: isOver ? "notice" : "muted" }, amount,
-        quota ? ` You have ${compact(quota.remaining)} of ${compact(quota.limit)} left today.` : " This node sets you no daily limit.",
+        quota ? ` You have ${compact(quota.remaining)} of ${compact(quota.limit)} left ${quota.window === "day" ? "today" : "this month"}.`
+            : " This node sets you no daily limit.",
         isOver && " A batch leaves a quarter of that limit free, so this one will pause until it renews. It can go on for a week.");
 }
 
