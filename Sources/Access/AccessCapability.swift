@@ -184,6 +184,7 @@ extension EntryPolicy {
         self.init(
             rules: configuration.entryRules, projects: ProjectList(configuration.projects),
             clusters: configuration.clusters.sites, crossOrigin: configuration.cors)
+        modelGroups = configuration.modelGroups.members
     }
 }
 

@@ -16,6 +16,7 @@ package struct ConfigurationChange {
         next.access.site = new.access.site
         next.projects = new.projects
         next.clusters = new.clusters
+        next.modelGroups = new.modelGroups
         next.cors = new.cors
         next.limits.connections = new.limits.connections
         next.limits.heldBodiesBytes = new.limits.heldBodiesBytes

@@ -50,6 +50,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     package var gossip = Gossip.Settings()
     /// How sites are chosen.
     package var routing = RoutingPolicies()
+    package var modelGroups = ModelGroups()
     package var timeouts = TimeoutConfiguration()
     package var log = LogConfiguration()
     package var fips = FIPSRequirement.off
@@ -114,6 +115,8 @@ extension NodeConfiguration {
         table.written(if: true).section("limits", &limits)
         Settings.visitNodeSettings(&gossip, table)
         table.section("routing", &routing)
+        table.section("modelGroups", &modelGroups)
+        if let fields = table.reading { modelGroups.check(against: routing.aliases.keys.sorted(), by: fields) }
         table.written(if: true).section("timeouts", &timeouts)
         table.written(if: true).section("log", &log)
         table.comment("All cryptography from OpenSSL's FIPS provider; without it the node does not start.")

@@ -205,10 +205,11 @@ extension NodeAPI {
         return routes.candidates.contains { router.choice.policyExclusion(of: $0, for: needs) == nil }
     }
 
-    /// A key may list any alias of a model, or a model that it has replaced.
+    /// A key may list any alias of a model, a model that it has replaced, or a group that it is in.
     private func allows(_ key: APIKey, model id: String) -> Bool {
         guard let names = key.limits.models else { return true }
-        return names.contains(id) || names.contains { currentRoutes(of: $0)?.id == id }
+        if names.contains(id) || names.contains(where: { currentModel($0)?.id == id }) { return true }
+        return names.compactMap(group).contains { members(of: $0).contains { $0.id == id } }
     }
 
     /// Rejects a model that the caller's API key does not allow.

@@ -11,6 +11,8 @@ package struct EntryPolicy: Sendable {
     package var clusters: [String: String]
     /// The origins that may call from a browser.
     package var crossOrigin: CrossOriginPolicy
+    /// The members of each group of models.
+    package var modelGroups: [String: [String]] = [:]
 
     package init(
         rules: [NamedRule] = [], projects: ProjectList? = nil, clusters: [String: String] = [:],

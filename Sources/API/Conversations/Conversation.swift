@@ -67,6 +67,7 @@ extension NodeAPI {
         -> GeneratedBody?
     {
         let earlier = if let previous = body.previous { try await context(of: previous, call) } else { StoredItems?.none }
+        draft.previousModel = earlier?.model
         let (referenced, replies) = try await items(body.references.map(\.id), call)
         let stored = replies + [earlier].compactMap(\.self)
         defer { withExtendedLifetime(stored) {} }
@@ -152,11 +153,13 @@ extension NodeAPI {
     }
 }
 
-/// A storing node's reply with items: `{"items":[…],"dataClasses":[…]}`.
+/// A storing node's reply with items: `{"items":[…],"dataClasses":[…],"model":…}`.
 private struct StoredItems {
     /// The items, separated by commas.
     let list: ArraySlice<UInt8>
     let dataClasses: [String]
+    /// The model that gave the response; nil for single items, and from earlier releases.
+    let model: String?
     private let reply: MeshResponse
     private let array: Range<Int>
 
@@ -166,15 +169,17 @@ private struct StoredItems {
     /// - Throws: the node's error.
     init(_ reply: MeshResponse, parameter: String) async throws(APIError) {
         let found = await offLoop(.scanning(reply.body.count)) {
-            reply.body.withUnsafeBytes { bytes -> (array: Range<Int>?, classes: WireValue?, error: WireValue?) in
-                let members = JSONMembers(bytes, ["items", "dataClasses", "error"])
+            reply.body.withUnsafeBytes {
+                bytes -> (array: Range<Int>?, classes: WireValue?, error: WireValue?, model: String?) in
+                let members = JSONMembers(bytes, ["items", "dataClasses", "error", "model"])
                 func parse(_ name: StaticString) -> WireValue? {
                     members?.json(name).flatMap {
                         try? WireJSON.parse($0, limits: ParseLimits(bytes: Self.maxDataClassesBytes))
                     }
                 }
                 return (
-                    members?["items"].flatMap { $0.kind == .array ? $0.value : nil }, parse("dataClasses"), parse("error")
+                    members?["items"].flatMap { $0.kind == .array ? $0.value : nil }, parse("dataClasses"), parse("error"),
+                    parse("model")?.text
                 )
             }
         }
@@ -191,6 +196,7 @@ private struct StoredItems {
         (self.reply, self.array) = (reply, array)
         list = reply.body[array].dropFirst().dropLast().drop(while: WireJSON.isSpace)
         dataClasses = classes.compactMap(\.text)
+        model = found.model
     }
 
     static func unreadable(parameter: String) -> APIError {

@@ -101,10 +101,13 @@ extension NodeAPI {
         let reservation = try APIError.ifShort { () throws(MemoryShortage) in try memory.reserve(2 * size) }
         let (input, response) = (try await read(.input, of: found), try await read(.response, of: found))
         return await offLoop(.scanning(size)) {
-            let output = response.withUnsafeBytes { JSONMembers($0, ["output"])?["output"] }
+            let (output, model) = response.withUnsafeBytes {
+                let members = JSONMembers($0, ["output", "model"])
+                return (members?["output"], members?.text("model"))
+            }
             let lists = [input[...], output?.kind == .array ? response[output?.value ?? 0..<0] : []]
             let items = lists.map { $0.dropFirst().dropLast().drop(while: WireJSON.isSpace) }.filter { !$0.isEmpty }
-            return Self.reply(items, dataClasses: found.dataClasses, reservation)
+            return Self.reply(items, dataClasses: found.dataClasses, model: model, reservation)
         }
     }
 
@@ -157,11 +160,14 @@ extension NodeAPI {
     }
 
     /// - Parameter reservation: has room for the reply twice.
-    private static func reply(_ items: [ArraySlice<UInt8>], dataClasses: [String], _ reservation: Reservation)
+    private static func reply(
+        _ items: [ArraySlice<UInt8>], dataClasses: [String], model: String? = nil, _ reservation: Reservation
+    )
         -> MeshResponse
     {
         var body =
-            Array(#"{"dataClasses":"#.utf8) + WireValue.list(dataClasses.map(WireValue.string)).json + #","items":["#.utf8
+            Array(#"{"model":\#(jsonQuoted(model)),"dataClasses":"#.utf8)
+            + WireValue.list(dataClasses.map(WireValue.string)).json + #","items":["#.utf8
         body.reserveCapacity(items.reduce(body.count + 2) { $0 + $1.count + 1 })
         for (index, item) in items.enumerated() {
             if index > 0 { body.append(UInt8(ascii: ",")) }

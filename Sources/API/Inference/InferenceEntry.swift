@@ -49,18 +49,20 @@ extension NodeAPI {
         _ call: Call, _ route: InferenceRoute,
         prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
     ) async throws(APIError) {
-        try await dispatch(try await self.prepare(call, route, prepare), call)
+        let parsed = try await parse(call, route, prepare)
+        if let group = group(called: parsed.modelName(in: call)) { return try await dispatch(parsed, to: group, call) }
+        try await dispatch(try request(parsed, for: call), call)
     }
 
     /// A request that is ready to be routed.
-    private struct Prepared {
+    struct Prepared {
         let request: InferenceRequest
         let routes: ModelRoutes
         /// The estimated token usage.
         let tokens: TokenEstimate
     }
 
-    /// Returns nil if preparing the request would have to wait. Most requests arrive whole and need not.
+    /// Returns nil for a group, and if preparing the request would have to wait. Most requests arrive whole and need not.
     @inline(never)
     private func prepareNow(_ call: Call, _ route: InferenceRoute) throws(APIError) -> Prepared? {
         guard route != .responses, !readiness.awaitsCatalogs,
@@ -70,14 +72,19 @@ extension NodeAPI {
         beginTrace(call)
         let draft = try draft(of: call)
         let facts = try BodyFacts(call.bytes(body), route, contentTypes: call.client.texts(.contentType))
-        return try request(call, route, body, facts, draft)
+        let parsed = ParsedRequest(route: route, body: body, facts: facts, draft: draft)
+        let name = parsed.modelName(in: call)
+        if let routes = routes(of: name), !routes.isRetiring {
+            return try request(parsed, at: routes, try needs(of: parsed, at: routes, draft.needs, for: call), for: call)
+        }
+        return group(called: name) == nil ? try request(parsed, for: call) : nil
     }
 
     @inline(never)
-    private func prepare(
+    private func parse(
         _ call: Call, _ route: InferenceRoute,
         _ modify: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
-    ) async throws(APIError) -> Prepared {
+    ) async throws(APIError) -> ParsedRequest {
         beginTrace(call)
         var draft = try draft(of: call)
         let body: Range<Int>
@@ -97,11 +104,11 @@ extension NodeAPI {
             () throws(APIError) in
             try BodyFacts(bytes, route, contentTypes: contentTypes)
         }
-        return try request(call, route, body, facts, draft)
+        return ParsedRequest(route: route, body: body, facts: facts, draft: draft)
     }
 
     @inline(never)
-    private func dispatch(_ prepared: Prepared, _ call: Call) async throws(APIError) {
+    func dispatch(_ prepared: Prepared, _ call: Call) async throws(APIError) {
         let request = prepared.request
         let prompt = request.needs.promptTokens
         // Take quotas last: they must be settled once taken, and the body may move while another node is queried.
@@ -114,7 +121,9 @@ extension NodeAPI {
         if request.isStream { keepAlive(request, call) }
         let failure = await router.run(request, at: prepared.routes) { call.fields($0, origin: $1) }
         if let quotas { settle(quotas, call, promptTokens: prompt) }
-        if let failure { try await report(failure, call) }
+        guard let failure else { return }
+        if request.didFallBack { throw APIError(failure) }
+        try await report(failure, call)
     }
 
     @inline(never)
@@ -177,16 +186,24 @@ extension NodeAPI {
             needs: needs, deadline: deadline, startDeadline: startDeadline, resumes: resumes, project: try project(of: call))
     }
 
-    /// Determines the request's needs and the candidates for its model.
+    /// Resolves the name of the request's model, and makes the request for that.
     @inline(never)
-    private func request(
-        _ call: Call, _ route: InferenceRoute, _ body: Range<Int>, _ facts: BodyFacts, _ draft: InferenceDraft
-    ) throws(APIError) -> Prepared {
-        var needs = draft.needs
-        let (scan, modelRange) = (facts.scan, facts.model)
-        let bytes = draft.body?.bytes ?? call.bytes(body)
-        let name = JSONScanner.text(bytes, in: modelRange)
-        let routes = try resolve(name, &needs, for: call)
+    func request(_ parsed: ParsedRequest, for call: Call) throws(APIError) -> Prepared {
+        var pinned = parsed.draft.needs
+        let routes = try resolve(parsed.modelName(in: call), &pinned, for: call)
+        return try request(parsed, at: routes, try needs(of: parsed, at: routes, pinned, for: call), for: call)
+    }
+
+    /// Adds what a request's body needs of a model.
+    @inline(never)
+    func needs(of parsed: borrowing ParsedRequest, at routes: ModelRoutes, _ known: consuming RequestNeeds, for call: Call)
+        throws(APIError) -> RequestNeeds
+    {
+        var needs = known
+        let route = parsed.route
+        let facts = parsed.facts
+        let scan = facts.scan
+        let bytes = parsed.bytes(of: call)
         if needs.sites != nil { try rejectIfCatalogsPending(routes, needs.sites) }
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
@@ -213,6 +230,17 @@ extension NodeAPI {
         }
         needs.promptTokens = scan.estimatedPromptTokens
         needs.bodyBytes = bytes.count
+        return needs
+    }
+
+    @inline(never)
+    func request(_ parsed: borrowing ParsedRequest, at routes: ModelRoutes, _ known: consuming RequestNeeds, for call: Call)
+        throws(APIError) -> Prepared
+    {
+        var needs = known
+        let route = parsed.route
+        let scan = parsed.facts.scan
+        let bytes = parsed.bytes(of: call)
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
         let typicalTokens = router.lengths.upperEstimate(of: lengths)
         needs.answerTokens = min(
@@ -222,23 +250,26 @@ extension NodeAPI {
             needs.variant = routes.embeddingVariant
         }
         needs.affinity = AffinityKey.of(
-            scan, bytes, model: routes.id, sharedBy: routes.cacheSharers(user: call.caller?.name, project: draft.project))
+            scan, bytes, model: routes.id,
+            sharedBy: routes.cacheSharers(user: call.caller?.name, project: parsed.draft.project))
         needs.servedBy = router.affinities.place(of: needs.affinity)
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
-            call.inFlight, route: route, body: body, modelRange: modelRange, needs: needs, id: call.id,
-            user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: draft.deadline)
+            call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
+            user: call.caller?.name ?? "", startedAt: call.startedAt, deadline: parsed.draft.deadline)
         request.isStream = scan.stream
-        request.startDeadline = draft.startDeadline
+        request.startDeadline = parsed.draft.startDeadline
         request.outputLimit = scan.outputLimit
         if router.isTracing { request.trace = call.trace }
-        if draft.body != nil || !draft.rewriters.isEmpty { request.replace(body: draft.body, rewriters: draft.rewriters) }
+        if parsed.draft.body != nil || !parsed.draft.rewriters.isEmpty {
+            request.replace(body: parsed.draft.body, rewriters: parsed.draft.rewriters)
+        }
         request.locate(scan)
         if let member = scan.endpoint { request.address(to: member, in: bytes) }
         request.dialect = call.dialect
-        if let dialect = draft.dialect { request.dialect = dialect }
+        if let dialect = parsed.draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
-        request.project = draft.project
+        request.project = parsed.draft.project
         if scan.isFlexible || call.batch != nil { request.priority = .batch }
         request.mayWait = call.batch != .rejectWhenFull
         if let attempt = call.lineAttempt {
@@ -246,7 +277,7 @@ extension NodeAPI {
             request.history = attempt.history
             request.isRetried = attempt.record
         }
-        request.resumes = draft.resumes
+        request.resumes = parsed.draft.resumes
         request.isShared = call.isShared
         request.lengths = lengths
         if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
@@ -358,6 +389,20 @@ extension NodeAPI {
     }
 }
 
+/// A request whose body is valid, before its model is looked up.
+struct ParsedRequest {
+    let route: InferenceRoute
+    /// The range of the client's body.
+    let body: Range<Int>
+    let facts: BodyFacts
+    let draft: InferenceDraft
+
+    /// The body that `facts` are about.
+    func bytes(of call: Call) -> UnsafeRawBufferPointer { draft.body?.bytes ?? call.bytes(body) }
+
+    func modelName(in call: Call) -> String { JSONScanner.text(bytes(of: call), in: facts.model) }
+}
+
 /// A request under preparation, which special routes may modify before normal routing.
 package struct InferenceDraft {
     package var needs: RequestNeeds
@@ -368,6 +413,8 @@ package struct InferenceDraft {
     fileprivate(set) var project: String?
     /// A replacement for the client's body; nil forwards the original.
     var body: GeneratedBody?
+    /// The model of the stored response that the request continues.
+    var previousModel: String?
     /// Transformations applied to the response.
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.

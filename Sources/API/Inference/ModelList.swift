@@ -25,11 +25,11 @@ extension NodeAPI {
         await call.json(text)
     }
 
-    /// The models that a caller may use, sorted by ID.
+    /// The models and groups that a caller may use, sorted by ID.
     package func listedModels(_ needs: RequestNeeds, _ caller: Caller?, includesOffline: Bool = false) -> [ModelRoutes] {
         let view = router.view
         let usable = view.models.compactMap { view.routes[$0] }.filter { mayUse($0, needs, caller) }
-        return usable.filter { includesOffline || isListed($0) }
+        return (usable + usableGroups(needs, caller)).filter { includesOffline || isListed($0) }.sorted { $0.id < $1.id }
     }
 
     /// `GET /v1/models/{id}`; the ID may contain slashes.
@@ -48,12 +48,21 @@ extension NodeAPI {
         await call.json(writer.text)
     }
 
-    /// Finds a model by name, and throws unless the caller may use it at some site.
+    /// Finds a model or a group by name, and throws unless the caller may use it at some site.
     package func usableModel(_ name: String, for call: HTTPCall) throws(APIError) -> (ModelRoutes, RequestNeeds) {
         var needs = RequestNeeds(model: name)
         try admit(call.caller, &needs)
+        if let group = group(called: name) {
+            return (combined(try usableMembers(of: group, &needs, call.caller), as: group.name), needs)
+        }
         let routes = try resolve(name, &needs, for: call)
-        try checkKey(call.caller, model: routes.id)
+        try checkUse(of: routes, needs, call.caller)
+        return (routes, needs)
+    }
+
+    /// Throws unless the caller may use a model at some site.
+    func checkUse(of routes: ModelRoutes, _ needs: RequestNeeds, _ caller: Caller?) throws(APIError) {
+        try checkKey(caller, model: routes.id)
         if let block = needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) {
             throw APIError(
                 403, type: "permission_error", code: block.kind.failure.rawValue, parameter: "model",
@@ -63,7 +72,6 @@ extension NodeAPI {
         if refusals.count == routes.candidates.count, let refusal = router.policyFailure(routes, needs) {
             throw APIError(refusal)
         }
-        return (routes, needs)
     }
 
     private func isListed(_ routes: ModelRoutes) -> Bool {
@@ -126,6 +134,7 @@ extension NodeAPI {
             // vLLM's name for it.
             $0.field("max_model_len", contextTokens)
             usable.writeFacts(isAnthropicClient: isAnthropicClient, to: &$0)
+            if usable.contains(where: { $0.variant.id != routes.id }) { $0.field("members", usable.modelIDs) }
             if !usable.endpointNames.isEmpty { $0.field("endpoints", usable.endpointNames) }
             if let summary = usable.summary(preferring: router.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
@@ -184,6 +193,12 @@ extension [Candidate] {
             }
         }
         return found
+    }
+
+    /// The IDs of their models, in order of first appearance.
+    fileprivate var modelIDs: [String] {
+        var seen: Set<String> = []
+        return map(\.variant.id).filter { seen.insert($0).inserted }
     }
 
     /// The context length that every variant has; nil if none reports one.

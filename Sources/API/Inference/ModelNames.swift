@@ -6,13 +6,16 @@ import Transport
 
 /// Names that are not simply a model's ID or alias: pinned to a site, retired or unknown.
 extension NodeAPI {
-    /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor.
+    /// Finds a model by ID or alias, optionally with `@site`. A retired model resolves to its successor, and a group to the member that
+    /// would answer a short request now.
     package func resolve(_ name: String, _ needs: inout RequestNeeds, _ caller: Caller?) throws(APIError) -> ModelRoutes {
         if let routes = routes(of: name) {
             guard routes.isRetiring, let found = try callersSuccessor(of: routes, for: needs) else { return routes }
             return found.routes
         }
-        return try resolvePinnedOrRetired(name, &needs, caller).routes
+        guard let group = group(called: name) else { return try resolvePinnedOrRetired(name, &needs, caller).routes }
+        let usable = try usableMembers(of: group, &needs, caller)
+        return usable.min { MemberFitness($0, needs, router) < MemberFitness($1, needs, router) } ?? usable[0]
     }
 
     func resolvePinnedOrRetired(
@@ -44,7 +47,9 @@ extension NodeAPI {
                     "site \(site) does not have the model \(routes.id)\(sites.isEmpty ? "" : "; it is at \(sites)")")
             }
         }
-        let known = view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
+        let known =
+            view.routes.filter { mayUse($0.value, needs, caller) }.keys.sorted()
+            + usableGroups(needs, caller).map(\.id).sorted()
         let hint = nearest(name, among: known).map { "; did you mean \($0)?" } ?? "."
         if readiness.mayLackCatalogs {
             throw APIError(
@@ -94,8 +99,13 @@ extension NodeAPI {
         throw APIError(404, code: "model_retired", parameter: "model", "\(explanation). GET /v1/models lists all")
     }
 
-    /// The model that a name currently resolves to.
+    /// The candidates that a name currently stands for: those of a model, or of all members of a group.
     package func currentRoutes(of name: String) -> ModelRoutes? {
+        currentModel(name) ?? group(called: name).map { combined(members(of: $0), as: $0.name) }
+    }
+
+    /// The model that a name currently resolves to.
+    func currentModel(_ name: String) -> ModelRoutes? {
         routes(of: name) ?? (try? successor(of: router.policies.aliases[name] ?? name, at: nil))?.routes
     }
 

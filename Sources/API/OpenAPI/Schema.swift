@@ -118,7 +118,7 @@ extension Schema {
     package static let model: Schema = [
         "id": .text, "object": .text, "created": .integer, "owned_by": .text, "state": modelState,
         "context_tokens": .maybe(.integer), "max_model_len": .maybe(.integer), "capabilities": [.text],
-        "description": .optional(.text), "endpoints": .optional([.text]),
+        "description": .optional(.text), "endpoints": .optional([.text]), "members": .optional([.text]),
         "max_input_tokens": .maybe(.integer), "max_tokens": .maybe(.integer), "lifecycle": .word(["active", "deprecated"]),
         "retires_at": .maybe(.time), "shutdown_date": .maybe(.text), "reasoning_levels": [.enumeration(ReasoningLevel.self)],
         "default_reasoning_level": .maybe(.text),

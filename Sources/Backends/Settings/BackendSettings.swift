@@ -18,6 +18,7 @@ package struct BackendSettings: CapabilitySettings {
         ModelConfiguration.visit(&models, table)
         guard let fields = table.reading else { return }
         checkSharedJobs(fields)
+        node.modelGroups.check(against: models.flatMap { [$0.id] + $0.aliases }, by: fields)
         if globusCompute == nil, models.contains(where: \.backend.needsGlobus) {
             fields["globusCompute"].fail(
                 "is missing, and a model has the backend globusCompute; allowed: globusCompute: { clientId: …, secretFile: … }"

@@ -256,7 +256,8 @@ extension Router {
     /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
     @inline(never)
     func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
-        let isRetried = failure.map { request.isRetried?($0, request.history) == true } ?? false
+        request.didFallBack = failure.map(request.leavesToNextModel) ?? false
+        let isRetried = failure.map { request.didFallBack || request.isRetried?($0, request.history) == true } ?? false
         if let failure {
             if failure.kind == .clientGone {
                 progress.receipt.outcome =
@@ -264,7 +265,7 @@ extension Router {
                 counters.clientsGone.increment()
             } else if isRetried {
                 progress.receipt.outcome = "retried: \(failure.message)"
-                counters.batchRetries.increment()
+                if !request.didFallBack { counters.batchRetries.increment() }
             } else {
                 progress.receipt.outcome = "failed: \(failure.message)"
                 counters.failed.increment()

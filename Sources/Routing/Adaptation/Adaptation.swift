@@ -61,6 +61,7 @@ extension InferenceRequest {
         let (route, requestID) = (route, requestID)
         let received = receivedBytes
         let isFromPeer = inFlight.peer != nil
+        let isForGroup = isForGroup
         let translated = try await withParsed(received) {
             (root, memory) throws(RoutingFailure) -> (
                 body: ScannedBody, rewriter: any ResponseRewriter, alternatives: Fallbacks
@@ -69,7 +70,8 @@ extension InferenceRequest {
             do throws(TranslationError) {
                 if isFromPeer { try UnsupportedFields.check(received, kind) }
                 if unlessNative, model.acceptsNatively(root, route) { return nil }
-                translation = try Translation.of(root, kind, requestID: requestID, traits)
+                let named = isForGroup ? root.with("model", .string(model.id)) : root
+                translation = try Translation.of(named, kind, requestID: requestID, traits)
             } catch {
                 throw RoutingFailure(error)
             }

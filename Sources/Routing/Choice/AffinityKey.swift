@@ -27,8 +27,8 @@ public enum AffinityKey {
         return nonzero(hash(UnsafeRawBufferPointer(rebasing: body[range.lowerBound..<end]), seed ^ 3))
     }
 
-    /// Hashes a node name to a nonzero 24-bit `Candidate.tag`.
-    static func tag(_ name: String) -> UInt32 {
+    /// Hashes a name to a nonzero tag of 24 bits, such as a `Candidate.tag`.
+    public static func tag(_ name: String) -> UInt32 {
         UInt32(truncatingIfNeeded: hash(name, 0x706c_6163_65) >> 40) | 1
     }
 

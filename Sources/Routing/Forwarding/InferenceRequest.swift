@@ -37,6 +37,12 @@ public final class InferenceRequest {
     public var mayWait = true
     /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
     package var isRetried: ((RoutingFailure, AttemptHistory) -> Bool)?
+    /// Whether the body names a group, so that the response must name the model instead.
+    package var isForGroup = false
+    /// Whether another model can answer if this one turns out not to run.
+    package var fallsBack = false
+    /// Whether the request has failed in a way that leaves it to that model.
+    package internal(set) var didFallBack = false
     package var history = AttemptHistory()
     /// Nil until it is needed, which is only after a server has died.
     var fingerprint: RequestFingerprint?

@@ -119,7 +119,7 @@ extension Router {
         }
         let ticket = routes.isScaled ? beginDemand(request, routes) : nil
         var failure = await tryCandidates(request, routes, &progress, fields)
-        if let firstFailure = failure, firstFailure.kind == .noneRunning {
+        if let firstFailure = failure, firstFailure.kind == .noneRunning, !request.leavesToNextModel(firstFailure) {
             failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
         }
         if let ticket { await endDemand(ticket, of: request, wasRefused: failure?.kind == .overloaded) }

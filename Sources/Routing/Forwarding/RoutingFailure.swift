@@ -145,6 +145,15 @@ extension Router {
     }
 }
 
+extension InferenceRequest {
+    /// Whether another model is to answer instead: this one is out, broken, or closed to the user. A full one is waited for.
+    func leavesToNextModel(_ failure: RoutingFailure) -> Bool {
+        guard fallsBack, !sink.isHeadCommitted, inFlight.parts.isEmpty else { return false }
+        if failure.kind == .unreachable, failure.status >= 500 { return true }
+        return failure.kind == .noneRunning || failure.isOutage || failure.kind.isPolicy || failure.kind.isQuota
+    }
+}
+
 extension ModelRoutes {
     /// Whether another candidate may have a longer context. If this one's is unknown, any other may.
     func mayHaveLongerContext(than candidate: Candidate) -> Bool {

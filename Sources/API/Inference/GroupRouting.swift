@@ -1,0 +1,108 @@
+import Gossip
+import Routing
+import Transport
+
+/// Requests for a group of models.
+extension NodeAPI {
+    /// A member of a group, as one request sees it.
+    private struct Member {
+        let routes: ModelRoutes
+        let needs: RequestNeeds
+        let fitness: MemberFitness
+    }
+
+    /// Runs a request at the first member that can answer. If that fails before the client has got anything, the next one is tried.
+    @inline(never)
+    func dispatch(_ parsed: ParsedRequest, to group: ModelGroup, _ call: Call) async throws(APIError) {
+        let conversation = await offLoop(.scanning(parsed.bytes(of: call).count)) {
+            ConversationKey(parsed.facts.scan, parsed.bytes(of: call), group: group.name, user: call.caller?.name)
+        }
+        let members = try order(group, for: parsed, conversation, call)
+        for (index, member) in members.enumerated() {
+            // A batch sends its line again by itself.
+            let hasNext = index < members.count - 1 && call.lineAttempt == nil
+            let prepared = try request(parsed, at: member.routes, member.needs, for: call)
+            prepared.request.isForGroup = true
+            call.retirement = retirement(of: member.routes, for: member.needs)
+            conversation.remember(member.routes.id, in: router.affinities)
+            guard hasNext else { return try await dispatch(prepared, call) }
+            // A model that can be started is, unless the next one runs.
+            let canStart = member.routes.candidates.contains { $0.variant.start != nil }
+            prepared.request.fallsBack = member.fitness < .starts && (members[index + 1].fitness < .starts || !canStart)
+            do throws(APIError) { return try await dispatch(prepared, call) } catch {
+                guard error.status == 429 && !call.isRouted || prepared.request.didFallBack else { throw error }
+                call.isRouted = false
+            }
+        }
+    }
+
+    /// The members that can answer, the best first. If none can, the first, whose routing then says why.
+    private func order(_ group: ModelGroup, for parsed: ParsedRequest, _ conversation: ConversationKey, _ call: Call)
+        throws(APIError) -> [Member]
+    {
+        var needs = parsed.draft.needs
+        let eligible =
+            parsed.route.fallsBack
+            ? group : ModelGroup(name: group.name, memberNames: [group.memberNames[0]], site: group.site)
+        let usable = try usableMembers(of: eligible, &needs, call.caller)
+        let tokens = parsed.facts.longestPromptTokens + (parsed.facts.scan.maxTokens ?? 0)
+        let earlier = parsed.draft.previousModel ?? usable.map(\.id).first { conversation.isWith($0, in: router.affinities) }
+        let rated = usable.compactMap { routes -> Member? in
+            guard let own = try? self.needs(of: parsed, at: routes, needs, for: call) else { return nil }
+            // A model that is known to lack tools would be left to reject them.
+            guard !parsed.facts.scan.hasTools || own.capabilities.contains(.tools) else { return nil }
+            return Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, router))
+        }
+        let able = rated.filter { $0.fitness != .cannotAnswer }
+        guard !able.isEmpty else {
+            return [
+                Member(
+                    routes: usable[0], needs: try self.needs(of: parsed, at: usable[0], needs, for: call),
+                    fitness: .cannotAnswer)
+            ]
+        }
+        let staying = able.filter { $0.routes.id == earlier && $0.fitness == .runs }
+        let others = able.filter { $0.routes.id != staying.first?.routes.id }
+        // Sorting is stable, so the configured order decides among equals.
+        return staying + others.sorted { $0.fitness < $1.fitness }
+    }
+}
+
+/// Recognizes the turns of one user's conversation with a group, by its first question. Clients change what stands around that text.
+struct ConversationKey: Sendable {
+    private let hash: UInt64
+    /// Whether anything follows the first question.
+    private let isContinued: Bool
+
+    init(_ scan: InferenceBody, _ body: UnsafeRawBufferPointer, group: String, user: String?) {
+        var hasher = Hasher()
+        hasher.combine(group)
+        hasher.combine(user)
+        if let range = scan.promptCacheKey { hasher.combine(bytes: UnsafeRawBufferPointer(rebasing: body[range])) }
+        if let prompt = scan.prompt, prompt.contains(scan.firstTurnEnd) {
+            Self.addFirstQuestion(in: body, turns: prompt.lowerBound..<scan.firstTurnEnd, to: &hasher)
+            isContinued = body[scan.firstTurnEnd..<prompt.upperBound].contains(UInt8(ascii: "{"))
+        } else {
+            isContinued = false
+        }
+        hash = UInt64(truncatingIfNeeded: hasher.finalize())
+    }
+
+    /// - Parameter turns: a list up to the end of its first question.
+    private static func addFirstQuestion(in body: UnsafeRawBufferPointer, turns: Range<Int>, to hasher: inout Hasher) {
+        var last: Range<Int>?
+        try? JSONScanner.array(body, in: turns) { (turn, _) throws(JSONSyntaxError) in last = turn }
+        guard let question = last.flatMap({ JSONMembers(body, in: $0, ["content"]) }) else { return }
+        if question["content"]?.kind == .string, let text = question.json("content") { hasher.combine(bytes: text) }
+        question.forEach(in: "content") { part in
+            if let text = JSONMembers(body, in: part, ["text"])?.json("text") { hasher.combine(bytes: text) }
+        }
+    }
+
+    func remember(_ member: String, in table: AffinityTable) { table.served(hash, by: AffinityKey.tag(member)) }
+
+    /// Whether this member had the conversation's last turn at this node.
+    func isWith(_ member: String, in table: AffinityTable) -> Bool {
+        isContinued && table.place(of: hash) == AffinityKey.tag(member)
+    }
+}
