@@ -66,7 +66,7 @@ print("".join(piece.content for piece in model.stream(turns)))
 }
 COMMANDS = {
     "claude-code": ["claude-code/lib/*/site-packages/claude_agent_sdk/_bundled/claude", "-p", QUESTION],
-    "codex": ["conda/bin/codex", "exec", "--sandbox", "danger-full-access", QUESTION],
+    "codex": ["codex/lib/*/site-packages/codex_cli_bin/bin/codex", "exec", "--sandbox", "danger-full-access", QUESTION],
     "crush": ["conda/bin/crush", "run", "--quiet", QUESTION],
     # It has no tools: it sends the file, and applies the edit that the answer holds.
     "aider": ["aider/bin/aider", "--yes-always", "--no-check-update", "--no-show-release-notes", "--no-analytics",

@@ -36,6 +36,11 @@ extension NodeAPI {
                 ],
                 response: .named("Model")))
         registry.route(
+            "codexModels", .get, CodexCatalog.path, role: .user, handler: listCodexModels,
+            .init(
+                .models, "List your models as Codex's catalog", text: "For `model_catalog_url` of Codex's provider.",
+                response: ["models": [["slug": .text, "context_window": .maybe(.integer), "base_instructions": .text]]]))
+        registry.route(
             "inputTokens", .post, "/v1/responses/input_tokens", role: .user, handler: runTokenCount,
             .init(
                 .inference, "Count the input tokens of a Responses API request (OpenAI)",

@@ -24,6 +24,10 @@ package struct ClientTarget: Sendable {
     var headers: [(name: String, value: String)] = []
     /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
     var isOnThisMachine = true
+    /// False for a node of an earlier release.
+    var offersCodexCatalog = true
+    /// Nil unless `setup` has found one.
+    var installedCodex: InstalledCodex?
 
     func existingSettings(_ path: String) -> ExistingSettings { ExistingSettings(path, isRead: isOnThisMachine) }
 
@@ -45,8 +49,6 @@ package struct ClientTarget: Sendable {
         variable("XDG_CONFIG_HOME").flatMap { $0.hasPrefix("/") ? $0 : nil } ?? "\(home)/.config"
     }
 
-    var codexFile: String { "\(variable("CODEX_HOME") ?? "\(home)/.codex")/config.toml" }
-
     /// If both files exist, the client uses the `.jsonc` one.
     var opencodeFile: String {
         let file = "\(configHome)/opencode/opencode.json"
@@ -56,11 +58,13 @@ package struct ClientTarget: Sendable {
 
 /// A client's configuration file and the settings that it needs.
 package struct ClientFile: Equatable, Sendable {
-    package enum Format: Sendable {
+    package enum Format: Equatable, Sendable {
         case json, toml, yaml
         /// A YAML list in which one item describes the model.
         case yamlItem
         case variables
+        /// A file that has this text, and no settings.
+        case text(String)
     }
 
     package var path: String
@@ -100,6 +104,7 @@ package struct ClientFile: Equatable, Sendable {
         case .yaml: try YAMLSettings.merge(settings, into: text)
         case .yamlItem: try YAMLSettings.mergeItem(settings, into: text)
         case .variables: VariableSettings.merge(settings, into: text)
+        case .text(let content): Array(content.utf8)
         }
     }
 }
@@ -179,25 +184,7 @@ extension Client {
 
     static let codex = Client(
         name: "codex", api: .responses, needsTools: true, minContextTokens: 32_768,
-        overrides: Overrides.codex,
-        files: { target in
-            [
-                ClientFile(
-                    target.codexFile, .toml,
-                    [
-                        "model": .text(target.model), "model_provider": "meshnode",
-                        "model_context_window": .integer(target.context),
-                        "model_providers": [
-                            "meshnode": .object(
-                                [
-                                    Setting("name", "MeshNode"), Setting("base_url", .text(target.api)),
-                                    Setting("env_key", .text(keyVariable)),
-                                    Setting("wire_api", "responses"),
-                                ] + target.ifHeaders("http_headers", target.headerSettings))
-                        ],
-                    ])
-            ]
-        },
+        overrides: Overrides.codex, files: { $0.codexFiles },
         start: { _ in "codex" })
 
     private static let crush = Client(

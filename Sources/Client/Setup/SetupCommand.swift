@@ -1,3 +1,4 @@
+import API
 import Base
 import Configuration
 import Glibc
@@ -26,7 +27,10 @@ package enum SetupCommand {
         let authority = user.node.hasPrefix("https:") ? BlockingHTTP.rootsFile(for: user.node) : nil
         if authority != nil { target.rootsFile = "\(files.directory)/roots.pem" }
         for warning in client.warnings(target) { Output.note(warning) }
+        let isCodex = client.name == Client.codex.name
+        if isCodex { target.offersCodexCatalog = (try? user.get(CodexCatalog.path)) != nil }
         if invocation.flag(.show) { return show(client, target) }
+        if isCodex, target.offersCodexCatalog { target.installedCodex = InstalledCodex.find() }
 
         let (key, summary) =
             if let local { (local.key, "that of meshnode connect") } else {

@@ -98,7 +98,8 @@ export const startRequests = () => recall("starts") ?? [];
 
 /** A request is what starts a model, so this sends the smallest one. */
 async function start(model) {
-    const [ability, path, fields] = SMALLEST_REQUESTS.find(([name]) => model.capabilities.includes(name)) ?? SMALLEST_REQUESTS[0];
+    const task = model.endpoints && ["tasks", "/v1/tasks", { endpoint: model.endpoints[0] }];
+    const [ability, path, fields] = SMALLEST_REQUESTS.find(([name]) => model.capabilities.includes(name)) ?? task ?? SMALLEST_REQUESTS[0];
     starts.set(model.id, { isPending: true });
     notifyWatchers();
     reload();
