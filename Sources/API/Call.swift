@@ -30,6 +30,8 @@ package class Call {
     /// What is left of that batch.
     package var backlog: Backlog?
     package var lineAttempt: BatchLineAttempt?
+    /// Set for the run of a background response. It is a batch's line with the priority of an ordinary request.
+    package var background: BackgroundLine?
     /// The quotas that the request has been checked against so far.
     package var quotas: AppliedQuotas?
     /// The retirement of the requested model, if scheduled.

@@ -22,6 +22,8 @@ package struct Registry: Sendable {
     /// Write-behind queues. Their backlog shows in `/metrics` and `/mesh/health`.
     package var databaseWriters: [any DatabaseWriter] = []
     package var resources: [StoredObjectKind: ResourceHandler] = [:]
+    /// Nil if nothing runs responses in the background.
+    package var backgroundRunner: (any BackgroundRunner)?
     /// Returns the tokens that each API key has used since midnight UTC, by its ID.
     package var tokensTodayByKey: @Sendable () async -> [String: Int] = { [:] }
     /// Readiness checks. Each returns why the node is not ready, or nil.

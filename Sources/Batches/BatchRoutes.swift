@@ -69,7 +69,7 @@ extension BatchesCapability {
         guard call.exchange.request.head.method == .post else {
             let requester = api.requester(call)
             let page = try ListPage(call, defaultLimit: 20, maxLimit: 100)
-            let jobs = manager.all.filter { requester.owns($0.manifest.owner) }
+            let jobs = manager.batches.filter { requester.owns($0.manifest.owner) }
                 .sorted { ($0.manifest.createdAt, $0.id) < ($1.manifest.createdAt, $1.id) }
             return await call.json(try page.json(jobs, id: \.id, createdAt: \.manifest.createdAt) { $0.write(to: &$1) })
         }
@@ -78,7 +78,7 @@ extension BatchesCapability {
         if let table = request.table {
             return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, call).write))
         }
-        let job = try await createBatch(try manifest(of: request, call), call, manager) { (manifest) throws(APIError) in
+        let job = try await createBatch(try manifest(of: request, call), manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: request, call, manager)
         }
         await call.json(JSONWriter.text(job.write))
@@ -88,7 +88,7 @@ extension BatchesCapability {
     ///
     /// - Parameter writeToDisk: stores the batch and its input.
     func createBatch(
-        _ manifest: BatchManifest, _ call: HTTPCall, _ manager: BatchManager,
+        _ manifest: BatchManifest, _ manager: BatchManager,
         writeToDisk: (BatchManifest) async throws(APIError) -> Void
     ) async throws(APIError) -> BatchJob {
         let job = BatchJob(manifest, BatchState(), api.keys)
@@ -121,29 +121,39 @@ extension BatchesCapability {
     ]
 
     func manifest(of request: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
+        var manifest = try manifest(
+            StoredObjectID(.batch, at: router.me), route: request.route, inputFile: request.file,
+            window: (request.window, request.windowSeconds), call)
+        manifest.metadata = request.metadata
+        manifest.outputSeconds = request.outputSeconds
+        return manifest
+    }
+
+    func manifest(
+        _ id: StoredObjectID, route: InferenceRoute, inputFile: String, window: (text: String, seconds: UInt64), _ call: Call
+    )
+        throws(APIError) -> BatchManifest
+    {
         guard let caller = call.caller, let identity = try? JSONEncoder().encode(caller.user.identity) else {
             throw APIError(401, code: "missing_token", "this route needs a token")
         }
         // Reject now what would otherwise fail every line.
         _ = try api.project(of: call)
         _ = try api.demands(of: caller.user.identity, try api.dataClasses(call.client))
-        let (id, output, errors) = (
-            StoredObjectID(.batch, at: router.me), StoredObjectID(.file, at: router.me), StoredObjectID(.file, at: router.me)
-        )
+        let output = StoredObjectID(.file, at: router.me)
+        let errors = StoredObjectID(.file, at: router.me)
         let owner = ResourceOwner(
             subject: caller.user.identity.subject, username: caller.user.identity.username, proof: api.proof(call, id))
         var manifest = BatchManifest(
             id: "\(id)", owner: owner, identity: String(decoding: identity, as: UTF8.self),
-            endpoint: "\(request.route.path)",
-            inputFile: request.file, window: request.window, windowSeconds: request.windowSeconds, createdAt: wallSeconds(),
+            endpoint: "\(route.path)",
+            inputFile: inputFile, window: window.text, windowSeconds: window.seconds, createdAt: wallSeconds(),
             output: BatchManifest.ResultFile(id: "\(output)", proof: api.proof(call, output)),
             errors: BatchManifest.ResultFile(id: "\(errors)", proof: api.proof(call, errors)))
         manifest.key = caller.key?.id
         manifest.token = caller.token?.hex
-        manifest.metadata = request.metadata
-        manifest.outputSeconds = request.outputSeconds
         for (name, field) in Self.forwardedFields {
-            let values = call.exchange.texts(field)
+            let values = call.client.texts(field)
             if !values.isEmpty { manifest.fields[name] = values.joined(separator: ", ") }
         }
         return manifest
@@ -180,7 +190,7 @@ extension BatchesCapability {
     func handleBatchQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
-        guard let job = manager?.find(query.id), requester.owns(job.manifest.owner) else {
+        guard let job = manager?.find(query.id), !job.isResponse, requester.owns(job.manifest.owner) else {
             if manager?.isLoaded == false {
                 return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
             }
@@ -250,7 +260,7 @@ extension BatchesCapability {
         _ manifest: BatchManifest, of lines: MessageBatch.Lines, in id: StoredObjectID, _ call: HTTPCall,
         _ manager: BatchManager
     ) async throws(APIError) {
-        try await storeTemporaryFile(id, for: manifest.owner, manager) { (file) throws(APIError) in
+        try await storeBatch(manifest, in: id, manager) { (file) throws(APIError) in
             var chunk: [UInt8] = []
             for index in 0..<lines.count {
                 for piece in lines.pieces(of: index, atMost: Self.chunkBytes) {
@@ -262,6 +272,14 @@ extension BatchesCapability {
             }
             try await self.write(chunk, to: file, manager, call)
         }
+    }
+
+    /// Creates a batch from what `fill` writes to a temporary file with this ID.
+    func storeBatch(
+        _ manifest: BatchManifest, in id: StoredObjectID, _ manager: BatchManager,
+        fill: (StoredFile) async throws(APIError) -> Void
+    ) async throws(APIError) {
+        try await storeTemporaryFile(id, for: manifest.owner, manager, fill: fill)
         do throws(StorageError) { try await manager.store.create(manifest, of: "\(id)") } catch {
             await manager.files.delete("\(id)")
             throw APIError(error)

@@ -27,6 +27,7 @@ package struct BatchesCapability: Capability {
         registry.resources[.batch] = handleBatchQuery
         registry.metrics.append(addBatches)
         guard let manager else { return }
+        registry.backgroundRunner = self
         // Batches first: their results are files too.
         registry.personalData += [manager, manager.files]
         registry.userRemovals.append(manager.cancelAll)
@@ -72,8 +73,9 @@ package struct BatchesCapability: Capability {
             try thread.start()
             let files = try FileStore(directory: "\(directory)/files", thread: thread, limits: settings.files)
             let batches = try BatchStore(directory: "\(directory)/batches", files: files)
-            return BatchManager(
-                settings.settings(bodyBytes: configuration.limits.bodyBytes), batches, files: files, workers: workers)
+            var limits = settings.settings(bodyBytes: configuration.limits.bodyBytes)
+            limits.responsesPerUser = configuration.responses.backgroundPerUser
+            return BatchManager(limits, batches, files: files, workers: workers)
         } catch {
             log.warning("files and batches are unavailable: \(error.message)")
             return nil

@@ -76,7 +76,7 @@ extension BatchesCapability {
         if let fault = lines.models.compactMap({ api.fault(of: $0, for: planned) }).first {
             throw APIError(400, code: fault.code, parameter: "model", fault.message)
         }
-        let job = try await createBatch(manifest, call, manager) { (manifest) throws(APIError) in
+        let job = try await createBatch(manifest, manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: lines, in: file, call, manager)
         }
         await call.json(MessageBatch(job).json)

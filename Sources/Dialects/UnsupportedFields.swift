@@ -34,13 +34,15 @@ package enum UnsupportedFields {
         "background", "conversation", "prompt", "moderation", "multi_agent", "prompt_cache_options",
     ]
 
-    package static func check(response request: JSONMembers) throws(TranslationError) {
+    /// - Parameter allowsBackground: whether the caller takes care of `background`. No server ever gets it.
+    package static func check(response request: JSONMembers, allowsBackground: Bool = false) throws(TranslationError) {
         func isSet(_ name: StaticString) -> Bool { request[name] != nil && request.truth(name) != false }
         func refuse(_ parameter: String, _ message: String) throws(TranslationError) {
             throw ResponsesTranslation.refusal(parameter, message)
         }
-        if isSet("background") {
-            try refuse("background", "background responses are not supported; use streaming, or wait for the response")
+        if isSet("background"), !allowsBackground || request.truth("background") == nil {
+            try refuse(
+                "background", "`background` takes true or false, and true only in a request of its own to /v1/responses")
         }
         if isSet("conversation") {
             try refuse(

@@ -121,7 +121,7 @@ def test_a_stream_that_is_cut_does_not_look_whole(client: openai.OpenAI):
 
 
 @pytest.mark.parametrize("fields, parameter", [
-    ({"background": True}, "background"),
+    ({"background": True, "store": False}, "background"),
     ({"conversation": "conv_1"}, "conversation"),
     ({"tools": [{"type": "web_search"}]}, "tools[0]"),
 ])
@@ -213,9 +213,12 @@ def test_what_was_never_kept_is_not_found(keeping: Mesh, name: str):
         client.responses.create(model=MODEL, input="Hello.", previous_response_id=name)
 
 
-def test_nothing_is_cancelled(keeping: Mesh):
+def test_only_a_background_response_is_cancelled(keeping: Mesh):
+    responses = keeping.client(keeping.node("alpha")).responses
     with pytest.raises(openai.BadRequestError, match="background"):
-        keeping.client(keeping.node("alpha")).responses.cancel(NEVER)
+        responses.cancel(responses.create(model=MODEL, input="Hello.", store=True).id)
+    with pytest.raises(openai.NotFoundError):
+        responses.cancel(NEVER)
 
 
 @pytest.mark.parametrize("stream", [False, True])

@@ -21,7 +21,20 @@ extension NodeAPI {
     {
         let source = draft.body
         defer { withExtendedLifetime(source) {} }
-        guard let body = try await scan(source?.bytes ?? received) else { return }
+        guard let body = try await scan(source?.bytes ?? received, allowsBackground: call.lineAttempt == nil) else { return }
+        if let line = call.background {
+            // It was expanded when it was made, and is stored when its batch ends.
+            draft.previousModel = line.previousModel
+            return draft.rewriters.append(ResponseRecorder(id: line.id, previous: line.previous) { _ in true })
+        }
+        if body.isBackground {
+            try checkBackground(body)
+            draft.body = try await expand(body, size: (source?.bytes ?? received).count, call, &draft)
+            draft.background = BackgroundLine(
+                id: "\(StoredObjectID(.response, at: router.me))", previous: body.previous,
+                previousModel: draft.previousModel)
+            return
+        }
         // The lines of a batch would displace all of their user's conversations.
         let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
         let id = isStored ? StoredObjectID(.response, at: router.me) : nil
@@ -59,8 +72,12 @@ extension NodeAPI {
         return value
     }
 
-    private func scan(_ bytes: UnsafeRawBufferPointer) async throws(APIError) -> ResponsesBody? {
-        try await offLoop(.parsing(bytes.count)) { () throws(APIError) in try ResponsesBody(bytes) }
+    private func scan(_ bytes: UnsafeRawBufferPointer, allowsBackground: Bool = false) async throws(APIError)
+        -> ResponsesBody?
+    {
+        try await offLoop(.parsing(bytes.count)) { () throws(APIError) in
+            try ResponsesBody(bytes, allowsBackground: allowsBackground)
+        }
     }
 
     private func expand(_ body: ResponsesBody, size: Int, _ call: Call, _ draft: inout InferenceDraft) async throws(APIError)

@@ -8,30 +8,60 @@ import Transport
 
 /// Answers queries about the responses that this node stores, for its own users and for other nodes.
 extension NodeAPI {
-    func handleResponseQuery(_ query: StoredObjectQuery, _: StoredObjectID, _ requester: StoredObjectRequester) async
+    func handleResponseQuery(_ query: StoredObjectQuery, _ id: StoredObjectID, _ requester: StoredObjectRequester) async
         -> MeshResponse
     {
+        // Read first: a background response may be loaded while the store is asked.
+        let isLoaded = backgroundRunner?.isLoaded != false
         do throws(APIError) {
             if query.verb == .items { return try await items(query.arguments, requester) }
+            if let pending = backgroundRunner?.pending(id) {
+                return try await handle(query.verb, of: id, pending, requester)
+            }
+            if query.verb == .read { return try await readStored(query.id, for: requester) }
             let found = try await find(query.id, for: requester, isRead: query.verb != .delete)
             switch query.verb {
-            case .read:
-                let reservation = try APIError.ifShort { () throws(MemoryShortage) in
-                    try requester.memory.reserve(found.responseBytes)
-                }
-                return MeshResponse(200, "application/json", try await read(.response, of: found), reservation: reservation)
-            case .delete:
-                _ = try await withStore { (store) throws(StorageError) in try await store.delete(found.id) }
-                let deletion = WireValue.members([
-                    "id": .string(found.id), "object": .string("response"), "deleted": .bool(true),
-                ])
-                return MeshResponse(200, "application/json", deletion.json)
+            case .cancel: return try await cancelEnded(found.id, for: requester)
+            case .delete: return try await deleteStored(found.id)
             case .inputItems: return try await inputPage(of: found, query.arguments, requester.memory)
             case .context: return try await context(of: found, requester.memory)
-            default: return .refusal(400, "bad_question", "a response can only be read or deleted")
+            default: return .refusal(400, "bad_question", "a response can only be read, cancelled or deleted")
             }
-        } catch { return .refusal(error.status, error.code ?? "", error.message) }
+        } catch {
+            guard isLoaded || error.status != 404 else {
+                return .refusal(503, "batches_not_read_yet", "this node has just started: try again in a moment")
+            }
+            return .refusal(error.status, error.code ?? "", error.message)
+        }
     }
+
+    func readStored(_ id: String, for requester: StoredObjectRequester) async throws(APIError) -> MeshResponse {
+        let found = try await find(id, for: requester, isRead: true)
+        let reservation = try APIError.ifShort { () throws(MemoryShortage) in
+            try requester.memory.reserve(found.responseBytes)
+        }
+        return MeshResponse(200, "application/json", try await read(.response, of: found), reservation: reservation)
+    }
+
+    func deleteStored(_ id: String) async throws(APIError) -> MeshResponse {
+        _ = try await withStore { (store) throws(StorageError) in try await store.delete(id) }
+        let deletion = WireValue.members(["id": .string(id), "object": .string("response"), "deleted": .bool(true)])
+        return MeshResponse(200, "application/json", deletion.json)
+    }
+
+    /// A background response that has ended stays as it is.
+    private func cancelEnded(_ id: String, for requester: StoredObjectRequester) async throws(APIError) -> MeshResponse {
+        let response = try await readStored(id, for: requester)
+        let isBackground = await offLoop(.scanning(response.body.count)) {
+            response.body.withUnsafeBytes { JSONMembers($0, ["background"])?.truth("background") == true }
+        }
+        guard isBackground else { throw Self.notInBackground }
+        return response
+    }
+
+    static let notInBackground = APIError(
+        400, code: "not_in_background",
+        "only background responses can be cancelled; close the connection of one that is in flight")
 
     private func withStore<Value>(_ body: (ResponseStore) async throws(StorageError) -> Value?) async throws(APIError)
         -> Value?
@@ -51,11 +81,14 @@ extension NodeAPI {
     private func find(_ id: String, for requester: StoredObjectRequester, isRead: Bool) async throws(APIError)
         -> StoredResponse
     {
-        guard
-            let found = try await withStore({ (store) throws(StorageError) in try await store.find(id, now: wallSeconds()) }
-            ),
-            requester.owns(found.owner)
-        else { throw Self.notFound(id) }
+        let found = try await withStore { (store) throws(StorageError) in try await store.find(id, now: wallSeconds()) }
+        guard let found else { throw Self.notFound(id) }
+        try checkAccess(to: found, for: requester, isRead: isRead)
+        return found
+    }
+
+    func checkAccess(to found: StoredResponse, for requester: StoredObjectRequester, isRead: Bool) throws(APIError) {
+        guard requester.owns(found.owner) else { throw Self.notFound(found.id) }
         let siteBound = found.dataClasses.first { settings.data.demands(forwarded: [$0]).paths?.contains(.peer) == false }
         if isRead, !requester.isOurs, let siteBound {
             throw APIError(
@@ -63,7 +96,6 @@ extension NodeAPI {
                 "this response has the data class \(siteBound), which keeps it at \(router.me.site): ask a node of that site"
             )
         }
-        return found
     }
 
     private func read(_ part: ResponseStore.Part, of found: StoredResponse) async throws(APIError) -> [UInt8] {

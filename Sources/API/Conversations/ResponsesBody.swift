@@ -16,19 +16,22 @@ struct ResponsesBody {
     private var summaries: [BodySplice] = []
 
     var store: Bool? { members.truth("store") }
+    var isBackground: Bool { members.truth("background") == true }
     var previous: String? { members["previous_response_id"].map { _ in members.text("previous_response_id") ?? "" } }
 
     /// Fails if the body is not a JSON object, which is reported as on other routes.
     ///
     /// - Throws: also if the request needs a service that nodes lack.
-    init?(_ bytes: UnsafeRawBufferPointer) throws(APIError) {
+    init?(_ bytes: UnsafeRawBufferPointer, allowsBackground: Bool = false) throws(APIError) {
         let names: [StaticString] = ["input", "store", "previous_response_id"]
         guard let members = JSONMembers(bytes, names + UnsupportedFields.responseFields) else { return nil }
         self.members = members
         if let name = members.duplicate {
             throw APIError(400, code: "invalid_value", parameter: name, "invalid request body: `\(name)` appears twice")
         }
-        do throws(TranslationError) { try UnsupportedFields.check(response: members) } catch { throw APIError(error) }
+        do throws(TranslationError) {
+            try UnsupportedFields.check(response: members, allowsBackground: allowsBackground)
+        } catch { throw APIError(error) }
         members.forEach(in: "input") { range in
             guard references.count <= Self.maxReferences,
                 let item = JSONMembers(bytes, in: range, ["type", "role", "id", "encrypted_content"])
@@ -59,6 +62,7 @@ struct ResponsesBody {
         var edits = summaries.map { ($0.range, $0.bytes[...]) } + zip(references, referenced).map { ($0.range, $1) }
         var splices = [members.removing("previous_response_id")].compactMap(\.self)
         if store != false { splices.append(members.setting("store", to: "false".utf8)) }
+        if isBackground { splices.append(members.setting("background", to: "false".utf8)) }
         if !earlier.isEmpty { edits += insertion(of: earlier) }
         edits += splices.map { ($0.range, $0.bytes[...]) }
         guard !edits.isEmpty else { return nil }

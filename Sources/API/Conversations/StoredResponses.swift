@@ -20,7 +20,7 @@ extension NodeAPI {
         registry.route(
             "storedResponse", .post, "/v1/responses/{id}/cancel", role: .user, handler: storedResponse,
             .init(
-                .storedData, "Cancel a response", text: "Returns 400: background responses are not supported.",
+                .storedData, "Cancel a background response", text: "One that has ended is returned as it is.",
                 response: .anything))
         registry.route(
             "storedResponse", .get, "/v1/responses/{id}", role: .user, handler: storedResponse,
@@ -52,14 +52,12 @@ extension NodeAPI {
                 arguments[key] = call.exchange.query(key).map { String($0.prefix(200)) }
             }
         case (.post, "cancel"):
-            throw APIError(
-                400, code: "not_in_background",
-                "only background responses can be cancelled, and this node has none; close the connection of one "
-                    + "that is in flight")
+            guard StoredObjectID(name) != nil else { throw Self.notInBackground }
+            verb = .cancel
         case (_, nil), (_, "input_items"), (_, "cancel"):
             throw APIError(
                 405, code: "method_not_allowed",
-                "allowed methods: GET and DELETE for a stored response, GET for its input_items")
+                "allowed methods: GET and DELETE for a stored response, GET for its input_items, POST to cancel")
         default: throw APIError(404, code: "unknown_route", "only /input_items or /cancel may follow a response id")
         }
         if call.exchange.query("stream") == "true" {

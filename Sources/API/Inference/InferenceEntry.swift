@@ -50,6 +50,7 @@ extension NodeAPI {
         prepare: (inout InferenceDraft, UnsafeRawBufferPointer) async throws(APIError) -> Void
     ) async throws(APIError) {
         let parsed = try await parse(call, route, prepare)
+        if let line = parsed.draft.background { return try await startInBackground(parsed, as: line, call) }
         if let group = group(called: parsed.modelName(in: call)) { return try await dispatch(parsed, to: group, call) }
         try await dispatch(try request(parsed, for: call), call)
     }
@@ -139,7 +140,9 @@ extension NodeAPI {
     /// Sends an error, and remembers it for the user if it ends an inference request that the router has not seen.
     @inline(never)
     func reject(_ call: Call, _ error: APIError) async {
-        if call.canonicalRoute ?? call.kind.inference != nil, !call.isRouted, call.batch == nil, let caller = call.caller {
+        if call.canonicalRoute ?? call.kind.inference != nil, !call.isRouted, call.lineAttempt == nil,
+            let caller = call.caller
+        {
             router.recent.byUser.add(
                 UserFailures.Failure(
                     requestID: call.requestID, at: mesh_realtime_ns() / 1_000_000, model: nil, key: caller.key?.id,
@@ -415,6 +418,8 @@ package struct InferenceDraft {
     var body: GeneratedBody?
     /// The model of the stored response that the request continues.
     var previousModel: String?
+    /// Set if the request is to run in the background.
+    var background: BackgroundLine?
     /// Transformations applied to the response.
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.

@@ -16,7 +16,7 @@ package struct StoredObjectQuery: Codable, Sendable {
         case items
         /// Bytes of a file, from `from` up to `to`.
         case content
-        /// Cancels a batch.
+        /// Cancels a batch or a background response.
         case cancel
         /// Rows of a batch's table with their answers, beginning at `from`.
         case table
@@ -88,6 +88,13 @@ package struct StoredObjectID: Sendable, Equatable, CustomStringConvertible {
         digits =
             String(repeating: "0", count: max(0, Self.timeDigits - time.utf8.count)) + time.suffix(Self.timeDigits)
             + Digest.hex(Random.bytes(11)).suffix(32 - Self.timeDigits)
+    }
+
+    /// The ID of another kind of object that belongs to this one.
+    package init(_ kind: StoredObjectKind, of other: StoredObjectID) {
+        self.kind = kind
+        storingNode = other.storingNode
+        digits = other.digits
     }
 
     /// - Returns: nil if the text is not a well-formed ID.

@@ -40,7 +40,8 @@ struct BatchDriver: Sendable {
                 api.log.error("\(job.id) \(what): \(error.message)")
             }
         }
-        await manager.store.releaseOwnership(job.id, hasEnded: job.state.status.isFinal)
+        await manager.store.releaseOwnership(job.id, dropsInput: job.state.status.isFinal && !job.isResponse)
+        await manager.concludeIfResponse(job, api)
     }
 
     private func process(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
@@ -94,7 +95,11 @@ struct BatchDriver: Sendable {
     /// Lines that wait for a model to start report nothing meanwhile.
     private var outage: BatchWait? {
         guard runningCandidates.isEmpty else { return nil }
-        return BatchWait(.outage, "no site is currently running \(job.state.model ?? "the model")")
+        let coming = job.state.model.flatMap(api.currentRoutes)?.candidates.first {
+            $0.state == .starting || $0.state == .queued
+        }
+        let start = coming.map { "; \($0.node.siteName) is starting it" } ?? ""
+        return BatchWait(.outage, "no site is currently running \(job.state.model ?? "the model")\(start)")
     }
 
     /// Publishes the batch's progress to the node's event stream.

@@ -24,6 +24,7 @@ final class BatchJob: Sendable {
         var wait: BatchWait?
         var writtenStatus: BatchStatus
         var isDetached = false
+        var isConcluding = false
     }
 
     private let content: Locked<Content>
@@ -43,6 +44,8 @@ final class BatchJob: Sendable {
     }
 
     var id: String { manifest.id }
+    /// Whether it is a background response, which users do not see as a batch.
+    var isResponse: Bool { manifest.response != nil }
     /// The part that the IDs of all its lines share.
     var tag: String { String(manifest.id.suffix(12)) }
 
@@ -124,6 +127,16 @@ final class BatchJob: Sendable {
     }
 
     var isDetached: Bool { content.withLock { $0.isDetached } }
+
+    /// Returns whether the caller is the one to store the background response.
+    func claimConclusion() -> Bool {
+        content.withLock { content in
+            defer { content.isConcluding = true }
+            return !content.isConcluding
+        }
+    }
+
+    func releaseConclusion() { content.withLock { $0.isConcluding = false } }
 
     /// Samples the progress for the throughput estimate.
     func sampleSpeed(now: UInt64) {

@@ -176,9 +176,13 @@ final class BatchCaller: Sendable {
             client, to: sink, cancellation, on: worker, id: .make(worker), entry: api.entry,
             startedAt: worker.loop.now)
         call.kind = RouteKind(line.route)
-        call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
         call.lineAttempt = attempt
-        call.backlog = Backlog(batch: job.id, slots: neededSlots)
+        if let response = job.manifest.response {
+            call.background = response.line
+        } else {
+            call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
+            call.backlog = Backlog(batch: job.id, slots: neededSlots)
+        }
         let ticker = Ticker(loop: worker.loop, every: Self.pollIntervalNanoseconds) {
             if isWanted() { return true }
             cancellation.receiverLeft()

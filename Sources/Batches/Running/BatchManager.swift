@@ -16,6 +16,8 @@ package final class BatchManager: Sendable {
         package var perUser: Int
         /// Retention in days: for a batch after it ends, for a file after its upload.
         var keptDays: Int
+        /// Maximum number of unfinished background responses per user.
+        var responsesPerUser = 0
 
         var input: BatchInput.Limits { BatchInput.Limits(lines: lines, lineBytes: lineBytes) }
         package var keptSeconds: UInt64 { UInt64(keptDays) * 86_400 }
@@ -30,8 +32,8 @@ package final class BatchManager: Sendable {
     let workers: [Worker]
     private struct Jobs {
         var known: [String: BatchJob] = [:]
-        /// The owner's subject of each batch being created, by batch ID.
-        var reserved: [String: String] = [:]
+        /// The batches being created, by ID.
+        var reserved: [String: BatchManifest] = [:]
     }
 
     private let jobs = Locked(Jobs())
@@ -58,6 +60,7 @@ package final class BatchManager: Sendable {
             while !self.isShuttingDown.load(ordering: .relaxed) {
                 await self.loadNewBatches(api)
                 self.hasLoaded.store(true, ordering: .relaxed)
+                for job in self.all { await self.concludeIfResponse(job, api) }
                 await self.expire(now: wallSeconds())
                 await alarm.sleep(nanoseconds: Self.tickNanoseconds)
             }
@@ -96,6 +99,7 @@ package final class BatchManager: Sendable {
 
     /// Makes the result files of a finished batch available.
     func publish(_ manifest: BatchManifest, _ state: BatchState) async {
+        guard manifest.response == nil else { return }
         let end = state.time(of: state.status) ?? manifest.createdAt
         await store.publish(
             manifest, state, expiresAt: end + min(manifest.outputSeconds ?? .max, settings.keptSeconds))
@@ -126,6 +130,9 @@ package final class BatchManager: Sendable {
 
     var all: [BatchJob] { jobs.withLock { Array($0.known.values) } }
 
+    /// All but background responses.
+    var batches: [BatchJob] { all.filter { !$0.isResponse } }
+
     private func forget(_ id: String) -> Bool { jobs.withLock { $0.known.removeValue(forKey: id) != nil } }
 
     /// Reserves one of the user's batch slots before any work is done. Must be followed by `add` or `release`.
@@ -133,19 +140,24 @@ package final class BatchManager: Sendable {
     /// - Returns: a finished batch to evict, or nil if there is room.
     /// - Throws: 429 if the user is at the limit.
     func reserve(_ manifest: BatchManifest) throws(APIError) -> BatchJob? {
-        let subject = manifest.owner.subject
+        let isResponse = manifest.response != nil
+        let limit = isResponse ? settings.responsesPerUser : settings.perUser
+        func sharesLimit(_ other: BatchManifest) -> Bool {
+            other.owner.subject == manifest.owner.subject && (other.response != nil) == isResponse
+        }
         let (count, oldest) = jobs.withLock { jobs in
-            let owned = jobs.known.values.filter { $0.manifest.owner.subject == subject }
+            let owned = jobs.known.values.filter { sharesLimit($0.manifest) }
             let ended = owned.filter { $0.state.status.isFinal }
-            let count = owned.count - ended.count + jobs.reserved.values.count { $0 == subject }
-            guard count < settings.perUser else { return (count, BatchJob?.none) }
-            jobs.reserved[manifest.id] = subject
+            let count = owned.count - ended.count + jobs.reserved.values.count(where: sharesLimit)
+            guard count < limit else { return (count, BatchJob?.none) }
+            jobs.reserved[manifest.id] = manifest
             return (count, ended.count < Self.maxFinishedPerUser ? nil : ended.min { $0.id < $1.id })
         }
-        guard count >= settings.perUser else { return oldest }
+        guard count >= limit else { return oldest }
         var error = APIError(
-            429, type: "rate_limit_error", code: "too_many_batches",
-            "you have \(count) unfinished batches on this node, which is the limit: wait for one to finish, or cancel one")
+            429, type: "rate_limit_error", code: isResponse ? "too_many_background_responses" : "too_many_batches",
+            "you have \(count) unfinished \(isResponse ? "background responses" : "batches") on this node, which is the limit: "
+                + "wait for one to finish, or cancel one")
         error.isFinal = true
         throw error
     }

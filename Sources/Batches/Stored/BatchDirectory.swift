@@ -163,6 +163,8 @@ struct BatchManifest: Codable, Sendable, Equatable {
     var outputSeconds: UInt64?
     /// Set if the requests were made from a table.
     var table: BatchTable?
+    /// Set if the batch is a background response.
+    var response: BackgroundResponse?
 
     /// A file that the batch will produce.
     struct ResultFile: Codable, Sendable, Equatable {

@@ -81,6 +81,14 @@ actor BatchStore {
         try wholeFile(BatchDirectory(path: path(id)).inputPath).bytes
     }
 
+    /// The input of a batch with one line, and that line's result. The result is empty if there is none.
+    func onlyExchange(of id: String, _ state: BatchState) throws(StorageError) -> (input: [UInt8], result: [UInt8]) {
+        let results = BatchDirectory(path: path(id)).results(state.segments)
+        let input = try input(id, 0..<inputBytes(id))
+        guard let result = (results.output + results.errors).first else { return (input, []) }
+        return (input, try result.read(0..<result.bytes))
+    }
+
     private func wholeFile(_ path: String) throws(StorageError) -> FilePart {
         var status = stat()
         guard stat(path, &status) == 0 else { throw .fileOperation("read", path) }
@@ -124,10 +132,10 @@ actor BatchStore {
 
     /// Releases a batch that has ended or has a new owner.
     ///
-    /// - Parameter hasEnded: whether the batch has ended, so that its input can be deleted.
-    func releaseOwnership(_ id: String, hasEnded: Bool) {
+    /// - Parameter dropsInput: whether its input is needed no more.
+    func releaseOwnership(_ id: String, dropsInput: Bool) {
         owned[id] = nil
-        if hasEnded { unlink(BatchDirectory(path: path(id)).inputPath) }
+        if dropsInput { unlink(BatchDirectory(path: path(id)).inputPath) }
     }
 
     /// Adds the result files of an ended batch to the file store.

@@ -74,7 +74,7 @@ extension BatchesCapability {
             complete.table = table
             complete.table?.file = "\(StoredObjectID(.file, at: router.me))"
             complete.table?.rowCount = writer.rowCount
-            let job = try await createBatch(complete, call, manager) { (manifest) throws(APIError) in
+            let job = try await createBatch(complete, manager) { (manifest) throws(APIError) in
                 do throws(StorageError) {
                     try await manager.store.create(manifest, of: "\(inputID)", table: "\(rowsID)")
                 } catch { throw APIError(error) }

@@ -115,6 +115,8 @@ package struct ResponseConfiguration: Equatable, Sendable {
     package var keptDays = 30
     package var countPerUser = 1000
     package var bytesPerUser = 67_108_864
+    /// Maximum number of a user's background responses that have not ended.
+    package var backgroundPerUser = 20
     /// Maximum total size for all users.
     var keptBytes = 4_294_967_296
 
@@ -137,6 +139,8 @@ extension ResponseConfiguration: ConfigurationSection {
         table.integer("countPerUser", &countPerUser, in: 1...1_000_000)
         table.integer("bytesPerUser", &bytesPerUser, in: 65_536...1_099_511_627_776)
         table.integer("keptBytes", &keptBytes, in: 1_048_576...1_099_511_627_776)
+        table.written(if: backgroundPerUser != Self().backgroundPerUser).integer(
+            "backgroundPerUser", &backgroundPerUser, in: 1...1000)
         if storeByDefault, !store { table.reading?["storeByDefault"].fail("it has no effect without `store: true`") }
     }
 }

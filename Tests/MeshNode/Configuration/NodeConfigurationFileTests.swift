@@ -2,6 +2,7 @@
 @testable import Backends
 @testable import Access
 import Glibc
+import Gossip
 import Routing
 import TestSupport
 import Testing
@@ -62,7 +63,11 @@ import Testing
                 id: "org/model:8b", aliases: ["m", "default"],
                 backend: .openAI(
                     OpenAIBackend(
-                        url: "https://10.0.0.1:8000/v1", keyFile: "/k/key", caFile: "/k/ca", upstreamModel: "a model",
+                        url: "https://10.0.0.1:8000/v1", keyFile: "/k/key",
+                        tls: ServerTLS(
+                            caFile: "/k/ca",
+                            clientCertificate: CertificateConfiguration(certificateFile: "/k/c.pem", keyFile: "/k/c.key")),
+                        upstreamModel: "a model",
                         slots: 4)),
                 description: ModelDescription(
                     repository: "org/model", revision: "abc", dtype: "bf16", engine: "vLLM", contextTokens: 8192,
@@ -76,7 +81,7 @@ import Testing
                 backend: .first(
                     FirstBackend(
                         url: "https://first.example.org/resource_server", cluster: "sophia", framework: "vllm",
-                        upstreamModel: "org/model", slots: 9, caFile: "/k/ca", walltimeSeconds: 86400,
+                        upstreamModel: "org/model", slots: 9, tls: ServerTLS(caFile: "/k/ca"), walltimeSeconds: 86400,
                         token: TokenClientConfiguration(
                             clientID: "id", secretFile: "/k/secret", scope: "https://auth.globus.org/scopes/id/action_all",
                             authURL: "https://auth.example.org")))),
@@ -87,9 +92,20 @@ import Testing
                         url: "http://h", cluster: "c", framework: "f",
                         tokenCommand: TokenCommandConfiguration(
                             arguments: ["a \"b\"", "$c"], seconds: 60, environment: ["VAULT_TOKEN"])))),
+            ModelConfiguration(
+                id: "two",
+                backend: .first(
+                    FirstBackend(
+                        url: "http://h", cluster: "", framework: "", version: 2, deployment: "sophia/sam3",
+                        tokenFile: "/k/token")),
+                description: ModelDescription(
+                    endpoints: TaskEndpoints(names: ["segment", "v2/masks"], isTiedToSite: true),
+                    reasoning: ReasoningLevels(levels: [.low, .high], defaultLevel: .low))),
             ModelConfiguration(id: "t", backend: .openAI(OpenAIBackend(url: "http://h/v1", tokenFile: "/k/token"))),
             ModelConfiguration(id: "s", backend: .simulated(url: "http://127.0.0.1:9000")),
         ]
+        node.modelGroups.members = ["coder": ["n", "f"], "org/any:1": ["t"]]
+        node.responses.backgroundPerUser = 3
         return node
     }()
 
