@@ -234,9 +234,19 @@ extension Stream {
         switch SSL_get_error(tls.ssl, sent) {
         case SSL_ERROR_WANT_WRITE: canWrite = false
         case SSL_ERROR_WANT_READ: (canRead, tls.mustReceiveFirst) = (false, true)
-        default: throw TransportError(.connectionLost, "TLS sending failed: \(secureReason())")
+        default: throw TransportError(.connectionLost, "TLS sending failed: \(reasonOfFailedSend(tls))")
         }
         return nil
+    }
+
+    /// In TLS 1.3 a server checks the client's certificate when the client may be sending already. Its alert is then still unread.
+    private func reasonOfFailedSend(_ tls: TLSSession) -> String {
+        let reason = secureReason()
+        guard SSL_is_server(tls.ssl) == 0 else { return reason }
+        var byte: UInt8 = 0
+        _ = SSL_peek(tls.ssl, &byte, 1)
+        let unread = secureReason()
+        return unread.contains("alert") ? unread : reason
     }
 
     /// `SSL_get_error` needs an empty error queue. Peeking is much cheaper than clearing.
