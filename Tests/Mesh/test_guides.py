@@ -161,7 +161,10 @@ SERVER = 'backend: { kind: "openai", url: "http://127.0.0.1:8000/v1" },'
 # Page, words by which to find the example, and what is around it in a configuration.
 SETTINGS = [
     ("models", "VLLM_API_KEY", "EXAMPLE"),
-    ("models", '"first"', 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "framework:", 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "version: 2", 'models: [{ id: "m", EXAMPLE }]'),
+    ("models", "modelGroups", "EXAMPLE"),
+    ("tasks", "endpoints:", "EXAMPLE"),
     ("models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
     ("models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
     ("models", "discover:", "models: [EXAMPLE]"),
