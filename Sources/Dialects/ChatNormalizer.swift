@@ -35,7 +35,7 @@ package struct ChatNormalizer {
     private var messages: [WireValue] = []
     private var last: OpenMessage?
     /// Instructions that follow an assistant message. They are merged into its tool results or the next user message.
-    private var pendingInstructions = ""
+    private var pendingInstructions: EncodedText = ""
 
     package static func strict(_ messages: [WireValue]) -> [WireValue] {
         var normalizer = ChatNormalizer()
@@ -43,8 +43,8 @@ package struct ChatNormalizer {
         if leading.count == 1, leading[0]["role"]?.text == "system" {
             normalizer.append(OpenMessage(leading[0]))
         } else if !leading.isEmpty {
-            let text = leading.reduce(into: "") { $0.appendParagraph(Self.text(of: $1)) }
-            normalizer.append(OpenMessage(.members(["role": .string("system"), "content": .string(text)])))
+            let text = leading.reduce(into: EncodedText("")) { $0.appendParagraph(Self.text(of: $1)) }
+            normalizer.append(OpenMessage(.members(["role": .string("system"), "content": .encoded(text)])))
         }
         for message in messages.dropFirst(leading.count) { normalizer.add(message) }
         normalizer.flushInstructions()
@@ -66,7 +66,7 @@ package struct ChatNormalizer {
         case "system", "developer":
             let text = Self.text(of: message)
             if pendingInstructions.isEmpty, last?.role == "user" || last?.role == "tool" {
-                last?.content.append(.string(text))
+                last?.content.append(.encoded(text))
             } else {
                 pendingInstructions.appendParagraph(text)
             }
@@ -83,7 +83,7 @@ package struct ChatNormalizer {
         if last?.role == "tool" { flushInstructions() }
         if !pendingInstructions.isEmpty {
             let own = message.content.value
-            message.content = MergedContent(.string(pendingInstructions))
+            message.content = MergedContent(.encoded(pendingInstructions))
             message.content.append(own)
             pendingInstructions = ""
         }
@@ -99,9 +99,9 @@ package struct ChatNormalizer {
         guard !pendingInstructions.isEmpty else { return }
         // A user message after tool results would make many templates drop the model's earlier reasoning.
         if last?.role == "tool" {
-            last?.content.append(.string(pendingInstructions))
+            last?.content.append(.encoded(pendingInstructions))
         } else {
-            append(OpenMessage(.members(["role": .string("user"), "content": .string(pendingInstructions)])))
+            append(OpenMessage(.members(["role": .string("user"), "content": .encoded(pendingInstructions)])))
         }
         pendingInstructions = ""
     }
@@ -127,9 +127,9 @@ package struct ChatNormalizer {
         return call.with("function", function.with("arguments", .string(ToolArguments.text(function["arguments"]))))
     }
 
-    private static func text(of message: WireValue) -> String {
-        guard let parts = message["content"]?.items else { return message["content"]?.text ?? "" }
-        return parts.reduce(into: "") { $0.appendParagraph($1["text"]?.text ?? "") }
+    private static func text(of message: WireValue) -> EncodedText {
+        guard let parts = message["content"]?.items else { return message["content"]?.encodedText ?? "" }
+        return parts.reduce(into: "") { $0.appendParagraph($1["text"]?.encodedText ?? "") }
     }
 }
 
@@ -140,14 +140,15 @@ private struct MergedContent {
     private var parts: [WireValue] = []
     /// The last part if it has text, and that text so far.
     private var openPart: WireValue?
-    private var openText = ""
+    private var openText: EncodedText = ""
     private var isList = false
     private(set) var isChanged = false
 
     init(_ content: WireValue) { single = content }
 
     var value: WireValue {
-        single ?? (isList ? .list(parts + (openPart.map { [$0.with("text", .string(openText))] } ?? [])) : .string(openText))
+        single
+            ?? (isList ? .list(parts + (openPart.map { [$0.with("text", .encoded(openText))] } ?? [])) : .encoded(openText))
     }
 
     mutating func append(_ content: WireValue) {
@@ -158,24 +159,24 @@ private struct MergedContent {
         add(content)
     }
 
-    private static func isEmpty(_ content: WireValue) -> Bool { content.isNull || content.text?.isEmpty == true }
+    private static func isEmpty(_ content: WireValue) -> Bool { content.isNull || content.encodedText?.isEmpty == true }
 
     private mutating func add(_ content: WireValue) {
-        if content.text == nil { isList = true }
+        if !content.isText { isList = true }
         for (index, part) in (content.items ?? [.members(["type": .string("text"), "text": content])]).enumerated() {
-            let text = part["text"]?.text
+            let text = part["text"]?.encodedText
             if index == 0, openPart != nil, let text {
                 openText.appendParagraph(text)
                 continue
             }
-            if let finished = openPart.take() { parts.append(finished.with("text", .string(openText))) }
+            if let finished = openPart.take() { parts.append(finished.with("text", .encoded(openText))) }
             if let text { (openPart, openText) = (part, text) } else { parts.append(part) }
         }
     }
 }
 
-extension String {
-    fileprivate mutating func appendParagraph(_ text: String) {
+extension EncodedText {
+    fileprivate mutating func appendParagraph(_ text: EncodedText) {
         if !isEmpty, !text.isEmpty { self += "\n\n" }
         self += text
     }

@@ -53,7 +53,7 @@ package enum NativeSchema {
     private static func accepts(block: WireValue, role: String) -> Bool {
         switch (role, block["type"]?.text) {
         case (_, "text"), ("assistant", "tool_use"): true
-        case ("assistant", "thinking"): block["thinking"]?.text?.isEmpty == false
+        case ("assistant", "thinking"): block["thinking"]?.encodedText?.isEmpty == false
         case ("user", "tool_result"):
             isText(block["content"] ?? .null) && block["is_error"]?.truth != true && block["status"] == nil
         default: false
@@ -61,9 +61,9 @@ package enum NativeSchema {
     }
 
     private static func isText(_ content: WireValue) -> Bool {
-        guard let blocks = content.items else { return content.isNull || content.text != nil }
+        guard let blocks = content.items else { return content.isNull || content.isText }
         return blocks.allSatisfy {
-            $0["type"]?.text == "text" && $0["text"]?.text?.hasPrefix(ChatTurns.billing) == false
+            $0["type"]?.text == "text" && $0["text"]?.encodedText?.starts(with: ChatTurns.billing) == false
         }
     }
 
@@ -73,7 +73,7 @@ package enum NativeSchema {
 
     private static func acceptsResponse(_ root: WireValue) -> Bool {
         let items = root["input"]?.items ?? []
-        let isInstructed = root["instructions"]?.text != nil
+        let isInstructed = root["instructions"]?.isText == true
         return acceptsOptions(root) && acceptsTools(root)
             && items.enumerated().allSatisfy { index, item in accepts(item: item, isFirst: index == 0 && !isInstructed) }
     }
@@ -101,18 +101,18 @@ package enum NativeSchema {
             case "user": return parts.allSatisfy(accepts(userPart:))
             case "system": return isFirst && parts.allSatisfy { $0["type"]?.text == "input_text" }
             // Of an assistant's message and of reasoning, vLLM reads only the first part's text.
-            case "assistant": return parts.count <= 1 && parts.allSatisfy { $0["text"]?.text != nil }
+            case "assistant": return parts.count <= 1 && parts.allSatisfy { $0["text"]?.isText == true }
             default: return false
             }
         case "reasoning": return parts.count == 1
         case "function_call":
             return item["namespace"] == nil && ToolArguments.text(item["arguments"]) == item["arguments"]?.text
-        case "function_call_output": return item["output"]?.text != nil && item["call_id"]?.text != nil
+        case "function_call_output": return item["output"]?.isText == true && item["call_id"]?.text != nil
         default: return false
         }
     }
 
     private static func accepts(userPart part: WireValue) -> Bool {
-        part["type"]?.text == "input_text" || part["type"]?.text == "input_image" && part["image_url"]?.text != nil
+        part["type"]?.text == "input_text" || part["type"]?.text == "input_image" && part["image_url"]?.isText == true
     }
 }

@@ -36,6 +36,7 @@ enum PromptEstimate {
     private static func bytes(_ value: WireValue) -> Int {
         switch value {
         case .string(let text): text.utf8.starts(with: "data:".utf8) ? 4 * fileTokens : text.utf8.count
+        case .encoded(let text): text.starts(with: "data:") ? 4 * fileTokens : text.count
         case .list(let items): items.reduce(0) { $0 + bytes($1) }
         case .dictionary(let pairs): pairs.reduce(0) { $0 + bytes($1.key) + bytes($1.value) + 4 }
         default: 4

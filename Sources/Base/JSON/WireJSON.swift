@@ -20,6 +20,13 @@ public enum WireJSON {
         return try reader.document()
     }
 
+    /// Like `parse`, for JSON whose strings are known to be valid. Long ones stay encoded.
+    public static func parse(validated bytes: UnsafeRawBufferPointer) throws(WireError) -> WireValue {
+        var reader = WireJSONReader(bytes, limits: ParseLimits(bytes: bytes.count))
+        reader.copiesStrings = true
+        return try reader.document()
+    }
+
     /// Parses an array.
     public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
         try bytes.withUnsafeBytes { bytes in Result { () throws(WireError) in try parse(bytes, limits: limits) } }.get()
@@ -45,15 +52,13 @@ public enum WireJSON {
 
     /// An upper estimate of the memory that it takes to parse a text, derive another value from it and write that, in bytes.
     public static func workingMemory(for bytes: UnsafeRawBufferPointer) -> Int {
-        var (overhead, isInString, at) = (0, false, 0)
+        var (overhead, at) = (0, 0)
         while at < bytes.count {
             switch bytes[at] {
-            case UInt8(ascii: "\""): isInString.toggle()
-            case UInt8(ascii: "\\"): at += 1
-            case UInt8(ascii: ",") where !isInString: overhead += 64
-            case UInt8(ascii: ":") where !isInString, UInt8(ascii: "{") where !isInString,
-                UInt8(ascii: "[") where !isInString:
-                overhead += 160
+            case UInt8(ascii: "\""):
+                at = StringExtent(bytes.assumingMemoryBound(to: UInt8.self), from: at + 1).inside.upperBound
+            case UInt8(ascii: ","): overhead += 64
+            case UInt8(ascii: ":"), UInt8(ascii: "{"), UInt8(ascii: "["): overhead += 160
             default: break
             }
             at += 1
@@ -73,6 +78,16 @@ public enum WireJSON {
     /// Writes compact JSON, with non-ASCII as UTF-8.
     public static func buffer(of value: WireValue) -> TextBuffer {
         var writer = WireJSONWriter(style: .compact, ascii: false)
+        writer.value(value)
+        return writer.buffer
+    }
+
+    /// Like `buffer(of:)`, but strings that are still encoded keep their escapes. So the result may only be read as JSON, not as text.
+    ///
+    /// - Parameter capacity: the expected size.
+    public static func copy(of value: WireValue, capacity: Int = 256) -> TextBuffer {
+        var writer = WireJSONWriter(style: .compact, ascii: false, capacity: capacity)
+        writer.copiesStrings = true
         writer.value(value)
         return writer.buffer
     }
@@ -106,27 +121,36 @@ public struct JSONError: Error, Sendable, Equatable {
 struct WireJSONWriter: ~Copyable {
     let style: WireJSON.Style
     let ascii: Bool
-    var buffer = TextBuffer()
+    var copiesStrings = false
+    var buffer: TextBuffer
 
-    init(style: WireJSON.Style, ascii: Bool) {
+    init(style: WireJSON.Style, ascii: Bool, capacity: Int = 256) {
+        buffer = TextBuffer(capacity: capacity)
         self.style = style
         self.ascii = ascii
     }
 
-    private mutating func raw(_ text: String) { buffer.append(text) }
+    private mutating func raw(_ text: StaticString) { buffer.append(text) }
 
     mutating func value(_ value: WireValue) {
         switch value {
         case .null: raw("null")
         case .bool(let value): raw(value ? "true" : "false")
-        case .integer(let value): raw(String(value))
-        case .largeInteger(let text), .literal(let text): raw(text)
-        case .double(let value): raw(value.isFinite ? PythonFloat.text(value) : "null")
+        case .integer(let value): buffer.append(String(value))
+        case .largeInteger(let text), .literal(let text): buffer.append(text)
+        case .double(let value): buffer.append(value.isFinite ? PythonFloat.text(value) : "null")
         case .string(let text): string(text)
+        case .encoded(let text): copiesStrings ? copy(text) : string(text.decoded)
         case .bytes(let bytes): string(base64Encoded(bytes))
         case .list(let items), .tuple(let items): array(items)
         case .dictionary(let pairs): object(pairs)
         }
+    }
+
+    private mutating func copy(_ text: EncodedText) {
+        raw("\"")
+        text.bytes.withUnsafeBufferPointer { buffer.append($0) }
+        raw("\"")
     }
 
     private mutating func array(_ items: [WireValue]) {

@@ -6,6 +6,8 @@ struct WireJSONReader {
     private var items = 0
     /// Whether to reject what Python accepts beyond RFC 8259: `NaN`, the infinities, and duplicate names in an object.
     var isStrict = false
+    /// Whether long values stay encoded. They are then not validated.
+    var copiesStrings = false
     /// The current line number, starting at 1. A line feed can only occur between values.
     private(set) var line = 1
 
@@ -39,7 +41,7 @@ struct WireJSONReader {
         switch next {
         case UInt8(ascii: "{"): return try object(depth: depth)
         case UInt8(ascii: "["): return try array(depth: depth)
-        case UInt8(ascii: "\""): return .string(try string())
+        case UInt8(ascii: "\""): return try stringValue()
         case UInt8(ascii: "t"): return try word("true", .bool(true))
         case UInt8(ascii: "f"): return try word("false", .bool(false))
         case UInt8(ascii: "n"): return try word("null", .null)
@@ -151,9 +153,27 @@ extension WireJSONReader {
         return at - start
     }
 
+    /// Most strings up to this size are names, which are compared with some word.
+    private static let maxDecodedBytes = 64
+
+    private mutating func stringValue() throws(WireError) -> WireValue {
+        guard copiesStrings else { return .string(try string()) }
+        let extent = StringExtent(bytes, from: at + 1)
+        guard extent.inside.count > Self.maxDecodedBytes, extent.inside.upperBound < bytes.count else {
+            return .string(try string())
+        }
+        at = extent.inside.upperBound + 1
+        return .encoded(EncodedText(bytes, extent))
+    }
+
     /// Parses a string, from the opening quote through the closing one.
     mutating func string() throws(WireError) -> String {
         at += 1
+        return try restOfString()
+    }
+
+    /// Parses a string after its opening quote.
+    mutating func restOfString() throws(WireError) -> String {
         let start = at
         guard
             let end = bytes[start...].firstIndex(where: { $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") || $0 < 0x20 }
@@ -184,6 +204,7 @@ extension WireJSONReader {
     }
 
     private func text(_ bytes: UnsafeBufferPointer<UInt8>) throws(WireError) -> String {
+        if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
         guard let text = WireText.decode(bytes) else { throw malformed("the preceding string is not UTF-8") }
         return text
     }

@@ -1,3 +1,5 @@
+import Glibc
+
 /// A serialized Python value: the JSON types, plus the tuples, bytes and non-string keys that pickles support.
 public enum WireValue: Sendable {
     case null
@@ -8,6 +10,8 @@ public enum WireValue: Sendable {
     /// Always finite when decoded: Python's NaN and infinities become `null`, because JSON cannot represent them.
     case double(Double)
     case string(String)
+    /// A string that has not been decoded. Of the readers, only `WireJSON.parse(validated:)` returns it.
+    case encoded(EncodedText)
     case bytes([UInt8])
     case list([WireValue])
     case tuple([WireValue])
@@ -38,6 +42,35 @@ public struct WirePair: Sendable, Equatable {
     public static func == (left: WirePair, right: WirePair) -> Bool { left.key == right.key && left.value == right.value }
 }
 
+extension [WirePair] {
+    fileprivate func firstIndex(named name: String) -> Int? {
+        let size = name.utf8.count
+        return withUnsafeBufferPointer { pairs in
+            for index in pairs.indices {
+                if case .string(let key) = pairs[index].key, key.utf8.count == size, key.hasSameBytes(as: name) {
+                    return index
+                }
+            }
+            return nil
+        }
+    }
+}
+
+extension String {
+    fileprivate func hasSameBytes(as other: String) -> Bool {
+        var left = self
+        var right = other
+        return left.withUTF8 { left in
+            right.withUTF8 { right in
+                guard left.count == right.count, let first = left.baseAddress, let second = right.baseAddress else {
+                    return left.isEmpty && right.isEmpty
+                }
+                return memcmp(first, second, left.count) == 0
+            }
+        }
+    }
+}
+
 /// Compares as Python does, except that types (1, 1.0 and True) and dictionary order matter. Strings are compared by scalars, because Swift's
 /// `==` treats canonically equivalent strings as equal.
 extension WireValue: Equatable {
@@ -48,7 +81,9 @@ extension WireValue: Equatable {
         case (.integer(let left), .integer(let right)): left == right
         case (.largeInteger(let left), .largeInteger(let right)): left == right
         case (.double(let left), .double(let right)): left == right
-        case (.string(let left), .string(let right)): left.utf8.elementsEqual(right.utf8)
+        case (.string(let left), .string(let right)): left.hasSameBytes(as: right)
+        case (.encoded(let left), let other), (let other, .encoded(let left)):
+            other.text?.utf8.elementsEqual(left.decoded.utf8) == true
         case (.bytes(let left), .bytes(let right)): left == right
         case (.list(let left), .list(let right)): left == right
         case (.tuple(let left), .tuple(let right)): left == right
@@ -64,16 +99,31 @@ extension WireValue {
     /// The value at a string key of a dictionary.
     public subscript(_ key: String) -> WireValue? {
         guard case .dictionary(let pairs) = self else { return nil }
-        let found = pairs.first { pair in
-            guard case .string(let name) = pair.key else { return false }
-            return name.utf8.elementsEqual(key.utf8)
-        }
-        return found?.value
+        return pairs.firstIndex(named: key).map { pairs[$0].value }
     }
 
     public var text: String? {
-        guard case .string(let text) = self else { return nil }
-        return text
+        switch self {
+        case .string(let text): text
+        case .encoded(let text): text.decoded
+        default: nil
+        }
+    }
+
+    /// The text, for passing it on without decoding it.
+    public var encodedText: EncodedText? {
+        switch self {
+        case .string(let text): EncodedText(text)
+        case .encoded(let text): text
+        default: nil
+        }
+    }
+
+    public var isText: Bool {
+        switch self {
+        case .string, .encoded: true
+        default: false
+        }
     }
 
     /// An integer, also one written as a whole float or, as agents sometimes do, as decimal text.
@@ -81,7 +131,7 @@ extension WireValue {
         switch self {
         case .integer(let value): Int(exactly: value)
         case .double(let value): Int(exactly: value)
-        case .string(let text): text.utf8.count <= 20 ? Int(text) : nil
+        case .string, .encoded: text.flatMap { $0.utf8.count <= 20 ? Int($0) : nil }
         default: nil
         }
     }
@@ -121,7 +171,7 @@ extension WireValue {
     /// Parses a string that contains a JSON object or array, as FIRST's functions return it. Any other value, including text that
     /// is not JSON, is returned unchanged. Nested strings are not unwrapped.
     public var unwrapped: WireValue {
-        guard case .string(let text) = self,
+        guard let text,
             let first = text.utf8.first(where: { !WireJSON.isSpace($0) }),
             first == UInt8(ascii: "{") || first == UInt8(ascii: "[")
         else { return self }
@@ -136,7 +186,7 @@ extension WireValue {
     /// A copy of the object with a member replaced in place, or else appended. Other values are returned unchanged.
     public func with(_ name: String, _ value: WireValue) -> WireValue {
         guard case .dictionary(var pairs) = self else { return self }
-        if let index = pairs.firstIndex(where: { $0.key == .string(name) }) {
+        if let index = pairs.firstIndex(named: name) {
             pairs[index].value = value
         } else {
             pairs.append(WirePair(name, value))
@@ -175,6 +225,7 @@ public struct WireDictionary {
             case .largeInteger(let digits): self = .largeInteger(digits)
             case .double(let value): self = Int64(exactly: value).map { .integer($0) } ?? .double(value)
             case .string(let text), .literal(let text): self = .string(Array(text.utf8))
+            case .encoded(let text): self = .string(Array(text.decoded.utf8))
             case .bytes(let bytes): self = .bytes(bytes)
             case .tuple(let items):
                 var keys: [Key] = []
@@ -196,8 +247,8 @@ public struct WireDictionary {
 
     public mutating func set(_ key: WireValue, _ value: WireValue, line: Int = 0) throws(WireError) {
         if indexByKey.isEmpty {
-            if pairs.count < Self.maxUnindexedKeys, case .string = key {
-                guard let index = pairs.firstIndex(where: { $0.key == key }) else {
+            if pairs.count < Self.maxUnindexedKeys, case .string(let name) = key {
+                guard let index = pairs.firstIndex(named: name) else {
                     return pairs.append(WirePair(key: key, value: value, line: line))
                 }
                 return pairs[index].value = value

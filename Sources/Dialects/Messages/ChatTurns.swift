@@ -26,9 +26,9 @@ struct ChatTurns {
         var messageContent = ChatContent()
         for (index, block) in (content.items ?? [content]).enumerated() {
             let path = content.items == nil ? path : "\(path).\(index)"
-            if let text = block.text ?? (block["type"]?.text == "text" ? block["text"]?.text : nil) {
-                let lines = text.hasPrefix(Self.billing) ? text.drop { !$0.isNewline }.dropFirst() : text[...]
-                if !lines.isEmpty { messageContent.add(text: String(lines)) }
+            if let text = block.encodedText ?? (block["type"]?.text == "text" ? block["text"]?.encodedText : nil) {
+                let lines = text.starts(with: Self.billing) ? Self.withoutFirstLine(text) : text
+                if !lines.isEmpty { messageContent.add(lines) }
             } else if let change = change(of: block) {
                 messageContent.add(text: change)
             } else {
@@ -37,8 +37,12 @@ struct ChatTurns {
         }
         guard messageContent.images.isEmpty else { throw .untranslatable(path, "only text is allowed here") }
         if !messageContent.isEmpty, !isCleared {
-            list.append(.members(["role": .string("system"), "content": .string(messageContent.text)]))
+            list.append(.members(["role": .string("system"), "content": .encoded(messageContent.text)]))
         }
+    }
+
+    private static func withoutFirstLine(_ text: EncodedText) -> EncodedText {
+        EncodedText(String(text.decoded.drop { !$0.isNewline }.dropFirst()))
     }
 
     /// Records a tool that is added or removed during the conversation, and returns a line that informs the model; nil for any other block.
@@ -106,9 +110,9 @@ struct ChatTurns {
             let text = Self.label(ofResult: block) + result.text
             if let call = id.text, runningCalls.contains(call) {
                 // In a chat, a call has one result, which directly follows it.
-                messageContent.add(text: "Result of the earlier tool call \(call): \(text)")
+                messageContent.add(EncodedText("Result of the earlier tool call \(call): ") + text)
             } else {
-                list.append(.members(["role": .string("tool"), "tool_call_id": id, "content": .string(text)]))
+                list.append(.members(["role": .string("tool"), "tool_call_id": id, "content": .encoded(text)]))
             }
             if let call = id.text, block["status"]?.text == "running" { runningCalls.insert(call) }
             resultImages += result.images
@@ -124,7 +128,7 @@ struct ChatTurns {
     }
 
     /// The words that begin a tool result, because chat completions have no field for its status.
-    private static func label(ofResult block: WireValue) -> String {
+    private static func label(ofResult block: WireValue) -> EncodedText {
         if block["is_error"]?.truth == true || block["status"]?.text == "failed" { return "Error: " }
         return block["status"]?.text == "running" ? "Still running: " : ""
     }
@@ -206,19 +210,22 @@ enum ContentPlaceholder {
 
 /// The content of one message: text and images, in order.
 struct ChatContent {
+    /// Texts and images.
     private var parts: [WireValue] = []
-    private var texts: [String] = []
     private(set) var images: [WireValue] = []
 
     var isEmpty: Bool { parts.isEmpty }
     /// All text, one block per line.
-    var text: String { texts.count == 1 ? texts[0] : texts.joined(separator: "\n") }
+    var text: EncodedText { parts.compactMap(\.encodedText).joined(separator: "\n") }
     /// A string, or a list of parts if there are images. Many chat templates accept only a string.
-    var value: WireValue { images.isEmpty ? .string(text) : .list(parts) }
+    var value: WireValue {
+        guard !images.isEmpty else { return parts.count == 1 ? parts[0] : .encoded(text) }
+        return .list(parts.map { $0.isText ? .members(["type": .string("text"), "text": $0]) : $0 })
+    }
 
     /// - Parameter content: A string or a list of blocks.
     mutating func add(_ content: WireValue, _ path: String) throws(TranslationError) {
-        if let text = content.text { return add(text: text) }
+        if content.isText { return parts.append(content) }
         guard let blocks = content.items else { throw .untranslatable(path, "expected a string or a list of blocks") }
         for (index, block) in blocks.enumerated() { try add(block: block, "\(path).\(index)") }
     }
@@ -226,8 +233,8 @@ struct ChatContent {
     mutating func add(block: WireValue, _ path: String) throws(TranslationError) {
         switch block["type"]?.text {
         case "text":
-            guard let text = block["text"]?.text else { throw .untranslatable("\(path).text", "expected a string") }
-            add(text: text)
+            guard let text = block["text"], text.isText else { throw .untranslatable("\(path).text", "expected a string") }
+            parts.append(text)
         case "image":
             guard block["transformations"]?["oversized_image"]?.text != "error" else {
                 throw .untranslatable(
@@ -255,32 +262,33 @@ struct ChatContent {
         images += more
     }
 
-    mutating func add(text: String) {
-        texts.append(text)
-        parts.append(.members(["type": .string("text"), "text": .string(text)]))
-    }
+    mutating func add(text: String) { parts.append(.string(text)) }
+
+    mutating func add(_ text: EncodedText) { parts.append(.encoded(text)) }
 
     private static func image(_ source: WireValue?, _ path: String) throws(TranslationError) -> WireValue {
-        let url: String
+        let url: EncodedText
         switch source?["type"]?.text {
         case "base64":
-            guard let data = source?["data"]?.text, let type = source?["media_type"]?.text else {
+            guard let data = source?["data"]?.encodedText, let type = source?["media_type"]?.text else {
                 throw .untranslatable("\(path).source", "it needs media_type and data")
             }
-            url = "data:\(type);base64,\(data)"
+            url = EncodedText("data:\(type);base64,") + data
         case "url":
-            guard let sourceURL = source?["url"]?.text else { throw .untranslatable("\(path).source.url", "it is missing") }
+            guard let sourceURL = source?["url"]?.encodedText else {
+                throw .untranslatable("\(path).source.url", "it is missing")
+            }
             url = sourceURL
         default: throw .untranslatable("\(path).source", "an image must come as base64 or url: file ids are not supported")
         }
-        return .members(["type": .string("image_url"), "image_url": .members(["url": .string(url)])])
+        return .members(["type": .string("image_url"), "image_url": .members(["url": .encoded(url)])])
     }
 
     private mutating func add(document source: WireValue?, _ path: String) throws(TranslationError) {
         switch source?["type"]?.text {
         case "text":
-            guard let text = source?["data"]?.text else { throw .untranslatable("\(path).data", "expected a string") }
-            add(text: text)
+            guard let text = source?["data"]?.encodedText else { throw .untranslatable("\(path).data", "expected a string") }
+            add(text)
         case "content": try add(source?["content"] ?? .null, "\(path).content")
         case "base64":
             guard

@@ -63,21 +63,23 @@ struct MessagesTools {
 
     private static func function(_ name: String, _ tool: WireValue, _ schema: WireValue) -> WireValue {
         var function = [WirePair("name", .string(name))]
-        if let description = description(of: tool) { function.append(WirePair("description", .string(description))) }
+        if let description = description(of: tool) { function.append(WirePair("description", .encoded(description))) }
         function.append(WirePair("parameters", schema))
         if let strict = tool["strict"]?.truth { function.append(WirePair("strict", .bool(strict))) }
         return .members(["type": .string("function"), "function": .dictionary(function)])
     }
 
     /// The tool's description, followed by what else the model is told about it. A function has no other place for that.
-    private static func description(of tool: WireValue) -> String? {
-        var paragraphs = [tool["description"]?.text].compactMap(\.self)
+    private static func description(of tool: WireValue) -> EncodedText? {
+        var paragraphs = [tool["description"]?.encodedText].compactMap(\.self)
         if tool["type"]?.text?.hasPrefix("wait_") == true {
             paragraphs.append("Waits until a tool call that is still running has a result.")
         }
-        if let seconds = tool["max_wait_seconds"]?.integer { paragraphs.append("A wait lasts at most \(seconds) seconds.") }
+        if let seconds = tool["max_wait_seconds"]?.integer {
+            paragraphs.append(EncodedText("A wait lasts at most \(seconds) seconds."))
+        }
         if let examples = tool["input_examples"], examples.items?.isEmpty == false {
-            paragraphs.append("Examples of its input: " + String(decoding: examples.json, as: UTF8.self))
+            paragraphs.append(EncodedText("Examples of its input: " + String(decoding: examples.json, as: UTF8.self)))
         }
         return paragraphs.isEmpty ? nil : paragraphs.joined(separator: "\n\n")
     }

@@ -25,7 +25,7 @@ struct ResponseFrame {
         ] {
             settings.append(WirePair(member, request[object]?[member] ?? .null))
         }
-        let texts = settings.filter { !$0.value.isNull }.map { ($0.name, WireJSON.buffer(of: $0.value).text) }
+        let texts = settings.filter { !$0.value.isNull }.map { ($0.name, WireJSON.copy(of: $0.value).text) }
         self.request = .dictionary(texts.map { WirePair($0, .literal($1)) })
         bytes = texts.reduce(0) { $0 + $1.1.utf8.count }
         reasoning = ReasoningOptions(request)

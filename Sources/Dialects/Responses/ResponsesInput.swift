@@ -16,11 +16,11 @@ struct ResponsesInput {
 
     init(_ root: WireValue, acceptsImages: Bool) throws(TranslationError) {
         self.acceptsImages = acceptsImages
-        if let instructions = root["instructions"]?.text {
-            list.append(ChatMessage(role: "system", content: .string(instructions)))
+        if let instructions = root["instructions"], instructions.isText {
+            list.append(ChatMessage(role: "system", content: instructions))
         }
         switch root["input"] {
-        case .string(let text)?: list.append(ChatMessage(role: "user", content: .string(text)))
+        case let text? where text.isText: list.append(ChatMessage(role: "user", content: text))
         case .list(let items)?:
             for (index, item) in items.enumerated() { try take(item, at: "input[\(index)]") }
         default: throw ResponsesTranslation.refusal("input", "the request has no `input`: a text, or a list of items")
@@ -104,8 +104,8 @@ struct ResponsesInput {
         let path = "\(path).content"
         switch item["role"]?.text {
         case "system", "developer":
-            add(ChatMessage(role: "system", content: .string(try ResponsesParts.text(item["content"], at: path))))
-        case "assistant": addAssistantMessage(.string(try ResponsesParts.text(item["content"], at: path)))
+            add(ChatMessage(role: "system", content: .encoded(try ResponsesParts.text(item["content"], at: path))))
+        case "assistant": addAssistantMessage(.encoded(try ResponsesParts.text(item["content"], at: path)))
         case "user":
             let content = try ResponsesParts.content(item["content"], at: path)
             guard acceptsImages || !ResponsesParts.hasImages(content) else {
@@ -135,23 +135,23 @@ struct ResponsesInput {
         // The output of a tool that OpenAI ran itself answers no call.
         guard let id = item["call_id"] ?? (tool == .localShell ? item["id"] : nil), !id.isNull else { return }
         let output = ["output", "tools", "status"].compactMap { item[$0] }.first { !$0.isNull } ?? .null
-        let label = item["status"]?.text == "failed" ? "Error: " : ""
-        addToolResult(label + (output.text ?? String(decoding: output.json, as: UTF8.self)), id: id)
+        let label: EncodedText = item["status"]?.text == "failed" ? "Error: " : ""
+        addToolResult(label + (output.encodedText ?? EncodedText(String(decoding: output.json, as: UTF8.self))), id: id)
     }
 
     private mutating func takeOutput(_ item: WireValue, at path: String) throws(TranslationError) {
         let content = try ResponsesParts.content(item["output"], at: path)
-        var texts = [content.text].compactMap(\.self)
+        var texts = [content.encodedText].compactMap(\.self)
         for part in content.items ?? [] {
-            if let text = part["text"]?.text {
+            if let text = part["text"]?.encodedText {
                 texts.append(text)
             } else if part["type"]?.text == "image_url" {
                 hasResultImages = true
-                if acceptsImages { pendingImages.append(part) } else { texts.append(ContentPlaceholder.image) }
+                if acceptsImages { pendingImages.append(part) } else { texts.append(EncodedText(ContentPlaceholder.image)) }
             } else if part["type"]?.text == "input_audio" {
-                texts.append(ContentPlaceholder.audio)
+                texts.append(EncodedText(ContentPlaceholder.audio))
             } else {
-                texts.append(ContentPlaceholder.document)
+                texts.append(EncodedText(ContentPlaceholder.document))
             }
         }
         let text = texts.joined(separator: "\n")
@@ -159,13 +159,13 @@ struct ResponsesInput {
             addToolResult(text, id: id)
         } else {
             // An update from a tool that keeps running in the background.
-            add(ChatMessage(role: "user", content: .string("\(item["name"]?.text ?? "A tool"): \(text)")))
+            add(ChatMessage(role: "user", content: .encoded(EncodedText("\(item["name"]?.text ?? "A tool"): ") + text)))
         }
     }
 
-    private mutating func addToolResult(_ text: String, id: WireValue) {
+    private mutating func addToolResult(_ text: EncodedText, id: WireValue) {
         reasoning = nil
-        list.append(ChatMessage(role: "tool", content: .string(text), callID: id))
+        list.append(ChatMessage(role: "tool", content: .encoded(text), callID: id))
     }
 
     // MARK: Messages
@@ -212,11 +212,11 @@ private struct ChatMessage {
 enum ResponsesParts {
     /// A string if the content is a single text; otherwise a list of parts.
     static func content(_ content: WireValue?, at path: String) throws(TranslationError) -> WireValue {
-        if let text = content?.text { return .string(text) }
+        if let content, content.isText { return content }
         guard let parts = content?.items else {
             throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
         }
-        if parts.count == 1, let text = text(of: parts[0]) { return .string(text) }
+        if parts.count == 1, let text = text(of: parts[0]) { return .encoded(text) }
         var converted: [WireValue] = []
         for (index, part) in parts.enumerated() { converted.append(try self.part(part, at: "\(path)[\(index)]")) }
         return .list(converted)
@@ -228,12 +228,12 @@ enum ResponsesParts {
     }
 
     /// The content for roles that allow only text.
-    static func text(_ content: WireValue?, at path: String) throws(TranslationError) -> String {
-        if let text = content?.text { return text }
+    static func text(_ content: WireValue?, at path: String) throws(TranslationError) -> EncodedText {
+        if let text = content?.encodedText { return text }
         guard let parts = content?.items else {
             throw ResponsesTranslation.refusal(path, "expected a string or a list of parts")
         }
-        var joined = ""
+        var joined: EncodedText = ""
         for (index, part) in parts.enumerated() {
             guard let text = text(of: part) else {
                 throw ResponsesTranslation.refusal("\(path)[\(index)]", "a message of this role can contain only text")
@@ -243,19 +243,19 @@ enum ResponsesParts {
         return joined
     }
 
-    private static func text(of part: WireValue) -> String? {
+    private static func text(of part: WireValue) -> EncodedText? {
         switch part["type"]?.text {
-        case "input_text", "output_text", "text": part["text"]?.text
-        case "refusal": part["refusal"]?.text
+        case "input_text", "output_text", "text": part["text"]?.encodedText
+        case "refusal": part["refusal"]?.encodedText
         default: nil
         }
     }
 
     private static func part(_ part: WireValue, at path: String) throws(TranslationError) -> WireValue {
-        if let text = text(of: part) { return .members(["type": .string("text"), "text": .string(text)]) }
+        if let text = text(of: part) { return .members(["type": .string("text"), "text": .encoded(text)]) }
         switch part["type"]?.text {
         case "input_image":
-            guard let url = part["image_url"], url.text != nil else {
+            guard let url = part["image_url"], url.isText else {
                 throw ResponsesTranslation.refusal(path, "an image must be sent as `image_url`, which may be a data: URL")
             }
             var image = WireValue.members(["url": url])

@@ -187,7 +187,7 @@ struct ClientTool: Equatable {
     /// - Parameter tool: An entry of `tools`.
     func function(_ tool: WireValue) -> WireValue {
         var function = [WirePair("name", .string(functionName))]
-        var description = tool["description"]?.text ?? ""
+        var description = tool["description"]?.encodedText ?? ""
         var parameters = tool["parameters"]
         switch form {
         case .function: break
@@ -195,17 +195,18 @@ struct ClientTool: Equatable {
             parameters = Self.textParameters
             if let definition = tool["format"]?["definition"]?.text {
                 let syntax = tool["format"]?["syntax"]?.text ?? "formal"
-                description += "\n\nThe text in `input` follows this \(syntax) grammar:\n\(definition)"
+                description += EncodedText("\n\nThe text in `input` follows this \(syntax) grammar:\n\(definition)")
             }
         case .builtIn(let builtIn): parameters = parameters ?? builtIn.parameters
         }
         func append(_ title: String, _ value: WireValue?) {
             guard let value, !value.isNull, value.items?.isEmpty != true else { return }
-            description += (description.isEmpty ? "" : "\n\n") + title + String(decoding: value.json, as: UTF8.self)
+            description += EncodedText(
+                (description.isEmpty ? "" : "\n\n") + title + String(decoding: value.json, as: UTF8.self))
         }
         append("Its output follows this JSON schema: ", tool["output_schema"])
         append("These skills are available, each in the files at its path: ", tool["environment"]?["skills"])
-        if !description.isEmpty { function.append(WirePair("description", .string(description))) }
+        if !description.isEmpty { function.append(WirePair("description", .encoded(description))) }
         if let parameters, !parameters.isNull { function.append(WirePair("parameters", parameters)) }
         if form == .function, let strict = tool["strict"], !strict.isNull { function.append(WirePair("strict", strict)) }
         return .members(["type": .string("function"), "function": .dictionary(function)])

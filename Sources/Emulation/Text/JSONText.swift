@@ -88,7 +88,7 @@ extension WireValue {
         case .null: "null"
         case .bool: "true or false"
         case .integer, .largeInteger, .double: "a number"
-        case .string, .bytes: "a text"
+        case .string, .encoded, .bytes: "a text"
         case .list, .tuple: "a list"
         case .dictionary, .literal: "an object"
         }

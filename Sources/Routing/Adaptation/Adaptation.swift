@@ -75,7 +75,7 @@ extension InferenceRequest {
             } catch {
                 throw RoutingFailure(error)
             }
-            let body = try ScannedBody(WireJSON.buffer(of: translation.chat), memory)
+            let body = try ScannedBody(WireJSON.copy(of: translation.chat, capacity: received.count), memory)
             return (body, translation.rewriter, translation.alternatives)
         }
         guard let translated else { return }
@@ -111,7 +111,7 @@ extension InferenceRequest {
     func rewriteBody(_ change: @escaping (WireValue) -> WireValue?) async throws(RoutingFailure) -> Bool {
         let body = try await withParsed(bodyBytes) { (root, memory) throws(RoutingFailure) -> ScannedBody? in
             guard let changed = change(root) else { return nil }
-            return try ScannedBody(WireJSON.buffer(of: changed), memory)
+            return try ScannedBody(WireJSON.copy(of: changed), memory)
         }
         guard let body else { return false }
         replaceBody(body)
@@ -131,7 +131,7 @@ extension InferenceRequest {
         if let body { replaceBody(body) }
     }
 
-    /// Parses a body and works with it, away from the loop if it is large.
+    /// Parses a body that has been scanned, and works with it, away from the loop if it is large.
     ///
     /// - Parameter work: also gets the memory that is reserved for it, which it may keep for its result.
     func withParsed<Value>(
@@ -142,7 +142,7 @@ extension InferenceRequest {
             let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in try memory.reserve(forParsing: body)
             }
             let root: WireValue
-            do throws(WireError) { root = try WireJSON.parse(body, limits: ParseLimits(bytes: body.count)) } catch {
+            do throws(WireError) { root = try WireJSON.parse(validated: body) } catch {
                 throw RoutingFailure(.unsupported, status: 400, error.message)
             }
             return try work(root, reservation)

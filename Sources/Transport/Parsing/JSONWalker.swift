@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// The cursor behind `JSONScanner` and `InferenceBody`. It skips JSON values one by one, validating each.
@@ -165,6 +166,7 @@ extension JSONWalker {
             }
             if byte == 0x5C {
                 try escape()
+                skipRun()
             } else if byte >= 0x80 {
                 repeat { try multibyte() } while at < end && pointer[at] >= 0x80
             } else if byte < 32 {
@@ -173,6 +175,14 @@ extension JSONWalker {
                 at &+= 1
             }
         }
+    }
+
+    /// Text with one escape usually has many.
+    @inline(never)
+    private mutating func skipRun() {
+        let run = StringRun(pointer, from: at, limit: end)
+        at = run.end
+        escapeBytes &+= run.escapes
     }
 
     @inline(__always)

@@ -14,11 +14,20 @@ enum TranslationTarget {
         guard input.withExactCopy({ try? InferenceBody.scan($0) }) != nil, let root = try? WireJSON.parse(input) else {
             return
         }
+        let copied = try require(input.withExactCopy { try? WireJSON.parse(validated: $0) }, "both readers accept it")
+        try check(copied == root, "a string that stays encoded has the same text")
         for kind in [TranslatableRequest.message, .tokenCount, .response] {
             guard input.withExactCopy({ try? UnsupportedFields.check($0, kind) }) != nil else { continue }
-            _ = NativeSchema.accepts(root, kind)
+            try check(NativeSchema.accepts(copied, kind), equals: NativeSchema.accepts(root, kind), "the route is the same")
             for server in servers {
-                guard let translation = try? Translation.of(root, kind, requestID: "req_1", server) else { continue }
+                let decoded = try? Translation.of(root, kind, requestID: "req_1", server)
+                let translation = try? Translation.of(copied, kind, requestID: "req_1", server)
+                try check((translation == nil) == (decoded == nil), "copying strings changes no refusal")
+                guard let translation, let decoded else { continue }
+                let sent = WireJSON.copy(of: translation.chat).bytes
+                try check(
+                    (try? WireJSON.parse(sent)) == (try? WireJSON.parse(decoded.chat.json)),
+                    "copying strings changes no value")
                 try checkChat(translation.chat, of: root, kind)
                 if kind != .tokenCount { try checkResponse(to: translation, kind) }
             }
