@@ -21,7 +21,7 @@ ABOUT = [
     "To raise a figure, run Benchmarks/budgets --write and commit this file alone. The message gives the reason.",
     "instructions: of the processor, in user space. Allowed: 5 % more.",
     "systemCalls: without those by which threads wait for each other. Allowed: half a call more.",
-    "allocations: calls of malloc and the like. Allowed: half a call more, in the background 5 % if that is more.",
+    "allocations: calls of malloc and the like. Allowed: half a call more; background and turns 5 % if that is more.",
     "functions: the largest shares of each figure when it was written. They are not checked; they tell what grew.",
 ]
 MEANINGS = {
@@ -33,6 +33,9 @@ MEANINGS = {
     "hop.entryBackground": "The same request: the other threads of the first node.",
     "hop.servingBackground": "The same request: the other threads of the second node.",
     "token.eventLoop": "One token of a streamed answer: the node's event loop.",
+    "turn.chat": "A coding agent's turn of 200 KB to a model of the node's own site: all threads, until its answer.",
+    "turn.messages": "The same turn in Anthropic's API, translated.",
+    "turn.responses": "The same turn in the Responses API, translated.",
 }
 UNITS = {"instructions": "instructions", "systemCalls": "system calls", "allocations": "allocations"}
 GROWTH, CALLS = 0.05, 0.5
@@ -41,7 +44,8 @@ RECORDED_FUNCTIONS, SHOWN_FUNCTIONS = 40, 10
 
 def limit(name: str, measure: str, budget: float) -> float:
     """The highest count that passes."""
-    if measure == "instructions" or measure == "allocations" and name.lower().endswith("background"):
+    is_loose = name.lower().endswith("background") or name.startswith("turn.")
+    if measure == "instructions" or measure == "allocations" and is_loose:
         return budget + max(budget * GROWTH, CALLS)
     return budget + CALLS
 
@@ -85,8 +89,9 @@ def sections(result: Result) -> dict[str, float]:
 
 
 def write_link_order(results: dict[str, Result]) -> None:
-    """Lists the functions that requests run, those of event loops first."""
-    loops_first = sorted(results, key=lambda name: name.lower().endswith("background"))
+    """Lists the functions that small requests run, those of event loops first."""
+    small = [name for name in results if not name.startswith("turn.")]
+    loops_first = sorted(small, key=lambda name: name.lower().endswith("background"))
     names = dict.fromkeys(section for name in loops_first for section in sorted(sections(results[name])))
     LINK_ORDER.write_text("".join(f"{name}\n" for name in names))
 

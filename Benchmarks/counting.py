@@ -18,6 +18,7 @@ import threading
 import time
 from collections.abc import Iterator
 
+from agent_turn import PATHS, turn
 from callgrind import ALLOCATORS, Profile, read_profile
 from proxy import ANSWER, REQUEST, free_port, get, running, wait_for
 
@@ -31,6 +32,7 @@ CLOCK_LIBRARY = "stopped_clock.so"
 START_STEP_MILLISECONDS = 200
 WARM_UP_ROUNDS, ROUNDS = 2, 9
 REQUESTS, TOKENS = 20, 50
+TURN_ROUNDS, TURNS = 5, 4
 # Steps of the clock after a round's requests. In the first, the journal hands them to the writers. These gather them
 # for up to 200 ms and write them together; in the last step they see that nothing is left.
 WRITE_STEPS_MILLISECONDS = 20, 210, 60
@@ -151,8 +153,10 @@ class InferenceServer:
                 else:
                     self.generate(connection, head.split()[1].decode(), json.loads(body))
 
-    def generate(self, connection: socket.socket, _path: str, request: dict) -> None:
-        if request.get("stream"):
+    def generate(self, connection: socket.socket, path: str, request: dict) -> None:
+        if path != PATHS["chat"]:
+            self.answer(connection, {"detail": "Not Found"}, b"404 Not Found")
+        elif request.get("stream"):
             self.stream(connection)
         else:
             self.answer(connection, ANSWER)
@@ -178,16 +182,23 @@ class Client:
         self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def send(self, model: str, stream: bool = False) -> None:
-        body = json.dumps({**REQUEST, "model": model, "stream": stream}).encode()
+        self.post(PATHS["chat"], {**REQUEST, "model": model, "stream": stream})
+
+    def post(self, path: str, request: dict) -> None:
+        body = json.dumps(request).encode()
         self.connection.sendall(
-            b"POST /v1/chat/completions HTTP/1.1\r\nHost: node\r\nContent-Type: application/json\r\n"
-            b"Authorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s" % (TOKEN.encode(), len(body), body))
+            b"POST %s HTTP/1.1\r\nHost: node\r\nContent-Type: application/json\r\n"
+            b"Authorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s"
+            % (path.encode(), TOKEN.encode(), len(body), body))
 
     def ask(self, model: str) -> None:
         self.send(model)
+        self.expect_answer(model)
+
+    def expect_answer(self, what: str) -> None:
         message = read_message(self.connection)
         if message is None or b" 200 " not in message[0].partition(b"\r\n")[0]:
-            raise ValueError(f"{model}: {message}")
+            raise ValueError(f"{what}: {message}")
 
     def receive(self, text: bytes) -> None:
         received = b""
@@ -432,6 +443,22 @@ def count_tokens(mesh: Mesh, rounds: Rounds) -> None:
     mesh.server.events.put(None)
 
 
+def count_turns(mesh: Mesh, api: str) -> Result:
+    """The work of all threads for an agent's turn, without what they write later."""
+    rounds = Rounds()
+    for _ in range(TURN_ROUNDS):
+        mesh.let_write()
+        mesh.profile(1)
+        for _ in range(TURNS):
+            mesh.client.post(PATHS[api], turn(api, NEAR))
+            mesh.client.expect_answer(api)
+        rounds.works.append(list(mesh.profile(1)[0].values()))
+    result = rounds.result(TURNS)
+    # How many calls it takes to read and write a large body depends on the kernel's buffers.
+    del result.counts["systemCalls"]
+    return result
+
+
 def count_all(program: pathlib.Path) -> dict[str, Result]:
     """Results by the names that budgets.json has."""
     with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as folder:
@@ -449,10 +476,12 @@ def count_all(program: pathlib.Path) -> dict[str, Result]:
             for _ in range(ROUNDS):
                 count_requests(mesh, FAR, [entry, serving], [entry_background, serving_background])
             count_tokens(mesh, tokens)
+            turns = {f"turn.{api}": count_turns(mesh, api) for api in PATHS}
         finally:
             mesh.stop()
     return {
         "request.eventLoop": near.result(REQUESTS), "request.background": near_background.result(REQUESTS),
         "hop.entryEventLoop": entry.result(REQUESTS), "hop.servingEventLoop": serving.result(REQUESTS),
         "hop.entryBackground": entry_background.result(REQUESTS),
-        "hop.servingBackground": serving_background.result(REQUESTS), "token.eventLoop": tokens.result(TOKENS)}
+        "hop.servingBackground": serving_background.result(REQUESTS), "token.eventLoop": tokens.result(TOKENS),
+        **turns}

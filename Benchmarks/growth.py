@@ -11,10 +11,10 @@ import tempfile
 import urllib.request
 from collections.abc import Callable, Iterator
 
+from agent_turn import PATHS
 from counting import ANSWER_SECONDS, FAR, TOKEN, InferenceServer, Mesh
 from proxy import ANSWER, PROGRAM
 
-PATHS = {"chat": "/v1/chat/completions", "messages": "/v1/messages", "responses": "/v1/responses"}
 LAST_EVENTS = {"chat": b"[DONE]", "messages": b"message_stop", "responses": b"response.completed"}
 TEXT = "word " * 40
 # Ten times the size may cost this much more. Buffers that double make it a little more than ten.
@@ -92,9 +92,7 @@ class StrictServer(InferenceServer):
 
     def generate(self, connection: socket.socket, path: str, request: dict) -> None:
         roles = [message["role"] for message in request.get("messages", [])]
-        if path != PATHS["chat"]:
-            self.answer(connection, {"detail": "Not Found"}, b"404 Not Found")
-        elif any(role == following != "tool" for role, following in zip(roles, roles[1:])):
+        if path == PATHS["chat"] and any(role == following != "tool" for role, following in zip(roles, roles[1:])):
             self.answer(connection, {"error": {"message": "Conversation roles must alternate"}}, b"400 Bad Request")
         else:
             super().generate(connection, path, request)

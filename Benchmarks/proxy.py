@@ -19,11 +19,15 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
+from agent_turn import PATHS, turn
+
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 HERE = pathlib.Path(__file__).resolve().parent
 PROGRAM = ROOT / ".build/release/meshnode"
 NGINX = "/usr/sbin/nginx" if os.path.exists("/usr/sbin/nginx") else "nginx"
 MODEL, FAR, STREAM = "bench", "far", "stream"
+# Models whose server reads the whole request before it answers.
+AGENT, FAR_AGENT = "agent", "far-agent"
 TOKENS, TOKENS_A_SECOND = 200, 400
 HELD_STREAMS = 5000
 READY_SECONDS = 70
@@ -50,13 +54,23 @@ class Way:
     aim: float
     """Processor time beside nginx's."""
     request: dict
+    route: str = "proxy"
+    """Which proxies it passes: `proxy`, `hop`, `stream`, `agent` or `agent-hop`."""
+    path: str = PATHS["chat"]
+    """At a node. nginx passes the same bytes to chat completions."""
 
 
 WAYS = {
     "proxy": Way("one proxy", 1.2, REQUEST),
-    "hop": Way("two proxies, mutual TLS 1.3 between them", 1.3, {**REQUEST, "model": FAR}),
-    "stream": Way(f"one proxy, a stream of {TOKENS} tokens", 1.1, {**REQUEST, "model": STREAM, "stream": True}),
+    "hop": Way("two proxies, mutual TLS 1.3 between them", 1.3, {**REQUEST, "model": FAR}, "hop"),
+    "stream": Way(
+        f"one proxy, a stream of {TOKENS} tokens", 1.1, {**REQUEST, "model": STREAM, "stream": True}, "stream"),
 }
+for api, path in PATHS.items():
+    turn_aim = 1.5 if api == "chat" else 3
+    WAYS[api] = Way(f"one proxy, an agent's turn to {path}", turn_aim, turn(api, AGENT), "agent", path)
+    WAYS[f"{api}-hop"] = Way(
+        f"two proxies, an agent's turn to {path}", turn_aim, turn(api, FAR_AGENT), "agent-hop", path)
 
 
 @dataclasses.dataclass
@@ -97,13 +111,29 @@ def nginx_text(value: object) -> str:
 def backend_server(port: int) -> str:
     models = {"object": "list", "data": [
         {"id": name, "object": "model", "created": 1, "owned_by": "bench", "max_model_len": 1000000}
-        for name in (MODEL, FAR)]}
+        for name in (MODEL, FAR, AGENT, FAR_AGENT)]}
     return f"""
     server {{
         listen 127.0.0.1:{port} backlog=1024;
         location = /health {{ return 200 '{{"status":"ok"}}'; }}
         location = /v1/models {{ return 200 {nginx_text(models)}; }}
         location = /v1/chat/completions {{ return 200 {nginx_text(ANSWER)}; }}
+    }}"""
+
+
+def reading_server(port: int, backend: int) -> str:
+    """nginx answers `return` before it has read a body. This one reads it, and then asks the backend without it."""
+    return f"""
+    upstream answers {{ server 127.0.0.1:{backend}; keepalive 128; keepalive_requests 100000000; }}
+    server {{
+        listen 127.0.0.1:{port} backlog=1024;
+        location / {{
+            proxy_pass http://answers;
+            proxy_http_version 1.1;
+            proxy_set_header Connection "";
+            proxy_pass_request_body off;
+            proxy_set_header Content-Length "";
+        }}
     }}"""
 
 
@@ -166,25 +196,28 @@ def nginx(role: str, server: str, cpu: int, folder: pathlib.Path) -> Iterator[in
 
 
 @contextlib.contextmanager
-def nginx_proxies(backend: int, tokens: int, folder: pathlib.Path) -> Iterator[list[Server]]:
+def nginx_proxies(backend: int, tokens: int, reader: int, folder: pathlib.Path) -> Iterator[list[Server]]:
     """One nginx for each proxy on each way."""
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
          "-subj", "/CN=node", "-addext", "subjectAltName=DNS:node", "-out", folder / "node.pem",
          "-keyout", folder / "node.key"], check=True, capture_output=True)
-    proxy, entry, serving, stream = (free_port() for _ in range(4))
     with contextlib.ExitStack() as stack:
-        def run(role: str, server: str) -> int:
-            return stack.enter_context(nginx(role, server, SERVER_CPU, folder))
+        def one(upstream: int, **options: bool) -> tuple[list[int], int]:
+            """Its process and its port."""
+            port = free_port()
+            server = proxy_server(port, upstream, **options)
+            return [stack.enter_context(nginx(f"proxy-{port}", server, SERVER_CPU, folder))], port
 
-        servers = [
-            Server("nginx", "proxy", [run("proxy", proxy_server(proxy, backend))], f"http://127.0.0.1:{proxy}"),
-            Server("nginx", "hop", [run("entry", proxy_server(entry, serving, tls_client=True)),
-                                    run("serving", proxy_server(serving, backend, tls_server=True))],
-                   f"http://127.0.0.1:{entry}"),
-            Server("nginx", "stream", [run("stream", proxy_server(stream, tokens, streams=True))],
-                   f"http://127.0.0.1:{stream}"),
-        ]
+        def two(upstream: int) -> tuple[list[int], int]:
+            serving, serving_port = one(upstream, tls_server=True)
+            entry, port = one(serving_port, tls_client=True)
+            return entry + serving, port
+
+        routes = {"proxy": one(backend), "hop": two(backend), "stream": one(tokens, streams=True),
+                  "agent": one(reader), "agent-hop": two(reader)}
+        servers = [Server("nginx", name, routes[way.route][0], f"http://127.0.0.1:{routes[way.route][1]}")
+                   for name, way in WAYS.items()]
         for server in servers:
             wait_for(f"nginx answers as {server.way}", lambda url=server.url: get(f"{url}/v1/models"))
         yield servers
@@ -197,7 +230,8 @@ def get(url: str, token: str | None = None) -> bytes:
 
 
 @contextlib.contextmanager
-def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int, quotas: bool = False) -> Iterator[list[Server]]:
+def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: int,
+          quotas: bool = False) -> Iterator[list[Server]]:
     """Runs two sites with one node each, with everything that they have switched on.
 
     `up` makes the federation, its certificates and the nodes' configurations; then the nodes alone are run from these,
@@ -215,7 +249,8 @@ def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int, quotas: b
         "federation": "bench",
         "tokens": {"user": token, "viewer": "bench-token-of-a-viewer", "operator": "bench-token-of-an-operator"},
         "quotas": [QUOTA] if quotas else [],
-        "sites": [site("alpha", {MODEL: backend, STREAM: tokens}), site("beta", {FAR: backend})],
+        "sites": [site("alpha", {MODEL: backend, STREAM: tokens, AGENT: reader}),
+                  site("beta", {FAR: backend, FAR_AGENT: reader})],
     }))
     log = folder / "meshnode.log"
     up = [PROGRAM, "up", topology, "--state", folder / "state", "--ready-file", ready]
@@ -245,7 +280,8 @@ def nodes(backend: int, tokens: int, folder: pathlib.Path, loops: int, quotas: b
 
         wait_for("the node offers the models", offers_all)
         ids = [process.pid for process in processes]
-        yield [Server("meshnode", way, ids if way == "hop" else ids[:1], url, token) for way in WAYS]
+        yield [Server("meshnode", name, ids if way.route.endswith("hop") else ids[:1], url, token)
+               for name, way in WAYS.items()]
 
 
 @contextlib.contextmanager
@@ -277,8 +313,9 @@ def wrk(server: Server, seconds: float, connections: int, folder: pathlib.Path) 
         '  io.write(string.format("RESULT %d %d %d %d\\n", summary.requests, summary.duration,\n'
         "    e.connect + e.read + e.write + e.timeout + e.status, latency:percentile(50)))\n"
         "end\n")
+    path = WAYS[server.way].path if server.name == "meshnode" else PATHS["chat"]
     command = ["taskset", "-c", str(LOAD_CPU), "wrk", "-t1", f"-c{connections}", f"-d{math.ceil(seconds)}s",
-               "--timeout", "10s", "-s", str(script), f"{server.url}/v1/chat/completions"]
+               "--timeout", "10s", "-s", str(script), server.url + path]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             yield process
@@ -344,8 +381,8 @@ def requests_sent(load: subprocess.Popen) -> int:
 
 
 def measure(servers: list[Server], options: argparse.Namespace, folder: pathlib.Path) -> list[dict]:
-    # A stream lasts longer than a turn.
-    if options.reconnect or servers[0].way == "stream":
+    # A stream lasts longer than a turn, and wrk sends a large request with several writes.
+    if options.reconnect or WAYS[servers[0].way].route not in ("proxy", "hop"):
         return [measure_alone(server, options, folder) for server in servers]
     return measure_in_turns(servers, options, folder)
 
@@ -436,19 +473,21 @@ def main() -> None:
     results = []
     with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as name, contextlib.ExitStack() as stack:
         folder = pathlib.Path(name)
-        backend, tokens = free_port(), free_port()
-        stack.enter_context(nginx("backend", backend_server(backend), LOAD_CPU, folder))
+        backend, tokens, reader = free_port(), free_port(), free_port()
+        stack.enter_context(
+            nginx("backend", backend_server(backend) + reading_server(reader, backend), LOAD_CPU, folder))
         if options.memory:
             resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
             stack.enter_context(token_server(tokens, folder, pace=4))
-            print(json.dumps(measure_memory(stack.enter_context(nodes(backend, tokens, folder, options.loops))[0])))
+            [server, *_] = stack.enter_context(nodes(backend, tokens, reader, folder, options.loops))
+            print(json.dumps(measure_memory(server)))
             return
         stack.enter_context(token_server(tokens, folder))
         servers = []
         if options.only != "meshnode":
-            servers += stack.enter_context(nginx_proxies(backend, tokens, folder))
+            servers += stack.enter_context(nginx_proxies(backend, tokens, reader, folder))
         if options.only != "nginx":
-            servers += stack.enter_context(nodes(backend, tokens, folder, options.loops, options.quotas))
+            servers += stack.enter_context(nodes(backend, tokens, reader, folder, options.loops, options.quotas))
         for way in options.way or WAYS:
             for repeat in range(1, options.repeats + 1):
                 for row in measure([server for server in servers if server.way == way], options, folder):
