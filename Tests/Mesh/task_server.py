@@ -21,13 +21,14 @@ class Task:
 class TaskServer:
     """Answers every task with its own label and what it was sent."""
 
-    def __init__(self, label: str):
+    def __init__(self, label: str, port: int | None = None):
         self.label = label
         self.tasks: list[Task] = []
         self.health = 404
         #: Answers a task instead.
         self.script: Callable[[Handler, dict], None] | None = None
-        self.server = ThreadingHTTPServer(("127.0.0.1", free_port()), type("Bound", (Handler,), {"owner": self}))
+        address = ("127.0.0.1", port or free_port())
+        self.server = ThreadingHTTPServer(address, type("Bound", (Handler,), {"owner": self}))
         self.server.daemon_threads = True
         self.server.handle_error = lambda *_: None
         self.url = f"http://127.0.0.1:{self.server.server_address[1]}"

@@ -2,14 +2,15 @@
 
 import contextlib
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from job_sites import SECONDS, Federation
 from lone_node import entry, lone_node
 from nodes import TOKENS
 from pair import events_of
-from processes import wait_for
-from server_stand_in import CRASH, StandIn
+from processes import free_port, wait_for
+from server_stand_in import CRASH, NAME, StandIn
 
 GROUPS = {"coder": ["first", "second"]}
 USER = TOKENS["user"]
@@ -168,3 +169,40 @@ def test_members_may_be_at_other_sites(tmp_path):
             assert sites.c.ask(name="coder@b").json()["model"] == "second"
             sites.a.kill()
             assert sites.c.ask(name="coder").json()["model"] == "second"
+
+
+def test_if_none_runs_the_first_that_can_be_started_is(tmp_path):
+    port = free_port()
+
+    def stopped(name, port, can_start=True):
+        backend = {"kind": "openai", "url": f"http://127.0.0.1:{port}/v1", "upstreamModel": NAME}
+        start = {"command": ["touch", str(tmp_path / name)], "expectedSeconds": 30}
+        return {"id": name, "backend": backend, **({"start": start} if can_start else {})}
+
+    models = [stopped("off", free_port(), can_start=False), stopped("first", port), stopped("second", free_port())]
+    groups = {"coder": ["off", "first", "second"]}
+    with lone_node(tmp_path, models=models, modelGroups=groups) as node, ThreadPoolExecutor() as pool:
+        for name in groups["coder"][1:]:
+            node.await_state("stopped", name)
+        answering = pool.submit(member, node)
+        wait_for("it is started", (tmp_path / "first").exists, SECONDS)
+        with contextlib.closing(StandIn(port=port)):
+            assert answering.result() == "first"
+        assert not (tmp_path / "second").exists()
+
+
+def test_a_member_that_runs_answers_instead_of_starting_an_earlier_one(node, tmp_path):
+    absent = {"kind": "openai", "url": f"http://127.0.0.1:{free_port()}/v1"}
+    cold = {"id": "cold", "backend": absent, "start": {"command": ["touch", str(tmp_path / "started")]}}
+    node.configure(models=[cold, entry(node.second, "second")], modelGroups={"coder": ["cold", "second"]})
+    node.await_state("stopped", "cold")
+    assert member(node) == "second"
+    assert node.offer("cold")["state"] == "stopped" and not (tmp_path / "started").exists()
+
+
+def test_a_group_works_in_the_background(node):
+    set_running(node, False)
+    queued = node.call(USER, "/v1/responses", json={"model": "coder", "input": "Hi.", "background": True}).json()
+    path = f"/v1/responses/{queued['id']}"
+    done = wait_for("it ends", lambda: (now := node.call(USER, path).json())["status"] == "completed" and now, SECONDS)
+    assert done["model"] == "second"

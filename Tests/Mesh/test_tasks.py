@@ -5,16 +5,17 @@ import contextlib
 import hashlib
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 import hostile
 import httpx
 import openai
 import pytest
 from harness import run
-from job_sites import SECONDS, Federation
+from job_sites import SECONDS, Federation, Sites
 from lone_node import lone_node
 from nodes import TOKENS
-from processes import wait_for
+from processes import free_port, wait_for
 from task_server import TaskServer
 
 
@@ -243,3 +244,17 @@ def test_a_bad_entry_is_refused(tmp_path, server, changes, words):
     with lone_node(tmp_path) as node:
         refused = node.configure(models=[server.entry(**changes)])
         assert refused.returncode != 0 and words in refused.stderr
+
+
+def test_a_task_of_another_site_starts_its_model(tmp_path):
+    port = free_port()
+    started = tmp_path / "started"
+    start = {"command": ["touch", str(started)], "sites": ["*"], "expectedSeconds": 30}
+    backend = {"kind": "openai", "url": f"http://127.0.0.1:{port}"}
+    model = {"id": "sam", "endpoints": ["segment"], "backend": backend, "start": start}
+    with Sites(tmp_path, [model]) as sites, ThreadPoolExecutor() as pool:
+        sites.entry.await_state("stopped", "sam")
+        answering = pool.submit(task, sites.entry)
+        wait_for("it is started", started.exists, SECONDS)
+        with contextlib.closing(TaskServer("started", port)):
+            assert answering.result().json()["server"] == "started"
