@@ -119,14 +119,14 @@ def check(results: dict[str, Result], path: pathlib.Path) -> bool:
     recorded = json.loads(path.read_text())
     explanations: list[str] = []
     has_room = False
-    print(f"{'':22}{'':14}{'budget':>10}{'limit':>10}{'now':>10}")
+    print(f"{'':22}{'':14}{'budget':>12}{'limit':>12}{'now':>12}")
     for name, result in results.items():
         for measure, count in result.counts.items():
             budget = recorded["budgets"][name][measure]
             highest = limit(name, measure, budget)
             is_over = count > highest
             has_room |= count < budget - (highest - budget)
-            figures = "".join(f"{text(figure):>10}" for figure in (budget, highest, count))
+            figures = "".join(f"{text(figure):>12}" for figure in (budget, highest, count))
             print(f"{name:22}{UNITS[measure]:14}{figures}{'  OVER' if is_over else ''}")
             if is_over:
                 change = f" ({count / budget - 1:+.1%})" if budget else ""
