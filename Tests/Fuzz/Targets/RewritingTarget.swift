@@ -83,9 +83,9 @@ enum ClientStream {
     }
 
     /// The text of an Anthropic message; nil if it is not complete.
-    static func text(ofMessage events: [WireValue]) throws -> [UInt8]? {
+    static func text(ofMessage events: [WireValue], hasBlocks: Bool = true) throws -> [UInt8]? {
         let successors = [
-            "": ["message_start"], "message_start": ["content_block_start"],
+            "": ["message_start"], "message_start": [hasBlocks ? "content_block_start" : "message_delta"],
             "content_block_start": ["content_block_delta", "content_block_stop"],
             "content_block_delta": ["content_block_delta", "content_block_stop"],
             "content_block_stop": ["content_block_start", "message_delta"], "message_delta": ["message_stop"],

@@ -29,7 +29,7 @@ enum TranslationTarget {
                     (try? WireJSON.parse(sent)) == (try? WireJSON.parse(decoded.chat.json)),
                     "copying strings changes no value")
                 try checkChat(translation.chat, of: root, kind)
-                if kind != .tokenCount { try checkResponse(to: translation, kind) }
+                if kind != .tokenCount { try checkResponse(to: translation, of: root, kind) }
             }
         }
     }
@@ -64,14 +64,18 @@ enum TranslationTarget {
     }
 
     /// A response repeats parts of its request. This one thinks, and calls the first tool.
-    private static func checkResponse(to translation: Translation, _ kind: TranslatableRequest) throws {
+    private static func checkResponse(to translation: Translation, of request: WireValue, _ kind: TranslatableRequest) throws
+    {
         let name = translation.chat["tools"]?.items?.first?["function"]?["name"] ?? .string("f")
         let call = WireValue.members(["function": .members(["name": name, "arguments": .string(#"{"input":"a"}"#)])])
         let delta = WireValue.members(["reasoning": .string("Hm"), "tool_calls": .list([call])])
         let chunk = WireValue.members(["choices": .list([.members(["delta": delta, "finish_reason": .string("stop")])])])
         let stream = EventStream.event(of: chunk.json) + "data: [DONE]\n\n".utf8
         let events = try ClientStream.events(from: translation.rewriter, of: [stream[...]])
-        let text = kind == .message ? try ClientStream.text(ofMessage: events) : try ClientStream.text(ofResponse: events)
+        let hasBlocks = request["max_tokens"]?.integer != 0
+        let text =
+            kind == .message
+            ? try ClientStream.text(ofMessage: events, hasBlocks: hasBlocks) : try ClientStream.text(ofResponse: events)
         try check(text != nil, "a complete response stays complete")
     }
 }
