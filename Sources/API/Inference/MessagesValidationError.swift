@@ -69,7 +69,8 @@ package struct MessagesValidationError: Error {
         try? JSONScanner.array(body, in: list.value) { (element, _) throws(JSONSyntaxError) in
             guard fault == nil else { return }
             guard let members = Members(body, element) else {
-                return fault = MessagesValidationError(place: "\(name).\(index)", reason: "it must be an object")
+                fault = MessagesValidationError(place: "\(name).\(index)", reason: "it must be an object")
+                return
             }
             do throws(MessagesValidationError) { try check(members) } catch {
                 fault = MessagesValidationError(place: "\(name).\(index).\(error.place)", reason: error.reason)

@@ -53,9 +53,12 @@ public struct EncodedText: Sendable, ExpressibleByStringLiteral {
     }
 
     public static func += (left: inout EncodedText, right: EncodedText) {
-        guard !left.isEmpty else { return left = right }
-        left.bytes += right.bytes
-        left.count += right.count
+        if left.isEmpty {
+            left = right
+        } else {
+            left.bytes += right.bytes
+            left.count += right.count
+        }
     }
 
     public static func + (left: EncodedText, right: EncodedText) -> EncodedText {
