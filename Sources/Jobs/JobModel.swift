@@ -306,6 +306,7 @@ extension JobModel: ServerSupplier {
                 sites: entry.start.sites,
                 seconds: min(seconds ?? StartOffer.defaultSeconds, StartOffer.secondsRange.upperBound).rounded(),
                 isGuess: seconds == nil, isKept: state.planner.isKept)
+            offer.displacedSeconds = min(state.planner.displacedSeconds, StartOffer.secondsRange.upperBound)
             if !offer.sites.isEmpty { offer.groups = entry.start.groups }
             return offer
         }

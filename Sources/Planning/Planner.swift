@@ -240,5 +240,7 @@ package struct Planner: Sendable {
 
     /// The expected time from a submission to the first answer.
     package var startSeconds: Double? { loadSeconds.map { queueSeconds + $0 } }
+    /// The loads that a start would cost other models, which have to make room.
+    package var displacedSeconds: Double { outlook.displacedSeconds }
     var assumedStartSeconds: Double { startSeconds ?? Thresholds.defaultLoadSeconds }
 }

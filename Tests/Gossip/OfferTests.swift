@@ -44,8 +44,15 @@ import Testing
         #expect(StartOffer(sites: [], seconds: 5, isGuess: true).knownSeconds == nil)
     }
 
+    @Test func displacedModelsAddToTheCost() throws {
+        var offer = StartOffer(sites: ["a"], seconds: 90)
+        offer.displacedSeconds = 240
+        #expect(try JSONDecoder().decode(StartOffer.self, from: JSONEncoder().encode(offer)).costMinutes == 5)
+    }
+
     @Test(arguments: [
         #"{"sites":["a"],"seconds":-1}"#, #"{"sites":["a"],"seconds":1e300}"#, #"{"sites":["a"],"seconds":5,"kept":"yes"}"#,
+        #"{"sites":["a"],"seconds":5,"displacedSeconds":-1}"#, #"{"sites":["a"],"seconds":5,"displacedSeconds":1e300}"#,
     ])
     func invalidOffersAreRefused(json: String) { #expect(throws: (any Error).self) { try read(json) } }
 }

@@ -17,6 +17,8 @@ public struct StartOffer: Codable, Sendable, Equatable {
     public var isGuess: Bool
     /// Whether the site keeps the model running and restarts it automatically.
     public var isKept: Bool
+    /// How long the models that would have to make room take to load again. Their users would wait for that.
+    public var displacedSeconds = 0.0
 
     public init(sites: [String], seconds: Double, isGuess: Bool = false, isKept: Bool = false) {
         self.sites = sites
@@ -28,15 +30,18 @@ public struct StartOffer: Codable, Sendable, Equatable {
     /// The startup time to report to others; nil if it is only a guess.
     public var knownSeconds: Double? { isGuess ? nil : seconds }
 
+    /// The waiting that a start causes, in whole minutes. The site with the least is asked.
+    public var costMinutes: Int { Int((seconds + displacedSeconds) / 60) }
+
     private enum Key: String, CodingKey {
-        case sites, groups, seconds
+        case sites, groups, seconds, displacedSeconds
         case isGuess = "guess"
         case isKept = "kept"
     }
 
     /// Decodes a peer's offer.
     ///
-    /// - Throws: if there are too many sites, a name is too long, or the time is out of range.
+    /// - Throws: if there are too many sites, a name is too long, or a time is out of range.
     public init(from decoder: any Decoder) throws {
         let container = try decoder.container(keyedBy: Key.self)
         sites = try container.decode([String].self, forKey: .sites)
@@ -44,8 +49,9 @@ public struct StartOffer: Codable, Sendable, Equatable {
         seconds = try container.decode(Double.self, forKey: .seconds)
         isGuess = try container.decodeIfPresent(Bool.self, forKey: .isGuess) ?? false
         isKept = try container.decodeIfPresent(Bool.self, forKey: .isKept) ?? false
+        displacedSeconds = try container.decodeIfPresent(Double.self, forKey: .displacedSeconds) ?? 0
         guard sites.count <= Self.maxSites, sites.allSatisfy({ $0.utf8.count <= Self.maxSiteBytes }),
-            Self.secondsRange.contains(seconds)
+            Self.secondsRange.contains(seconds), Self.secondsRange.contains(displacedSeconds)
         else {
             throw DecodingError.dataCorruptedError(
                 forKey: .sites, in: container, debugDescription: "invalid start offer")
@@ -59,6 +65,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
         try container.encode(seconds, forKey: .seconds)
         if isGuess { try container.encode(true, forKey: .isGuess) }
         if isKept { try container.encode(true, forKey: .isKept) }
+        if displacedSeconds > 0 { try container.encode(displacedSeconds, forKey: .displacedSeconds) }
     }
 
     /// Whether the offer covers users of another entry site.

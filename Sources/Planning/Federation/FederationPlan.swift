@@ -185,7 +185,7 @@ package struct FederationPlan: Sendable {
 
     /// The same order as for a first start.
     private func startOrder(_ index: Int) -> (Int, UInt64) {
-        (Int((members[index].offer?.seconds ?? 0) / 60), members[index].tiebreak)
+        (members[index].offer?.costMinutes ?? 0, members[index].tiebreak)
     }
 
     /// Why a member adds no server to a group.

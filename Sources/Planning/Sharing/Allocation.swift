@@ -13,6 +13,8 @@ struct Tenant {
     var turnSeconds = 0.0
     /// What it is likely to cost to load it again, as a rank.
     var value = 0.0
+    /// The time that its users would wait for it again. 0 if it has had none lately.
+    var reloadSeconds = 0.0
 
     /// Among tenants whose turns end equally soon, an idle one makes room first.
     var delaySeconds: Double {

@@ -122,6 +122,7 @@ struct PlacementRound {
         tenant.isBusy = claim.usage.isBusy
         tenant.usage = claim.usage
         tenant.value = claim.loadSeconds * claim.usage.popularity
+        if now - claim.usage.usedAt < Thresholds.regretSeconds { tenant.reloadSeconds = claim.loadSeconds }
         let readyAt = server.run?.readyAt ?? max(assignment.since + claim.loadSeconds, now)
         let turnEnd = Turn.end(readyAt: readyAt, usedAt: claim.usage.usedAt, loadSeconds: claim.loadSeconds)
         tenant.turnSeconds = max(turnEnd - now, 0)
@@ -287,8 +288,11 @@ struct PlacementRound {
         let forecast = forecasts[key] ?? forecast(for: need, at: places)
         forecasts[key] = forecast
         grants[index].outlook.waitSeconds = Self.coarse(forecast.waitSeconds)
+        // A site that may add a job does so once it swaps, and then has room for all.
+        let mayAddJob = jobs.memory.demanded < jobs.settings.servers.max
+        if !mayAddJob { grants[index].outlook.displacedSeconds = Self.coarse(forecast.displacedSeconds) }
         // Guests may well wait for a turn that the site's own users are about to ask for, or for another job.
-        let isWorthWaiting = claim.usage.isUsedByOwners(now: now) || jobs.memory.demanded < jobs.settings.servers.max
+        let isWorthWaiting = claim.usage.isUsedByOwners(now: now) || mayAddJob
         if !forecast.hasRoomForGuests, !isWorthWaiting { grants[index].outlook.refusalOfGuests = Self.inUseByOthers }
     }
 
@@ -299,14 +303,17 @@ struct PlacementRound {
 
     private struct Forecast {
         let waitSeconds: Double
+        let displacedSeconds: Double
         let hasRoomForGuests: Bool
     }
 
     private func forecast(for need: GPUNeed, at places: [Int]) -> Forecast {
         let forOwner = bestVacancy(for: Waiter(model: "", need: need, priority: .own), at: places)
         let guest = Waiter(model: "", need: need, priority: .guest)
+        let victims = forOwner.map { found in found.vacancy.victims.map { allocations[found.place].tenants[$0] } } ?? []
         return Forecast(
             waitSeconds: forOwner?.vacancy.turnSeconds ?? backlogSeconds,
+            displacedSeconds: victims.reduce(0) { $0 + $1.reloadSeconds },
             hasRoomForGuests: places.contains { allocations[$0].hasRoomInTime(for: guest, now: now) })
     }
 

@@ -27,6 +27,8 @@ package struct GPUGrant: Sendable {
 struct GPUOutlook: Sendable {
     /// How long a new server would wait for its GPUs.
     var waitSeconds = 0.0
+    /// How long the models that would make room for it take to load again.
+    var displacedSeconds = 0.0
     /// Set while no server can come, because no job can.
     var obstacle: Planner.Status?
     /// Why a request of a guest or a batch would get no GPUs.

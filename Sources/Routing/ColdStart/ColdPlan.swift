@@ -4,8 +4,8 @@ import Planning
 /// What to do for a request whose model is not running anywhere. It is a pure function, so all nodes decide alike.
 ///
 /// If a node is already starting the model, wait for it, unless another would be ready in less than half the time. Otherwise, elect one of the
-/// sites whose policy allows starting the model for this node's users: the soonest, to the minute, with ties broken by rendezvous hashing. So
-/// nodes that ask at the same moment start one instance, not two.
+/// sites whose policy allows starting the model for this node's users: the one whose start causes the least waiting, to the minute, with ties
+/// broken by rendezvous hashing. So nodes that ask at the same moment start one instance, not two.
 enum ColdPlan: Equatable {
     /// No site would start the model.
     case none
@@ -39,7 +39,7 @@ enum ColdPlan: Equatable {
                 }
             case .stopped:
                 guard let offer = variant.start, isFor(site, candidate, offer) else { continue }
-                let minutes = Int(offer.seconds / 60)
+                let minutes = offer.costMinutes
                 let weight = weight(of: candidate)
                 if let best = elected, (best.minutes, best.weight) <= (minutes, weight) { continue }
                 elected = (index, offer.knownSeconds, minutes, weight)

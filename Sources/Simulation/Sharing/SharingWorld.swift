@@ -87,12 +87,13 @@ struct SharingWorld {
         return false
     }
 
-    /// A site that is loading the model comes first, then the soonest to the minute, then a hash.
+    /// A site that is loading the model comes first, then the start that costs the least waiting, to the minute, then a hash.
     private mutating func ask(for request: SharingStudy.Request) {
         func rank(_ index: Int) -> (Int, Int, UInt64) {
             let planner = sites[index].tenants.planners[request.model]
             let isComing = planner.status(now: clock).state <= .queued
-            return (isComing ? 0 : 1, Int((planner.startSeconds ?? 0) / 60), mix64(UInt64(request.model << 8 | index)))
+            let seconds = (planner.startSeconds ?? 0) + planner.displacedSeconds
+            return (isComing ? 0 : 1, Int(seconds / 60), mix64(UInt64(request.model << 8 | index)))
         }
         for index in sites.indices.sorted(by: { rank($0) < rank($1) }) {
             let answer = sites[index].tenants.planners[request.model].onRequest(

@@ -35,6 +35,16 @@ import Testing
         #expect(plan(own) == .start(index: 0, seconds: 60))
     }
 
+    /// The user's own estimate stays what it is.
+    @Test func aSlowerStartIsPreferredToOneThatDisplacesModelsInUse() {
+        var swapping = all
+        swapping.displacedSeconds = 300
+        let slower = StartOffer(sites: ["*"], seconds: 500)
+        let candidates = [candidate("a", .stopped, offer: swapping), candidate("b", .stopped, offer: slower)]
+        #expect(plan(candidates) == .start(index: 1, seconds: 500))
+        #expect(plan(candidates, declined: 0b10) == .start(index: 0, seconds: 300))
+    }
+
     @Test func waitsForAStartInProgress() {
         let candidates = [
             candidate("a", .stopped, offer: StartOffer(sites: ["*"], seconds: 171)), candidate("b", .queued, eta: 400),
