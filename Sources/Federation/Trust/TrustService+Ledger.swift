@@ -20,6 +20,8 @@ extension TrustService {
     /// Maximum number of peers that new statements are pushed to.
     private static let pushFanout = 16
     private static let maxConcurrentExchanges = 4
+    /// How many peers' ledgers are compared with ours in one pass.
+    private static let maxComparedPeers = 64
     private static let exchangeSeconds = 5.0
     /// Seconds until a peer is queried again: after an exchange that transferred something, and after one that did not.
     private static let pauseSeconds = 1.0
@@ -141,8 +143,9 @@ extension TrustService {
         let now = mesh_monotonic_ns()
         if nextExchangeAt.count > 4096 { nextExchangeAt.removeAll() }
         let nodes = router.view.mesh.nodes
-        for index in nodes.indices.shuffled(using: &random).prefix(64) {
-            let node = nodes[index]
+        guard let first = nodes.indices.randomElement(using: &random) else { return }
+        for offset in 0..<min(nodes.count, Self.maxComparedPeers) {
+            let node = nodes[(first + offset) % nodes.count]
             guard exchangesInFlight < Self.maxConcurrentExchanges else { return }
             guard node.id != me, node.state == .alive, let identity = node.identity,
                 identity.ledger ?? "" != digest, nextExchangeAt[node.id] ?? 0 <= now

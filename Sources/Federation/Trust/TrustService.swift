@@ -38,7 +38,10 @@ package actor TrustService {
     /// Rate-limits the renewals served to other nodes.
     nonisolated let renewals = RenewalLimiter()
     private var clocksDueAt = mesh_monotonic_ns() + Readiness.settlingNanoseconds
-    private var revocationLoggedAt: UInt64 = 0
+    /// The digest of the ledger against which this node's own certificate was last checked, and when that is due anyway.
+    private var ownCheck: (ledger: String, dueAt: UInt64)?
+    /// What the list of authorities was last made from.
+    private var authoritiesSource: (view: RoutingView, ledger: String)?
 
     nonisolated var ledger: TrustLedger { trust.ledger }
     nonisolated var me: NodeID { trust.me }
@@ -122,8 +125,12 @@ package actor TrustService {
     }
 
     private func saveAuthorities() {
+        let view = router.view
+        let digest = ledger.digest
+        if let authoritiesSource, authoritiesSource.view === view, authoritiesSource.ledger == digest { return }
+        authoritiesSource = (view, digest)
         do throws(TrustError) {
-            try otherAuthorities.update(from: router.view.mesh, me: me, ledger: ledger)
+            try otherAuthorities.update(from: view.mesh, me: me, ledger: ledger)
         } catch { log.warning("cannot save the list of registration authorities; it is kept in memory only: \(error)") }
     }
 
@@ -158,11 +165,15 @@ package actor TrustService {
         return "\(refusal)"
     }
 
+    private static let ownCheckNanoseconds: UInt64 = 60_000_000_000
+
+    /// The check verifies signatures, so it runs only when the ledger has changed, and once a minute.
     private func logOwnRevocation() {
-        guard let refusal = ownRevocation else { return }
         let now = mesh_monotonic_ns()
-        guard revocationLoggedAt == 0 || now > revocationLoggedAt + 60_000_000_000 else { return }
-        revocationLoggedAt = now
+        let digest = ledger.digest
+        if let ownCheck, ownCheck.ledger == digest, now < ownCheck.dueAt { return }
+        ownCheck = (digest, now + Self.ownCheckNanoseconds)
+        guard let refusal = ownRevocation else { return }
         log.error("THIS NODE WAS REVOKED: all other nodes reject it; contact the federation's operator. \(refusal)")
     }
 }

@@ -13,6 +13,8 @@ final class TLSSession {
     var mustReceiveFirst = false
     /// Wall time that the loop spent computing the handshake.
     var handshakeNanoseconds: UInt64 = 0
+    /// `Stream.certificatesExpireAt`, once both certificates are known.
+    fileprivate var certificatesExpireAt: Int64?
 
     init?(context: TLSContext, descriptor: Int32) {
         guard let ssl = SSL_new(context.context) else { return nil }
@@ -135,9 +137,11 @@ extension Stream {
     /// When the first of the two sides' certificates expires, in seconds since 1970. The authentication is only valid until then.
     var certificatesExpireAt: Int64? {
         guard let tls else { return nil }
+        if let known = tls.certificatesExpireAt { return known }
         let ends = [SSL_get0_peer_certificate(tls.ssl), SSL_get_certificate(tls.ssl)].compactMap { certificate in
             certificate.flatMap(notAfter)
         }
+        if ends.count == 2 { tls.certificatesExpireAt = ends.min() }
         return ends.min()
     }
 
