@@ -8,6 +8,8 @@ public struct WorkSize: Sendable, Comparable {
 
     /// Work that reads or copies bytes.
     public static func scanning(_ bytes: Int) -> WorkSize { WorkSize(units: bytes / 8) }
+    /// A scan that also records an outline.
+    public static func outlining(_ bytes: Int) -> WorkSize { WorkSize(units: bytes / 4) }
     /// Work that builds values from JSON.
     public static func parsing(_ bytes: Int) -> WorkSize { WorkSize(units: bytes) }
 
@@ -53,7 +55,7 @@ private final class Job<Value: ~Copyable, Failure: Error>: @unchecked Sendable {
     }
 }
 
-/// The threads for work that is too long for a loop. The smallest job runs first, and a thread ends when it finds none.
+/// The threads for work that is too long for a loop. The smallest job runs first. A thread starts when it is first needed, and stays.
 final class WorkThreads: Sendable {
     static let shared = WorkThreads(count: max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2))
 
@@ -65,6 +67,8 @@ final class WorkThreads: Sendable {
     private struct State {
         var waiting: [Entry] = []
         var threads = 0
+        /// The threads that wait for `wakeUps`, less those that have been woken.
+        var sleepers = 0
         var runsHugeJob = false
 
         mutating func takeNext() -> Entry? {
@@ -79,34 +83,58 @@ final class WorkThreads: Sendable {
     private let count: Int
     private let state = Locked(State())
 
-    init(count: Int) { self.count = count }
+    /// Never freed, because the threads never end.
+    private nonisolated(unsafe) let wakeUps = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
+
+    init(count: Int) {
+        self.count = count
+        sem_init(wakeUps, 0, 0)
+    }
 
     func submit(_ size: WorkSize, _ run: @escaping @Sendable () -> Void) {
-        let needsThread = state.withLock { state in
+        let runner: Runner = state.withLock { state in
             state.waiting.append(Entry(size: size, run: run))
-            guard state.threads < count else { return false }
+            if state.sleepers > 0 {
+                state.sleepers -= 1
+                return .sleeper
+            }
+            guard state.threads < count else { return .busyThread }
             state.threads += 1
-            return true
+            return .newThread
         }
+        switch runner {
+        case .busyThread: break
+        // Not under the lock, for which the thread would spin at once.
+        case .sleeper: sem_post(wakeUps)
         // Holding up a loop is better than losing the request.
-        if needsThread, !startThread(name: "work", runJobs) { runJobs() }
+        case .newThread: if !startThread(name: "work", serve) { runJobs { $0.threads -= 1 } }
+        }
     }
+
+    private enum Runner { case busyThread, sleeper, newThread }
 
     @Sendable
-    private func runJobs() {
-        var wasHuge = false
-        while let entry = next(afterHugeJob: wasHuge) {
-            entry.run()
-            wasHuge = entry.size.isHuge
+    private func serve() {
+        while true {
+            runJobs { $0.sleepers += 1 }
+            // A signal interrupts the wait.
+            while sem_wait(wakeUps) != 0 {}
         }
     }
 
-    private func next(afterHugeJob: Bool) -> Entry? {
-        state.withLock { state in
-            if afterHugeJob { state.runsHugeJob = false }
-            let entry = state.takeNext()
-            if entry == nil { state.threads -= 1 }
-            return entry
+    /// - Parameter whenNoneIsLeft: runs under the lock, so that no job is submitted unnoticed.
+    private func runJobs(whenNoneIsLeft: (inout State) -> Void) {
+        var wasHuge = false
+        while true {
+            let next = state.withLock { state in
+                if wasHuge { state.runsHugeJob = false }
+                let entry = state.takeNext()
+                if entry == nil { whenNoneIsLeft(&state) }
+                return entry
+            }
+            guard let next else { return }
+            next.run()
+            wasHuge = next.size.isHuge
         }
     }
 }
