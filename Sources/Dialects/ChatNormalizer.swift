@@ -13,20 +13,24 @@ package struct ChatNormalizer {
         var content: MergedContent
         let role: String?
         let hasName: Bool
-        /// Whether it is an assistant message that another one can continue.
-        let isUnfinished: Bool
-        /// The members that hold its thought.
-        let thought: [WirePair]
 
-        init(_ message: WireValue) {
+        init(_ message: WireValue, role: String?) {
             fields = message
             content = MergedContent(message["content"] ?? .null)
-            role = message["role"]?.text
+            self.role = role
             hasName = message["name"] != nil
-            let hasOtherOutput = ["audio", "function_call"].contains { message[$0]?.isNull == false }
-            let hasCalls = message["tool_calls"]?.items?.isEmpty == false
-            isUnfinished = !hasName && message["refusal"] == nil && !hasCalls && !hasOtherOutput
-            thought = ["reasoning_content", "reasoning"].compactMap { name in message[name].map { WirePair(name, $0) } }
+        }
+
+        /// Whether it is an assistant message that another one can continue.
+        var isUnfinished: Bool {
+            guard role == "assistant", !hasName, fields["refusal"] == nil else { return false }
+            let hasOtherOutput = ["audio", "function_call"].contains { fields[$0]?.isNull == false }
+            return !hasOtherOutput && fields["tool_calls"]?.items?.isEmpty != false
+        }
+
+        /// The members that hold its thought.
+        var thought: [WirePair] {
+            ["reasoning_content", "reasoning"].compactMap { name in fields[name].map { WirePair(name, $0) } }
         }
 
         var value: WireValue { content.isChanged ? fields.with("content", content.value) : fields }
@@ -37,14 +41,18 @@ package struct ChatNormalizer {
     /// Instructions that follow an assistant message. They are merged into its tool results or the next user message.
     private var pendingInstructions: EncodedText = ""
 
-    package static func strict(_ messages: [WireValue]) -> [WireValue] {
+    /// Also repairs the arguments of tool calls.
+    package static func strict(_ messages: [WireValue]) -> [WireValue] { ordered(messages.map(withValidCalls)) }
+
+    static func ordered(_ messages: [WireValue]) -> [WireValue] {
         var normalizer = ChatNormalizer()
+        normalizer.messages.reserveCapacity(messages.count)
         let leading = messages.prefix(while: isInstruction)
         if leading.count == 1, leading[0]["role"]?.text == "system" {
-            normalizer.append(OpenMessage(leading[0]))
+            normalizer.append(OpenMessage(leading[0], role: "system"))
         } else if !leading.isEmpty {
             let text = leading.reduce(into: EncodedText("")) { $0.appendParagraph(Self.text(of: $1)) }
-            normalizer.append(OpenMessage(.members(["role": .string("system"), "content": .encoded(text)])))
+            normalizer.append(OpenMessage(.members(["role": .string("system"), "content": .encoded(text)]), role: "system"))
         }
         for message in messages.dropFirst(leading.count) { normalizer.add(message) }
         normalizer.flushInstructions()
@@ -56,13 +64,14 @@ package struct ChatNormalizer {
         ["system", "developer"].contains(message["role"]?.text)
     }
 
-    private mutating func append(_ message: OpenMessage?) {
-        if let last { messages.append(last.value) }
+    private mutating func append(_ message: consuming OpenMessage?) {
+        if let last = last.take() { messages.append(last.value) }
         last = message
     }
 
     private mutating func add(_ message: WireValue) {
-        switch message["role"]?.text {
+        let role = message["role"]?.text
+        switch role {
         case "system", "developer":
             let text = Self.text(of: message)
             if pendingInstructions.isEmpty, last?.role == "user" || last?.role == "tool" {
@@ -70,11 +79,11 @@ package struct ChatNormalizer {
             } else {
                 pendingInstructions.appendParagraph(text)
             }
-        case "user": addUser(OpenMessage(message))
+        case "user": addUser(OpenMessage(message, role: role))
         case "assistant":
             flushInstructions()
             addAssistant(message)
-        default: append(OpenMessage(message))
+        default: append(OpenMessage(message, role: role))
         }
     }
 
@@ -101,30 +110,31 @@ package struct ChatNormalizer {
         if last?.role == "tool" {
             last?.content.append(.encoded(pendingInstructions))
         } else {
-            append(OpenMessage(.members(["role": .string("user"), "content": .encoded(pendingInstructions)])))
+            append(OpenMessage(.members(["role": .string("user"), "content": .encoded(pendingInstructions)]), role: "user"))
         }
         pendingInstructions = ""
     }
 
     /// Clients may send one turn as several messages: its thought, its text and its calls. A second thought begins a new turn.
     private mutating func addAssistant(_ message: WireValue) {
-        var message = message
-        if let calls = message["tool_calls"]?.items {
-            message = message.with("tool_calls", .list(calls.map(Self.withArguments)))
-        }
-        let next = OpenMessage(message)
-        guard last?.role == "assistant", last?.isUnfinished == true, next.thought.isEmpty, !next.hasName,
+        let next = OpenMessage(message, role: "assistant")
+        guard last?.isUnfinished == true, next.thought.isEmpty, !next.hasName,
             message["refusal"] == nil, var earlier = last.take()
         else { return append(next) }
-        var merged = OpenMessage(.dictionary((message.pairs ?? []) + earlier.thought))
+        var merged = OpenMessage(.dictionary((message.pairs ?? []) + earlier.thought), role: "assistant")
         swap(&merged.content, &earlier.content)
         merged.content.append(next.content.value)
         last = merged
     }
 
+    private static func withValidCalls(_ message: WireValue) -> WireValue {
+        guard message["role"]?.text == "assistant", let calls = message["tool_calls"]?.items else { return message }
+        return message.with("tool_calls", .list(calls.map(withArguments)))
+    }
+
     private static func withArguments(_ call: WireValue) -> WireValue {
-        guard let function = call["function"], function.pairs != nil else { return call }
-        return call.with("function", function.with("arguments", .string(ToolArguments.text(function["arguments"]))))
+        guard let function = call["function"], function.isObject else { return call }
+        return call.with("function", function.with("arguments", ToolArguments.text(function["arguments"])))
     }
 
     private static func text(of message: WireValue) -> EncodedText {

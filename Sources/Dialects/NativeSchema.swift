@@ -40,7 +40,7 @@ package enum NativeSchema {
             && messages.allSatisfy(accepts(message:))
             && ["auto", nil].contains(root["tool_choice"]?["type"]?.text) && hasOnly(["type"], root["tool_choice"])
             && (root["tools"]?.items ?? []).allSatisfy {
-                ["custom", nil].contains($0["type"]?.text) && $0["input_schema"]?.pairs != nil
+                ["custom", nil].contains($0["type"]?.text) && $0["input_schema"]?.isObject == true
                     && hasOnly(messagesToolFields, $0)
             }
     }
@@ -106,7 +106,7 @@ package enum NativeSchema {
             }
         case "reasoning": return parts.count == 1
         case "function_call":
-            return item["namespace"] == nil && ToolArguments.text(item["arguments"]) == item["arguments"]?.text
+            return item["namespace"] == nil && ToolArguments.isValidText(item["arguments"])
         case "function_call_output": return item["output"]?.isText == true && item["call_id"]?.text != nil
         default: return false
         }

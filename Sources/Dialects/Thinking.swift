@@ -71,9 +71,6 @@ package enum Thought {
         }
     }
 
-    /// Whether a chat completions body may have thoughts. Quotes inside strings are escaped, so text cannot match.
-    package static func mayOccur(in body: UnsafeRawBufferPointer) -> Bool { body.contains(text: "\"reasoning") }
-
     /// The edits that copy each thought of a chat completions body to the name that its server reads. Clients send back the name that they got,
     /// and that may have been another server's.
     package static func copies(in body: UnsafeRawBufferPointer, to field: Field) -> [BodySplice] {

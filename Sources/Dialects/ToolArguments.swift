@@ -9,15 +9,19 @@ package enum ToolArguments {
             return .members([:])
         }
         let object = arguments.unwrapped
-        if object.pairs != nil { return object }
+        if object.isObject { return object }
         return .members(["INVALID_JSON": .string(arguments.text ?? String(decoding: arguments.json, as: UTF8.self))])
     }
 
     /// The arguments as the JSON text of an object, unchanged if already valid. Servers parse the arguments of earlier calls and reject the
     /// request if they cannot.
-    static func text(_ arguments: WireValue?) -> String {
-        if let text = arguments?.text, arguments?.unwrapped.pairs != nil { return text }
-        return WireJSON.buffer(of: object(arguments)).text
+    static func text(_ arguments: WireValue?) -> WireValue {
+        if let arguments, isValidText(arguments) { return arguments }
+        return .string(WireJSON.buffer(of: object(arguments)).text)
+    }
+
+    static func isValidText(_ arguments: WireValue?) -> Bool {
+        arguments?.isText == true && arguments?.unwrapped.isObject == true
     }
 }
 

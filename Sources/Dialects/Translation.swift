@@ -33,13 +33,20 @@ enum PromptEstimate {
 
     static func tokens(in value: WireValue) -> Int { max(1, bytes(value) / 4) }
 
+    /// What a member takes beside its name and value, and what a number or a word takes.
+    private static let syntaxBytes = 4
+
     private static func bytes(_ value: WireValue) -> Int {
         switch value {
-        case .string(let text): text.utf8.starts(with: "data:".utf8) ? 4 * fileTokens : text.utf8.count
-        case .encoded(let text): text.starts(with: "data:") ? 4 * fileTokens : text.count
-        case .list(let items): items.reduce(0) { $0 + bytes($1) }
-        case .dictionary(let pairs): pairs.reduce(0) { $0 + bytes($1.key) + bytes($1.value) + 4 }
-        default: 4
+        case .string(let text): text.hasPrefix("data:") ? 4 * fileTokens : text.utf8.count
+        case .encoded(let text): bytes(text)
+        case .list(let items): items.indices.reduce(0) { $0 + bytes(items[$1]) }
+        case .dictionary(let pairs):
+            pairs.indices.reduce(0) { $0 + pairs[$1].name.utf8.count + bytes(pairs[$1].value) + syntaxBytes }
+        case .slice(let slice): slice.totalSize(member: { $0 + syntaxBytes }, string: bytes, scalar: syntaxBytes)
+        default: syntaxBytes
         }
     }
+
+    private static func bytes(_ text: EncodedText) -> Int { text.starts(with: "data:") ? 4 * fileTokens : text.count }
 }

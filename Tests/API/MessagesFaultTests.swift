@@ -1,4 +1,6 @@
+import Base
 import Testing
+import Transport
 
 @testable import API
 
@@ -6,7 +8,9 @@ import Testing
 private func fault(_ body: String, requiresMaxTokens: Bool = true) -> String? {
     Array(body.utf8).withUnsafeBytes { text in
         do throws(MessagesValidationError) {
-            try MessagesValidationError.check(text, requiresMaxTokens: requiresMaxTokens)
+            try JSONOutline(object: text)?.withRoot(of: text) { (request) throws(MessagesValidationError) in
+                try MessagesValidationError.check(request, requiresMaxTokens: requiresMaxTokens)
+            }
             return nil
         } catch { return error.place }
     }

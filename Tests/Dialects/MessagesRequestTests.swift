@@ -20,8 +20,10 @@ func isSameJSON(_ one: some StringProtocol, _ other: String) throws -> Bool {
 
 /// The translated body of a request.
 private func chat(_ members: String, _ server: ServerTraits = ServerTraits()) throws -> String {
-    let root = try WireJSON.parse(#"{"model":"m","max_tokens":9,\#(members)}"#)
-    return String(decoding: try MessagesTranslation.of(root, requestID: "req_1", server).chat.json, as: UTF8.self)
+    let chat = try translated(#"{"model":"m","max_tokens":9,\#(members)}"#) {
+        try MessagesTranslation.of($0, requestID: "req_1", server).chat
+    }
+    return String(decoding: chat.json, as: UTF8.self)
 }
 
 private func messages(_ list: String) -> String { #""messages":[\#(list)]"# }

@@ -4,8 +4,7 @@ import Testing
 @testable import Dialects
 
 private func chat(_ request: String) throws -> WireValue {
-    let translation = try ResponsesTranslation.of(try WireJSON.parse(request), requestID: "req_00")
-    return translation.chat
+    try translated(request) { try ResponsesTranslation.of($0, requestID: "req_00").chat }
 }
 
 /// A request, and the expected value of one member of its translation.

@@ -22,12 +22,11 @@ import Transport
     func skippingAgreesWithDecoding(_ first: String, _ second: String) throws {
         for string in Self.strings(with: first + second) {
             let expected = try #require(try WireJSON.parse(string).text)
-            for json in [string, #"[\#(string),"and another string after it"]"#] {
-                let value = try Array(json.utf8).withUnsafeBytes { try WireJSON.parse(validated: $0) }
-                let element = value.items?.first ?? value
-                let text = try #require(element.encodedText)
-                try #require(
-                    Array(text.decoded.utf8) == Array(expected.utf8) && text.count == expected.utf8.count, "\(json)")
+            for json in [#"{"a":\#(string)}"#, #"{"a":\#(string),"b":"and another string after it"}"#] {
+                let (text, count) = try withOutline(of: json) {
+                    ($0["a"]?.value.text ?? "", $0["a"]?.value.encodedText?.count)
+                }
+                try #require(Array(text.utf8) == Array(expected.utf8) && count == expected.utf8.count, "\(json)")
             }
             let scanned = Array(string.utf8).withUnsafeBytes { JSONScanner.decodedCount($0, in: 0..<$0.count) }
             try #require(scanned == expected.utf8.count + 2, "\(string)")
@@ -43,11 +42,12 @@ import Transport
     }
 
     @Test func onlyACopyKeepsTheEscapes() throws {
-        let json = #"["\u0064ata: \#(String(repeating: "x", count: 70))\/"]"#
-        let value = try Array(json.utf8).withUnsafeBytes { try WireJSON.parse(validated: $0) }
-        #expect(WireJSON.copy(of: value).text == json)
-        #expect(try value.json == WireJSON.parse(json).json)
-        #expect(value.items?.first?.encodedText?.starts(with: "data:") == true)
-        #expect(value.items?.first?.encodedText?.starts(with: "date:") == false)
+        let json = #"{"a":"\u0064ata: x\/"}"#
+        try withOutline(of: json) { root in
+            #expect(WireJSON.copy(of: root.value).text == json)
+            #expect(try root.value.json == WireJSON.parse(json).json)
+            #expect(root["a"]?.value.encodedText?.starts(with: "data:") == true)
+            #expect(root["a"]?.value.encodedText?.starts(with: "date:") == false)
+        }
     }
 }

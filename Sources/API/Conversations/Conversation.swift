@@ -15,13 +15,21 @@ extension NodeAPI {
     /// Prepares a request to `/v1/responses`.
     ///
     /// - Parameter received: the client's body.
+    /// - Returns: what the scan of the body has found; nil if the body has changed since.
     @inline(never)
     func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ received: UnsafeRawBufferPointer)
-        async throws(APIError)
+        async throws(APIError) -> OutlinedBody?
     {
         let source = draft.body
-        defer { withExtendedLifetime(source) {} }
-        guard let body = try await scan(source?.bytes ?? received, allowsBackground: call.lineAttempt == nil) else { return }
+        let bytes = source?.bytes ?? received
+        guard let body = try await scan(bytes, call, allowsBackground: call.lineAttempt == nil) else { return nil }
+        try await prepare(body, size: bytes.count, call, &draft)
+        return draft.body === source ? body.outlined : nil
+    }
+
+    private func prepare(_ body: ResponsesBody, size: Int, _ call: Call, _ draft: inout InferenceDraft)
+        async throws(APIError)
+    {
         if let line = call.background {
             // It was expanded when it was made, and is stored when its batch ends.
             draft.previousModel = line.previousModel
@@ -29,7 +37,7 @@ extension NodeAPI {
         }
         if body.isBackground {
             try checkBackground(body)
-            draft.body = try await expand(body, size: (source?.bytes ?? received).count, call, &draft)
+            draft.body = try await expand(body, size: size, call, &draft)
             draft.background = BackgroundLine(
                 id: "\(StoredObjectID(.response, at: router.me))", previous: body.previous,
                 previousModel: draft.previousModel)
@@ -38,7 +46,7 @@ extension NodeAPI {
         // The lines of a batch would displace all of their user's conversations.
         let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
         let id = isStored ? StoredObjectID(.response, at: router.me) : nil
-        draft.body = try await expand(body, size: (source?.bytes ?? received).count, call, &draft) ?? source
+        if let expanded = try await expand(body, size: size, call, &draft) { draft.body = expanded }
         let (expanded, classes) = (draft.body, draft.needs.data.classes)
         let save = id.flatMap { id in expanded.flatMap { makeSaver(id, call, $0, classes) } }
         draft.rewriters.append(
@@ -54,7 +62,9 @@ extension NodeAPI {
     ) async throws(APIError) -> Value {
         var expanded: GeneratedBody?
         defer { withExtendedLifetime(expanded) {} }
-        if let body = try await scan(received) { expanded = try await expand(body, size: received.count, call, &draft) }
+        if let body = try await scan(received, call) {
+            expanded = try await expand(body, size: received.count, call, &draft)
+        }
         let (bytes, memory) = (expanded?.bytes ?? received, call.client.memory)
         let (body, value) = try await offLoop(.parsing(bytes.count)) { () throws(APIError) in
             let reservation = try APIError.ifShort { () throws(MemoryShortage) in try memory.reserve(forParsing: bytes) }
@@ -72,11 +82,12 @@ extension NodeAPI {
         return value
     }
 
-    private func scan(_ bytes: UnsafeRawBufferPointer, allowsBackground: Bool = false) async throws(APIError)
+    private func scan(_ bytes: UnsafeRawBufferPointer, _ call: Call, allowsBackground: Bool = false) async throws(APIError)
         -> ResponsesBody?
     {
-        try await offLoop(.parsing(bytes.count)) { () throws(APIError) in
-            try ResponsesBody(bytes, allowsBackground: allowsBackground)
+        let memory = call.client.memory
+        return try await offLoop(.outlining(bytes.count)) { () throws(APIError) in
+            try ResponsesBody(bytes, allowsBackground: allowsBackground, charging: memory)
         }
     }
 

@@ -9,6 +9,7 @@ struct ResponsesBody {
     /// Maximum number of `item_reference` items in one request.
     static let maxReferences = 10_000
 
+    let outlined: OutlinedBody
     private let members: JSONMembers
     /// The items that stand for stored ones: their IDs and their ranges.
     private(set) var references: [(id: String, range: Range<Int>)] = []
@@ -22,25 +23,30 @@ struct ResponsesBody {
     /// Fails if the body is not a JSON object, which is reported as on other routes.
     ///
     /// - Throws: also if the request needs a service that nodes lack.
-    init?(_ bytes: UnsafeRawBufferPointer, allowsBackground: Bool = false) throws(APIError) {
+    init?(_ bytes: UnsafeRawBufferPointer, allowsBackground: Bool = false, charging memory: MemoryAccount) throws(APIError) {
+        outlined = try APIError.ifShort { () throws(MemoryShortage) in try OutlinedBody(bytes, charging: memory) }
+        guard let outline = outlined.outline else { return nil }
         let names: [StaticString] = ["input", "store", "previous_response_id"]
-        guard let members = JSONMembers(bytes, names + UnsupportedFields.responseFields) else { return nil }
-        self.members = members
+        members = outline.withRoot(of: bytes) { JSONMembers(bytes, $0, names + UnsupportedFields.responseFields) }
         if let name = members.duplicate {
             throw APIError(400, code: "invalid_value", parameter: name, "invalid request body: `\(name)` appears twice")
         }
-        do throws(TranslationError) {
-            try UnsupportedFields.check(response: members, allowsBackground: allowsBackground)
-        } catch { throw APIError(error) }
-        members.forEach(in: "input") { range in
-            guard references.count <= Self.maxReferences,
-                let item = JSONMembers(bytes, in: range, ["type", "role", "id", "encrypted_content"])
-            else { return }
-            switch item.text("type") ?? (item["role"] == nil ? "item_reference" : "message") {
-            case "item_reference": if let id = item.text("id") { references.append((String(id.prefix(200)), range)) }
+        try outline.withRoot(of: bytes) { (request) throws(APIError) in
+            do throws(TranslationError) {
+                try UnsupportedFields.check(response: request, allowsBackground: allowsBackground)
+            } catch { throw APIError(error) }
+            if let input = request["input"], input.isArray { try findReplacements(in: input) }
+        }
+    }
+
+    private mutating func findReplacements(in input: JSONSlice) throws(APIError) {
+        for item in input where references.count <= Self.maxReferences {
+            switch item["type"]?.value.text ?? (item["role"] == nil ? "item_reference" : "message") {
+            case "item_reference":
+                if let id = item["id"]?.value.text { references.append((String(id.prefix(200)), item.range)) }
             case "compaction":
-                if let message = item.text("encrypted_content").flatMap(Compaction.message) {
-                    summaries.append(BodySplice(range, message))
+                if let message = item["encrypted_content"]?.value.text.flatMap(Compaction.message) {
+                    summaries.append(BodySplice(item.range, message))
                 }
             default: break
             }

@@ -1,3 +1,4 @@
+import Base
 import Dialects
 import Routing
 import Transport
@@ -5,20 +6,25 @@ import Transport
 /// What routing needs to know of a valid request body. Finding it takes a time that grows with the body, and may happen on any thread.
 struct BodyFacts {
     let scan: InferenceBody
+    /// Nil unless the route may be translated.
+    let outlined: OutlinedBody?
     /// The model's name inside its quotes.
     let model: Range<Int>
     /// Estimated tokens of the longest prompt, after truncation. Each prompt gets a context of its own.
     let longestPromptTokens: Int
     let hasToolImagesOnly: Bool
 
+    /// - Parameter known: what an earlier scan of these bytes has found.
     @inline(__always)
-    init(_ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute, contentTypes: @autoclosure () -> [String])
-        throws(APIError)
-    {
-        if route == .messages || route == .countTokens { try Self.checkMessages(bytes, route) }
-        do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: contentTypes()) } catch {
-            throw APIError(error)
-        }
+    init(
+        _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute, known: OutlinedBody? = nil,
+        contentTypes: @autoclosure () -> [String], memory: @autoclosure () -> MemoryAccount?
+    ) throws(APIError) {
+        let outlined = route.isTranslated ? try Self.outline(bytes, route, known: known, memory()) : nil
+        self.outlined = outlined
+        do throws(JSONSyntaxError) {
+            scan = if let outlined { try outlined.scan.get() } else { try route.scan(bytes, contentTypes: contentTypes()) }
+        } catch { throw APIError(error) }
         guard let model = scan.model, !model.isEmpty else {
             throw APIError(400, code: "missing_model", parameter: "model", "the request does not specify a \"model\"")
         }
@@ -28,15 +34,25 @@ struct BodyFacts {
         // Only the server knows how much of the tool schemas its chat template includes.
         if scan.hasTools, let messages = scan.prompt { prompt = min(prompt, messages.count / 4) }
         longestPromptTokens = min(prompt, scan.truncatedPromptTokens ?? .max)
-        hasToolImagesOnly = scan.hasImages && route.hasToolImagesOnly(bytes)
+        hasToolImagesOnly = scan.hasImages && outlined?.outline?.withRoot(of: bytes, route.hasToolImagesOnly) == true
     }
 
     @inline(never)
-    private static func checkMessages(_ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute) throws(APIError) {
+    private static func outline(
+        _ bytes: UnsafeRawBufferPointer, _ route: InferenceRoute, known: OutlinedBody?, _ memory: MemoryAccount?
+    ) throws(APIError) -> OutlinedBody {
+        if let known { return known }
+        let outlined = try APIError.ifShort { () throws(MemoryShortage) in try OutlinedBody(bytes, charging: memory) }
+        guard route != .responses else { return outlined }
+        try outlined.outline?.withRoot(of: bytes) { (request) throws(APIError) in try checkMessages(request, route) }
+        return outlined
+    }
+
+    private static func checkMessages(_ request: JSONSlice, _ route: InferenceRoute) throws(APIError) {
         // This comes first, because a request that continues a thread or a turn may lack required fields.
-        do throws(TranslationError) { try UnsupportedFields.check(bytes, .message) } catch { throw APIError(error) }
+        do throws(TranslationError) { try UnsupportedFields.check(request, .message) } catch { throw APIError(error) }
         do throws(MessagesValidationError) {
-            try MessagesValidationError.check(bytes, requiresMaxTokens: route == .messages)
+            try MessagesValidationError.check(request, requiresMaxTokens: route == .messages)
         } catch {
             throw APIError(400, code: "invalid_request", parameter: error.place, "\(error.place): \(error.reason)")
         }

@@ -72,7 +72,8 @@ extension NodeAPI {
         else { return nil }
         beginTrace(call)
         let draft = try draft(of: call)
-        let facts = try BodyFacts(call.bytes(body), route, contentTypes: call.client.texts(.contentType))
+        let facts = try BodyFacts(
+            call.bytes(body), route, contentTypes: call.client.texts(.contentType), memory: call.client.memory)
         let parsed = ParsedRequest(route: route, body: body, facts: facts, draft: draft)
         let name = parsed.modelName(in: call)
         if let routes = routes(of: name), !routes.isRetiring {
@@ -98,12 +99,12 @@ extension NodeAPI {
         if readiness.awaitsCatalogs { await awaitCatalogs(call, route, body, sites: draft.needs.sites) }
         try await modify(&draft, call.bytes(body))
         // Applies whichever path the request came in on.
-        if route == .responses { try await prepareResponse(call, &draft, call.bytes(body)) }
+        let outlined = route == .responses ? try await prepareResponse(call, &draft, call.bytes(body)) : nil
         let bytes = draft.body?.bytes ?? call.bytes(body)
         let contentTypes = route.isForm ? call.client.texts(.contentType) : []
-        let facts = try await offLoop(route.isTranslated ? .parsing(bytes.count) : .scanning(bytes.count)) {
-            () throws(APIError) in
-            try BodyFacts(bytes, route, contentTypes: contentTypes)
+        let memory = route.isTranslated ? call.client.memory : nil
+        let facts = try await offLoop(route.scanSize(bytes: bytes.count)) { () throws(APIError) in
+            try BodyFacts(bytes, route, known: outlined, contentTypes: contentTypes, memory: memory)
         }
         return ParsedRequest(route: route, body: body, facts: facts, draft: draft)
     }
@@ -268,6 +269,7 @@ extension NodeAPI {
             request.replace(body: parsed.draft.body, rewriters: parsed.draft.rewriters)
         }
         request.locate(scan)
+        if let outlined = parsed.facts.outlined { request.outlinedBody = outlined }
         if let member = scan.endpoint { request.address(to: member, in: bytes) }
         request.dialect = call.dialect
         if let dialect = parsed.draft.dialect { request.dialect = dialect }

@@ -1,63 +1,106 @@
 /// A text in the form that it has between the quotes of a JSON string. It is copied and joined without being decoded.
+///
+/// Its bytes are valid UTF-8, with whole escapes and no lone surrogate.
 public struct EncodedText: Sendable, ExpressibleByStringLiteral {
-    /// Valid UTF-8, with whole escapes and no lone surrogate.
-    private(set) var bytes: [UInt8]
-    /// The size of the decoded text in UTF-8.
-    public private(set) var count: Int
+    private enum Storage {
+        case slice(JSONSlice)
+        /// With the size of the decoded text.
+        case bytes([UInt8], count: Int)
+    }
+
+    private var storage: Storage
 
     public init(_ text: String) {
-        count = text.utf8.count
-        guard count > 0 else {
-            bytes = []
-            return
-        }
-        var buffer = TextBuffer(capacity: count)
+        storage = .bytes([], count: 0)
+        guard !text.isEmpty else { return }
+        var buffer = TextBuffer(capacity: text.utf8.count)
         buffer.appendEscaped(text, escapes: .python)
-        bytes = buffer.bytes
+        storage = .bytes(buffer.bytes, count: text.utf8.count)
     }
 
     public init(stringLiteral text: String) { self.init(text) }
 
-    /// - Parameter extent: of a string in `json` that has been validated.
-    init(_ json: UnsafeBufferPointer<UInt8>, _ extent: StringExtent) {
-        bytes = Array(UnsafeBufferPointer(rebasing: json[extent.inside]))
-        count = extent.decodedCount
+    /// - Parameter slice: a string.
+    init(_ slice: JSONSlice) { storage = .slice(slice) }
+
+    /// The size of the decoded text in UTF-8.
+    public var count: Int {
+        switch storage {
+        case .slice(let slice): slice.decodedCount
+        case .bytes(_, let count): count
+        }
     }
 
     public var isEmpty: Bool { count == 0 }
 
-    public var decoded: String {
-        guard count != bytes.count else { return String(decoding: bytes, as: UTF8.self) }
-        return (bytes + [UInt8(ascii: "\"")]).withUnsafeBytes {
-            var reader = WireJSONReader($0, limits: .default)
-            return (try? reader.restOfString()) ?? ""
+    @inline(__always)
+    func withBytes<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
+        switch storage {
+        case .slice(let slice): body(slice.inside)
+        case .bytes(let bytes, _): bytes.withUnsafeBufferPointer(body)
         }
     }
 
-    /// - Parameter prefix: printable ASCII without quotes and slashes, which has no other escape than `\u`.
-    public func starts(with prefix: String) -> Bool {
-        var at = 0
-        for expected in prefix.utf8 {
-            guard at < bytes.count else { return false }
-            if bytes[at] != UInt8(ascii: "\\") {
-                guard bytes[at] == expected else { return false }
-                at += 1
-            } else {
-                guard bytes.withUnsafeBufferPointer({ UnicodeEscape.unit(at: at, in: $0) }) == Int(expected) else {
-                    return false
-                }
-                at += UnicodeEscape.size
-            }
-        }
+    public var decoded: String { withBytes { Self.decode($0, count: count) } }
+
+    /// - Parameter count: the size of the result.
+    static func decode(_ bytes: UnsafeBufferPointer<UInt8>, count: Int) -> String {
+        guard count != bytes.count else { return String(decoding: bytes, as: UTF8.self) }
+        var reader = WireJSONReader(UnsafeRawBufferPointer(bytes), limits: .default)
+        var decoded = TextBuffer(capacity: count)
+        try? reader.decodeString(into: &decoded)
+        return decoded.text
+    }
+
+    /// - Parameter text: as long as the decoded bytes.
+    @inline(__always)
+    static func isEqual(_ bytes: UnsafeBufferPointer<UInt8>, to text: UnsafeBufferPointer<UInt8>) -> Bool {
+        guard bytes.count == text.count else { return isEqual(escaped: bytes, to: text) }
+        for index in text.indices where bytes[index] != text[index] { return false }
         return true
     }
 
+    @inline(never)
+    private static func isEqual(escaped bytes: UnsafeBufferPointer<UInt8>, to text: UnsafeBufferPointer<UInt8>) -> Bool {
+        decode(bytes, count: text.count).utf8.elementsEqual(text)
+    }
+
+    /// - Parameter prefix: printable ASCII without quotes and slashes, which has no other escape than `\u`.
+    public func starts(with prefix: StaticString) -> Bool {
+        withBytes { bytes in
+            var at = 0
+            for expected in UnsafeBufferPointer(start: prefix.utf8Start, count: prefix.utf8CodeUnitCount) {
+                guard at < bytes.count else { return false }
+                if bytes[at] != UInt8(ascii: "\\") {
+                    guard bytes[at] == expected else { return false }
+                    at += 1
+                } else {
+                    guard UnicodeEscape.unit(at: at, in: bytes) == Int(expected) else { return false }
+                    at += UnicodeEscape.size
+                }
+            }
+            return true
+        }
+    }
+
     public static func += (left: inout EncodedText, right: EncodedText) {
-        if left.isEmpty {
+        guard !right.isEmpty else { return }
+        guard !left.isEmpty else {
             left = right
-        } else {
-            left.bytes += right.bytes
-            left.count += right.count
+            return
+        }
+        let count = left.count + right.count
+        var bytes = left.takeBytes()
+        right.withBytes { bytes.append(contentsOf: $0) }
+        left.storage = .bytes(bytes, count: count)
+    }
+
+    /// Leaves the text empty, so that the array can grow in place.
+    private mutating func takeBytes() -> [UInt8] {
+        defer { storage = .bytes([], count: 0) }
+        switch storage {
+        case .slice(let slice): return Array(slice.inside)
+        case .bytes(let bytes, _): return bytes
         }
     }
 
@@ -77,45 +120,6 @@ extension [EncodedText] {
             whole += text
         }
         return whole
-    }
-}
-
-/// Where a JSON string ends. It validates nothing, and stays inside its bytes whatever they are.
-struct StringExtent {
-    /// What is between the quotes, or up to the end of the bytes.
-    let inside: Range<Int>
-    /// The size of the decoded text in UTF-8, if the string is valid.
-    let decodedCount: Int
-
-    /// - Parameter start: the offset after the opening quote.
-    init(_ json: UnsafeBufferPointer<UInt8>, from start: Int) {
-        var at = start
-        var savedBytes = 0
-        while at < json.count, json[at] != UInt8(ascii: "\""), let base = json.baseAddress {
-            if json[at] == UInt8(ascii: "\\") {
-                let escape = Self.sizes(ofEscapeAt: at, in: json)
-                savedBytes += escape.encoded - escape.decoded
-                at += escape.encoded
-            } else {
-                at += 1
-            }
-            guard at < json.count, json[at] < 0x80 else { continue }
-            let run = StringRun(base, from: at, limit: json.count)
-            savedBytes += run.escapes
-            at = run.end
-        }
-        inside = start..<min(at, json.count)
-        decodedCount = inside.count - savedBytes
-    }
-
-    private static func sizes(ofEscapeAt at: Int, in json: UnsafeBufferPointer<UInt8>) -> (encoded: Int, decoded: Int) {
-        guard let unit = UnicodeEscape.unit(at: at, in: json) else { return (2, 1) }
-        switch unit {
-        case ..<0x80: return (UnicodeEscape.size, 1)
-        // Two surrogates make four bytes.
-        case ..<0x800, 0xD800...0xDFFF: return (UnicodeEscape.size, 2)
-        default: return (UnicodeEscape.size, 3)
-        }
     }
 }
 

@@ -20,13 +20,6 @@ public enum WireJSON {
         return try reader.document()
     }
 
-    /// Like `parse`, for JSON whose strings are known to be valid. Long ones stay encoded.
-    public static func parse(validated bytes: UnsafeRawBufferPointer) throws(WireError) -> WireValue {
-        var reader = WireJSONReader(bytes, limits: ParseLimits(bytes: bytes.count))
-        reader.copiesStrings = true
-        return try reader.document()
-    }
-
     /// Parses an array.
     public static func parse(_ bytes: [UInt8], limits: ParseLimits = .default) throws(WireError) -> WireValue {
         try bytes.withUnsafeBytes { bytes in Result { () throws(WireError) in try parse(bytes, limits: limits) } }.get()
@@ -55,15 +48,47 @@ public enum WireJSON {
         var (overhead, at) = (0, 0)
         while at < bytes.count {
             switch bytes[at] {
-            case UInt8(ascii: "\""):
-                at = StringExtent(bytes.assumingMemoryBound(to: UInt8.self), from: at + 1).inside.upperBound
-            case UInt8(ascii: ","): overhead += 64
-            case UInt8(ascii: ":"), UInt8(ascii: "{"), UInt8(ascii: "["): overhead += 160
+            case UInt8(ascii: "\""): at = endOfString(in: bytes, from: at + 1)
+            case UInt8(ascii: ","): overhead += Overhead.element
+            case UInt8(ascii: ":"), UInt8(ascii: "{"), UInt8(ascii: "["): overhead += Overhead.memberOrContainer
             default: break
             }
             at += 1
         }
-        return 3 * bytes.count + overhead
+        return Overhead.copies * bytes.count + overhead
+    }
+
+    /// The same for a text that has an outline.
+    public static func workingMemory(for root: JSONSlice) -> Int {
+        let text = root.source.text
+        var overhead = 0
+        for (index, entry) in root.source.entries.enumerated() {
+            overhead += Overhead.element
+            if entry.nameStart != 0 { overhead += Overhead.memberOrContainer }
+            let first = text[Int(entry.start)]
+            guard first == UInt8(ascii: "{") || first == UInt8(ascii: "[") else { continue }
+            // A container's first value has no comma.
+            overhead += Overhead.memberOrContainer - (entry.next > index + 1 ? Overhead.element : 0)
+        }
+        return Overhead.copies * root.range.count + overhead
+    }
+
+    private enum Overhead {
+        static let copies = 3
+        /// In bytes.
+        static let element = 64
+        static let memberOrContainer = 160
+    }
+
+    /// The offset of a string's closing quote. It validates nothing, and stays inside the bytes whatever they are.
+    private static func endOfString(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
+        var at = start
+        while at < bytes.count, bytes[at] != UInt8(ascii: "\""), let base = bytes.baseAddress {
+            at += bytes[at] == UInt8(ascii: "\\") ? 2 : 1
+            guard at < bytes.count, bytes[at] < 0x80 else { continue }
+            at = StringRun(base.assumingMemoryBound(to: UInt8.self), from: at, limit: bytes.count).end
+        }
+        return at
     }
 
     /// Writes strict JSON: non-finite floats become null, tuples become arrays, bytes become base64 strings, and keys become strings (numbers and
@@ -82,13 +107,24 @@ public enum WireJSON {
         return writer.buffer
     }
 
-    /// Like `buffer(of:)`, but strings that are still encoded keep their escapes. So the result may only be read as JSON, not as text.
-    ///
-    /// - Parameter capacity: the expected size.
-    public static func copy(of value: WireValue, capacity: Int = 256) -> TextBuffer {
-        var writer = WireJSONWriter(style: .compact, ascii: false, capacity: capacity)
-        writer.copiesStrings = true
+    /// Like `buffer(of:)`, but slices are copied with their escapes and spaces. So the result may only be read as JSON, not as text. It has no
+    /// line breaks.
+    public static func copy(of value: WireValue) -> TextBuffer {
+        var writer = WireJSONWriter(style: .compact, ascii: false)
+        writer.copiesSlices = true
         writer.value(value)
+        return writer.buffer
+    }
+
+    /// The same for an object.
+    ///
+    /// - Parameters:
+    ///   - capacity: the expected size.
+    ///   - written: receives each member's name, and the range of its value.
+    public static func copy(ofObject object: WireValue, capacity: Int, written: (String, Range<Int>) -> Void) -> TextBuffer {
+        var writer = WireJSONWriter(style: .compact, ascii: false, buffer: TextBuffer(capacity: capacity))
+        writer.copiesSlices = true
+        writer.object(object.pairs ?? []) { written($0.name, $1) }
         return writer.buffer
     }
 
@@ -114,116 +150,5 @@ public struct JSONError: Error, Sendable, Equatable {
     public init(line: Int, reason: String) {
         self.line = line
         self.reason = reason
-    }
-}
-
-/// Writes JSON (RFC 8259) as Python's `json.dumps` does.
-struct WireJSONWriter: ~Copyable {
-    let style: WireJSON.Style
-    let ascii: Bool
-    var copiesStrings = false
-    var buffer: TextBuffer
-
-    init(style: WireJSON.Style, ascii: Bool, capacity: Int = 256) {
-        buffer = TextBuffer(capacity: capacity)
-        self.style = style
-        self.ascii = ascii
-    }
-
-    private mutating func raw(_ text: StaticString) { buffer.append(text) }
-
-    mutating func value(_ value: WireValue) {
-        switch value {
-        case .null: raw("null")
-        case .bool(let value): raw(value ? "true" : "false")
-        case .integer(let value): buffer.append(String(value))
-        case .largeInteger(let text), .literal(let text): buffer.append(text)
-        case .double(let value): buffer.append(value.isFinite ? PythonFloat.text(value) : "null")
-        case .string(let text): string(text)
-        case .encoded(let text): copiesStrings ? copy(text) : string(text.decoded)
-        case .bytes(let bytes): string(base64Encoded(bytes))
-        case .list(let items), .tuple(let items): array(items)
-        case .dictionary(let pairs): object(pairs)
-        }
-    }
-
-    private mutating func copy(_ text: EncodedText) {
-        raw("\"")
-        text.bytes.withUnsafeBufferPointer { buffer.append($0) }
-        raw("\"")
-    }
-
-    private mutating func array(_ items: [WireValue]) {
-        raw("[")
-        for (index, item) in items.enumerated() {
-            if index > 0 { raw(style == .python ? ", " : ",") }
-            value(item)
-        }
-        raw("]")
-    }
-
-    private mutating func object(_ pairs: [WirePair]) {
-        raw("{")
-        for (index, pair) in pairs.enumerated() {
-            if index > 0 { raw(style == .python ? ", " : ",") }
-            string(keyText(pair.key))
-            raw(style == .python ? ": " : ":")
-            value(pair.value)
-        }
-        raw("}")
-    }
-
-    /// Python's `json.dumps` refuses tuples and bytes as keys; here they are written as the text they would be as values.
-    private func keyText(_ key: WireValue) -> String {
-        switch key {
-        case .string(let text): text
-        case .bytes(let bytes): base64Encoded(bytes)
-        default: WireJSON.write(key, style: style, ascii: ascii)
-        }
-    }
-
-    private mutating func string(_ text: String) { buffer.append(json: text, escapes: ascii ? .pythonASCII : .python) }
-}
-
-/// Formats floats as Python's `repr` does: the shortest digits that round-trip, with an exponent below 1e-4 and from 1e16.
-enum PythonFloat {
-    /// - Parameter value: Must be finite.
-    static func text(_ value: Double) -> String {
-        guard value != 0 else { return value.sign == .minus ? "-0.0" : "0.0" }
-        // Swift also prints the shortest digits; only its thresholds for using an exponent differ.
-        var digits: [UInt8] = []
-        var pointAt: Int?
-        var exponent = 0
-        let written = Array(value.magnitude.description.utf8)
-        for (index, byte) in written.enumerated() {
-            if byte == UInt8(ascii: ".") {
-                pointAt = digits.count
-            } else if byte == UInt8(ascii: "e") {
-                exponent = Int(String(decoding: written[(index + 1)...], as: UTF8.self)) ?? 0
-                break
-            } else {
-                digits.append(byte)
-            }
-        }
-        // The value is 0.DIGITS × 10^point.
-        var point = (pointAt ?? digits.count) + exponent
-        let zeros = digits.prefix { $0 == UInt8(ascii: "0") }.count
-        digits.removeFirst(zeros)
-        point -= zeros
-        while digits.count > 1, digits.last == UInt8(ascii: "0") { digits.removeLast() }
-        return (value < 0 ? "-" : "") + layOut(String(decoding: digits, as: UTF8.self), point)
-    }
-
-    private static func layOut(_ digits: String, _ point: Int) -> String {
-        let count = digits.utf8.count
-        if point > 16 || point < -3 {
-            let exponent = point - 1
-            let magnitude = String(exponent.magnitude)
-            return String(digits.prefix(1)) + (count > 1 ? "." + digits.dropFirst() : "") + "e" + (exponent < 0 ? "-" : "+")
-                + (magnitude.utf8.count < 2 ? "0" : "") + magnitude
-        }
-        if point <= 0 { return "0." + String(repeating: "0", count: -point) + digits }
-        if point >= count { return digits + String(repeating: "0", count: point - count) + ".0" }
-        return digits.prefix(point) + "." + digits.dropFirst(point)
     }
 }

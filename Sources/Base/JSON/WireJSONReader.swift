@@ -6,8 +6,6 @@ struct WireJSONReader {
     private var items = 0
     /// Whether to reject what Python accepts beyond RFC 8259: `NaN`, the infinities, and duplicate names in an object.
     var isStrict = false
-    /// Whether long values stay encoded. They are then not validated.
-    var copiesStrings = false
     /// The current line number, starting at 1. A line feed can only occur between values.
     private(set) var line = 1
 
@@ -41,7 +39,7 @@ struct WireJSONReader {
         switch next {
         case UInt8(ascii: "{"): return try object(depth: depth)
         case UInt8(ascii: "["): return try array(depth: depth)
-        case UInt8(ascii: "\""): return try stringValue()
+        case UInt8(ascii: "\""): return .string(try string())
         case UInt8(ascii: "t"): return try word("true", .bool(true))
         case UInt8(ascii: "f"): return try word("false", .bool(false))
         case UInt8(ascii: "n"): return try word("null", .null)
@@ -139,6 +137,10 @@ extension WireJSONReader {
             guard digits() > 0 else { throw malformed("expected a digit") }
         }
         guard at - start <= limits.digits else { throw .limit("a number of more than \(limits.digits) digits") }
+        if !isFloat, integerDigits <= Self.maxShortDigits {
+            let magnitude = bytes[at - integerDigits..<at].reduce(Int64(0)) { $0 * 10 + Int64($1 & 0xF) }
+            return .integer(at - start > integerDigits ? -magnitude : magnitude)
+        }
         let text = String(decoding: bytes[start..<at], as: UTF8.self)
         if isFloat {
             guard let value = Double(text), value.isFinite else { return .null }
@@ -153,75 +155,68 @@ extension WireJSONReader {
         return at - start
     }
 
-    /// Most strings up to this size are names, which are compared with some word.
-    private static let maxDecodedBytes = 64
-
-    private mutating func stringValue() throws(WireError) -> WireValue {
-        guard copiesStrings else { return .string(try string()) }
-        let extent = StringExtent(bytes, from: at + 1)
-        guard extent.inside.count > Self.maxDecodedBytes, extent.inside.upperBound < bytes.count else {
-            return .string(try string())
-        }
-        at = extent.inside.upperBound + 1
-        return .encoded(EncodedText(bytes, extent))
-    }
+    /// So many digits always fit into 64 bits.
+    private static let maxShortDigits = 18
 
     /// Parses a string, from the opening quote through the closing one.
     mutating func string() throws(WireError) -> String {
         at += 1
-        return try restOfString()
-    }
-
-    /// Parses a string after its opening quote.
-    mutating func restOfString() throws(WireError) -> String {
-        let start = at
-        guard
-            let end = bytes[start...].firstIndex(where: { $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\") || $0 < 0x20 }
-            )
-        else { throw malformed("it ends inside a string") }
-        at = end
-        if bytes[end] == UInt8(ascii: "\"") {
+        let plain = skipPlainText()
+        if next == UInt8(ascii: "\"") {
             at += 1
-            return try text(UnsafeBufferPointer(rebasing: bytes[start..<end]))
+            return try text(plain)
+        }
+        guard next != nil else {
+            at -= plain.count
+            throw malformed("it ends inside a string")
         }
         var decoded = TextBuffer()
-        decoded.append(UnsafeBufferPointer(rebasing: bytes[start..<end]))
-        while let byte = next {
-            switch byte {
-            case UInt8(ascii: "\""):
-                at += 1
-                return try text(decoded.unsafeBytes.assumingMemoryBound(to: UInt8.self))
-            case UInt8(ascii: "\\"):
-                at += 1
-                for unit in try escape() { decoded.append(byte: unit) }
-            case 0..<0x20: throw malformed("a control character inside a string")
-            default:
-                decoded.append(byte: byte)
-                at += 1
-            }
+        decoded.append(plain)
+        try decodeString(into: &decoded)
+        guard next != nil else { throw malformed("it ends inside a string") }
+        at += 1
+        return try text(decoded.unsafeBytes.assumingMemoryBound(to: UInt8.self))
+    }
+
+    /// Decodes the inside of a string, up to its closing quote or the end of the bytes.
+    mutating func decodeString(into decoded: inout TextBuffer) throws(WireError) {
+        while true {
+            decoded.append(skipPlainText())
+            guard let byte = next, byte != UInt8(ascii: "\"") else { return }
+            guard byte == UInt8(ascii: "\\") else { throw malformed("a control character inside a string") }
+            at += 1
+            try decodeEscape(into: &decoded)
         }
-        throw malformed("it ends inside a string")
+    }
+
+    /// Skips the bytes that stand for themselves in a string, and returns them.
+    private mutating func skipPlainText() -> UnsafeBufferPointer<UInt8> {
+        let start = at
+        var end = start
+        while end < bytes.count, bytes[end] >= 0x20, bytes[end] != UInt8(ascii: "\""), bytes[end] != UInt8(ascii: "\\") {
+            end &+= 1
+        }
+        at = end
+        return UnsafeBufferPointer(rebasing: bytes[start..<end])
     }
 
     private func text(_ bytes: UnsafeBufferPointer<UInt8>) throws(WireError) -> String {
-        if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
+        if bytes.reduce(0, |) < 0x80 { return String(decoding: bytes, as: UTF8.self) }
         guard let text = WireText.decode(bytes) else { throw malformed("the preceding string is not UTF-8") }
         return text
     }
 
-    private mutating func escape() throws(WireError) -> String.UTF8View {
+    private mutating func decodeEscape(into decoded: inout TextBuffer) throws(WireError) {
         guard let byte = next else { throw malformed("it ends inside an escape") }
         at += 1
         switch byte {
-        case UInt8(ascii: "\""): return "\"".utf8
-        case UInt8(ascii: "\\"): return "\\".utf8
-        case UInt8(ascii: "/"): return "/".utf8
-        case UInt8(ascii: "b"): return "\u{8}".utf8
-        case UInt8(ascii: "f"): return "\u{C}".utf8
-        case UInt8(ascii: "n"): return "\n".utf8
-        case UInt8(ascii: "r"): return "\r".utf8
-        case UInt8(ascii: "t"): return "\t".utf8
-        case UInt8(ascii: "u"): return String(try scalar()).utf8
+        case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): decoded.append(byte: byte)
+        case UInt8(ascii: "b"): decoded.append(byte: 0x08)
+        case UInt8(ascii: "f"): decoded.append(byte: 0x0C)
+        case UInt8(ascii: "n"): decoded.append(byte: 0x0A)
+        case UInt8(ascii: "r"): decoded.append(byte: 0x0D)
+        case UInt8(ascii: "t"): decoded.append(byte: 0x09)
+        case UInt8(ascii: "u"): for unit in try scalar().utf8 { decoded.append(byte: unit) }
         default: throw malformed("invalid escape sequence")
         }
     }

@@ -10,8 +10,10 @@ public enum WireValue: Sendable {
     /// Always finite when decoded: Python's NaN and infinities become `null`, because JSON cannot represent them.
     case double(Double)
     case string(String)
-    /// A string that has not been decoded. Of the readers, only `WireJSON.parse(validated:)` returns it.
+    /// A string that has not been decoded. No parser returns it.
     case encoded(EncodedText)
+    /// An array or an object that is read in place. Each use of its `items` or `pairs` makes them anew. No parser returns it.
+    case slice(JSONSlice)
     case bytes([UInt8])
     case list([WireValue])
     case tuple([WireValue])
@@ -84,6 +86,7 @@ extension WireValue: Equatable {
         case (.string(let left), .string(let right)): left.hasSameBytes(as: right)
         case (.encoded(let left), let other), (let other, .encoded(let left)):
             other.text?.utf8.elementsEqual(left.decoded.utf8) == true
+        case (.slice(let slice), let other), (let other, .slice(let slice)): slice.expanded == other
         case (.bytes(let left), .bytes(let right)): left == right
         case (.list(let left), .list(let right)): left == right
         case (.tuple(let left), .tuple(let right)): left == right
@@ -98,8 +101,11 @@ extension WireValue: Equatable {
 extension WireValue {
     /// The value at a string key of a dictionary.
     public subscript(_ key: String) -> WireValue? {
-        guard case .dictionary(let pairs) = self else { return nil }
-        return pairs.firstIndex(named: key).map { pairs[$0].value }
+        switch self {
+        case .dictionary(let pairs): pairs.firstIndex(named: key).map { pairs[$0].value }
+        case .slice(let slice): slice.member(key)?.value
+        default: nil
+        }
     }
 
     public var text: String? {
@@ -155,13 +161,36 @@ extension WireValue {
     public var items: [WireValue]? {
         switch self {
         case .list(let items), .tuple(let items): items
+        case .slice(let slice) where slice.isArray: slice.map(\.value)
         default: nil
         }
     }
 
     public var pairs: [WirePair]? {
-        guard case .dictionary(let pairs) = self else { return nil }
-        return pairs
+        switch self {
+        case .dictionary(let pairs): pairs
+        case .slice(let slice) where slice.isObject: slice.pairs
+        default: nil
+        }
+    }
+
+    public var isObject: Bool {
+        switch self {
+        case .dictionary: true
+        case .slice(let slice): slice.isObject
+        default: false
+        }
+    }
+
+    /// A copy that has no slices, and so may outlive the text that it was read from.
+    public var detached: WireValue {
+        switch self {
+        case .encoded(let text): .string(text.decoded)
+        case .slice(let slice): slice.expanded.detached
+        case .list(let items): .list(items.map(\.detached))
+        case .dictionary(let pairs): .dictionary(pairs.map { WirePair(key: $0.key, value: $0.value.detached) })
+        default: self
+        }
     }
 
     public var isNull: Bool {
@@ -179,13 +208,14 @@ extension WireValue {
     }
 
     /// An object with these members, in this order.
+    @inlinable
     public static func members(_ members: KeyValuePairs<String, WireValue>) -> WireValue {
         .dictionary(members.map { WirePair($0.key, $0.value) })
     }
 
     /// A copy of the object with a member replaced in place, or else appended. Other values are returned unchanged.
     public func with(_ name: String, _ value: WireValue) -> WireValue {
-        guard case .dictionary(var pairs) = self else { return self }
+        guard var pairs else { return self }
         if let index = pairs.firstIndex(named: name) {
             pairs[index].value = value
         } else {
@@ -196,12 +226,24 @@ extension WireValue {
 
     /// An object without some of its members.
     public func without(_ names: Set<String>) -> WireValue {
-        guard case .dictionary(let pairs) = self else { return self }
+        guard let pairs else { return self }
         return .dictionary(pairs.filter { !names.contains($0.key.text ?? "") })
     }
 
     /// The value as compact JSON, with non-ASCII as UTF-8.
     public var json: [UInt8] { WireJSON.buffer(of: self).bytes }
+}
+
+extension JSONSlice {
+    fileprivate var pairs: [WirePair] {
+        var members = WireDictionary()
+        // Only keys that are no strings can fail.
+        for member in self { try? members.set(.string(member.name), member.value) }
+        return members.pairs
+    }
+
+    /// An array or an object as a list or a dictionary of slices.
+    var expanded: WireValue { isObject ? .dictionary(pairs) : .list(map(\.value)) }
 }
 
 /// Collects dictionary entries as Python does: for duplicate keys the last value wins, at the position of the first.
@@ -232,7 +274,7 @@ public struct WireDictionary {
                 keys.reserveCapacity(items.count)
                 for item in items { keys.append(try Key(item)) }
                 self = .tuple(keys)
-            case .list, .dictionary: throw .malformed("a list or a dictionary is used as a dictionary key")
+            case .list, .dictionary, .slice: throw .malformed("a list or a dictionary is used as a dictionary key")
             }
         }
     }

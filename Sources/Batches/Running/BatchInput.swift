@@ -1,4 +1,5 @@
 import API
+import Base
 import Routing
 import Transport
 import Trust
@@ -260,7 +261,11 @@ struct BatchLine {
                 error.isMissing ? "missing_required_parameter" : "invalid_value", parameter: error.field, error.message)
         }
         if route == .messages {
-            do throws(MessagesValidationError) { try MessagesValidationError.check(bytes, requiresMaxTokens: true) } catch {
+            do throws(MessagesValidationError) {
+                try JSONOutline(object: bytes)?.withRoot(of: bytes) { (request) throws(MessagesValidationError) in
+                    try MessagesValidationError.check(request, requiresMaxTokens: true)
+                }
+            } catch {
                 throw BatchFault("invalid_value", parameter: error.place, "\(error.place): \(error.reason)")
             }
         }

@@ -57,7 +57,7 @@ package struct FirstError: Equatable {
         let error: WireValue
         if event["object"]?.text == "error" {
             error = event
-        } else if let inner = event["error"], inner.pairs != nil {
+        } else if let inner = event["error"], inner.isObject {
             error = inner
         } else {
             return nil

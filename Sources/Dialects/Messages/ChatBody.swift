@@ -33,7 +33,7 @@ struct ChatBody {
             try turns.add(message, "messages.\(index)", precedesUser: index < lastUserIndex)
         }
         if turns.hasResultImages { alternatives.insert(.images) }
-        set("messages", .list(ChatNormalizer.strict(turns.list)))
+        set("messages", .list(ChatNormalizer.ordered(turns.list)))
         if turns.endsWithAssistant {
             continueLastMessage()
             if server.prefix == .lastMessage, let content = turns.list.last?["content"] {

@@ -19,23 +19,26 @@ struct ChatTurns {
     init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
 
     /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
-    static let billing = "x-anthropic-billing-header"
+    static let billing: StaticString = "x-anthropic-billing-header"
 
     /// - Parameter isCleared: Whether the model no longer sees the text. Changes of tools stay in effect.
-    mutating func addSystem(_ content: WireValue, _ path: String, isCleared: Bool = false) throws(TranslationError) {
+    mutating func addSystem(_ content: WireValue, _ path: @autoclosure () -> String, isCleared: Bool = false)
+        throws(TranslationError)
+    {
         var messageContent = ChatContent()
-        for (index, block) in (content.items ?? [content]).enumerated() {
-            let path = content.items == nil ? path : "\(path).\(index)"
+        let blocks = content.items
+        for (index, block) in (blocks ?? [content]).enumerated() {
             if let text = block.encodedText ?? (block["type"]?.text == "text" ? block["text"]?.encodedText : nil) {
                 let lines = text.starts(with: Self.billing) ? Self.withoutFirstLine(text) : text
                 if !lines.isEmpty { messageContent.add(lines) }
             } else if let change = change(of: block) {
                 messageContent.add(text: change)
             } else {
-                try content.items == nil ? messageContent.add(block, path) : messageContent.add(block: block, path)
+                try blocks == nil
+                    ? messageContent.add(block, path()) : messageContent.add(block: block, "\(path()).\(index)")
             }
         }
-        guard messageContent.images.isEmpty else { throw .untranslatable(path, "only text is allowed here") }
+        guard messageContent.images.isEmpty else { throw .untranslatable(path(), "only text is allowed here") }
         if !messageContent.isEmpty, !isCleared {
             list.append(.members(["role": .string("system"), "content": .encoded(messageContent.text)]))
         }
@@ -70,56 +73,58 @@ struct ChatTurns {
     /// - Parameters:
     ///   - path: The path of the message in the request.
     ///   - precedesUser: Whether any later message is the user's.
-    mutating func add(_ message: WireValue, _ path: String, precedesUser: Bool) throws(TranslationError) {
-        if message["role"]?.text == "system", let config = message["output_config"], !config.isNull {
+    mutating func add(_ message: WireValue, _ path: @autoclosure () -> String, precedesUser: Bool) throws(TranslationError) {
+        let role = message["role"]?.text
+        if role == "system", let config = message["output_config"], !config.isNull {
             if config["effort"]?.text != nil { effort = config["effort"] }
             if message["content"]?.isNull != false { return }
         }
-        guard let content = message["content"] else { throw .untranslatable("\(path).content", "it is missing") }
+        guard let content = message["content"] else { throw .untranslatable("\(path()).content", "it is missing") }
         endsWithAssistant = false
-        switch message["role"]?.text {
-        case "user": try addUser(content, "\(path).content")
-        case "assistant": try addAssistant(content, "\(path).content")
+        switch role {
+        case "user": try addUser(content, "\(path()).content")
+        case "assistant": try addAssistant(content, "\(path()).content")
         case "system":
             let isCleared = precedesUser && message["clear_at"]?.text == "next_user_message"
-            try addSystem(content, "\(path).content", isCleared: isCleared)
-        default: throw .untranslatable("\(path).role", "it must be user, assistant or system")
+            try addSystem(content, "\(path()).content", isCleared: isCleared)
+        default: throw .untranslatable("\(path()).role", "it must be user, assistant or system")
         }
     }
 
-    private mutating func addUser(_ content: WireValue, _ path: String) throws(TranslationError) {
+    private mutating func addUser(_ content: WireValue, _ path: @autoclosure () -> String) throws(TranslationError) {
         var messageContent = ChatContent()
         var resultImages: [WireValue] = []
         var hasResults = false
-        if content.items == nil { try messageContent.add(content, path) }
-        for (index, block) in (content.items ?? []).enumerated() {
-            let path = "\(path).\(index)"
+        let blocks = content.items
+        if blocks == nil { try messageContent.add(content, path()) }
+        for (index, block) in (blocks ?? []).enumerated() {
             guard block["type"]?.text == "tool_result" else {
                 applyToolChanges(of: block)
                 // Clients put files that a tool has read next to its result.
                 if let line = change(of: block) ?? (hasResults ? Self.unreadable(block) : nil) {
                     messageContent.add(text: line)
                 } else {
-                    try messageContent.add(block: block, path)
+                    try messageContent.add(block: block, "\(path()).\(index)")
                 }
                 continue
             }
             hasResults = true
-            let result = try result(block["content"] ?? .null, "\(path).content")
+            let result = try result(block["content"] ?? .null, "\(path()).\(index).content")
             let id = block["tool_use_id"] ?? .null
-            let text = Self.label(ofResult: block) + result.text
-            if let call = id.text, runningCalls.contains(call) {
+            let status = block["status"]?.text
+            let text = Self.label(ofResult: block, status: status) + result.text
+            if !runningCalls.isEmpty, let call = id.text, runningCalls.contains(call) {
                 // In a chat, a call has one result, which directly follows it.
                 messageContent.add(EncodedText("Result of the earlier tool call \(call): ") + text)
             } else {
                 list.append(.members(["role": .string("tool"), "tool_call_id": id, "content": .encoded(text)]))
             }
-            if let call = id.text, block["status"]?.text == "running" { runningCalls.insert(call) }
+            if status == "running", let call = id.text { runningCalls.insert(call) }
             resultImages += result.images
         }
         guard acceptsImages || messageContent.images.isEmpty else {
             throw .untranslatable(
-                path, "this model does not accept images: send text, or choose a model that has the capability images")
+                path(), "this model does not accept images: send text, or choose a model that has the capability images")
         }
         messageContent.add(images: resultImages)
         if !hasResults || !messageContent.isEmpty {
@@ -128,16 +133,18 @@ struct ChatTurns {
     }
 
     /// The words that begin a tool result, because chat completions have no field for its status.
-    private static func label(ofResult block: WireValue) -> EncodedText {
-        if block["is_error"]?.truth == true || block["status"]?.text == "failed" { return "Error: " }
-        return block["status"]?.text == "running" ? "Still running: " : ""
+    private static func label(ofResult block: WireValue, status: String?) -> EncodedText {
+        if block["is_error"]?.truth == true || status == "failed" { return "Error: " }
+        return status == "running" ? "Still running: " : ""
     }
 
     /// Converts a tool result. The user did not choose its content, so anything the model cannot read becomes a placeholder line.
-    private mutating func result(_ content: WireValue, _ path: String) throws(TranslationError) -> ChatContent {
+    private mutating func result(_ content: WireValue, _ path: @autoclosure () -> String) throws(TranslationError)
+        -> ChatContent
+    {
         var result = ChatContent()
         guard let blocks = content.items else {
-            if !content.isNull { try result.add(content, path) }
+            if !content.isNull { try result.add(content, path()) }
             return result
         }
         for (index, block) in blocks.enumerated() {
@@ -148,7 +155,7 @@ struct ChatTurns {
             } else if isImage, !acceptsImages {
                 result.add(text: ContentPlaceholder.image)
             } else {
-                try result.add(block: block, "\(path).\(index)")
+                try result.add(block: block, "\(path()).\(index)")
             }
         }
         return result
@@ -160,7 +167,7 @@ struct ChatTurns {
         return (try? document.add(block: block, "")) == nil ? ContentPlaceholder.document : nil
     }
 
-    private mutating func addAssistant(_ content: WireValue, _ path: String) throws(TranslationError) {
+    private mutating func addAssistant(_ content: WireValue, _ path: @autoclosure () -> String) throws(TranslationError) {
         var messageContent = ChatContent()
         var reasoning = ""
         var calls: [WireValue] = []
@@ -172,18 +179,20 @@ struct ChatTurns {
                 case "tool_use": calls.append(Self.call(block))
                 case "text", "document", "search_result", "compaction", nil:
                     applyToolChanges(of: block)
-                    try messageContent.add(block: block, "\(path).\(index)")
+                    try messageContent.add(block: block, "\(path()).\(index)")
                 case "image", "tool_result", "tool_addition", "tool_removal":
                     throw .untranslatable(
-                        "\(path).\(index)", "an assistant message cannot have this block; move it to a user message")
+                        "\(path()).\(index)", "an assistant message cannot have this block; move it to a user message")
                 // Skip tools that ran at Anthropic, and reasoning that only Anthropic can decrypt.
                 default: break
                 }
             }
         } else {
-            try messageContent.add(content, path)
+            try messageContent.add(content, path())
         }
-        var turn = [WirePair("role", .string("assistant"))]
+        var turn: [WirePair] = []
+        turn.reserveCapacity(3)
+        turn.append(WirePair("role", .string("assistant")))
         turn.append(WirePair("content", messageContent.isEmpty && !calls.isEmpty ? .null : messageContent.value))
         turn += Thought.members(reasoning)
         if !calls.isEmpty { turn.append(WirePair("tool_calls", .list(calls))) }
@@ -195,7 +204,7 @@ struct ChatTurns {
         .members([
             "id": block["id"] ?? .null, "type": .string("function"),
             "function": .members([
-                "name": block["name"] ?? .null, "arguments": .string(ToolArguments.text(block["input"])),
+                "name": block["name"] ?? .null, "arguments": ToolArguments.text(block["input"]),
             ]),
         ])
     }
@@ -216,7 +225,9 @@ struct ChatContent {
 
     var isEmpty: Bool { parts.isEmpty }
     /// All text, one block per line.
-    var text: EncodedText { parts.compactMap(\.encodedText).joined(separator: "\n") }
+    var text: EncodedText {
+        parts.count == 1 ? parts[0].encodedText ?? "" : parts.compactMap(\.encodedText).joined(separator: "\n")
+    }
     /// A string, or a list of parts if there are images. Many chat templates accept only a string.
     var value: WireValue {
         guard !images.isEmpty else { return parts.count == 1 ? parts[0] : .encoded(text) }
@@ -224,36 +235,36 @@ struct ChatContent {
     }
 
     /// - Parameter content: A string or a list of blocks.
-    mutating func add(_ content: WireValue, _ path: String) throws(TranslationError) {
+    mutating func add(_ content: WireValue, _ path: @autoclosure () -> String) throws(TranslationError) {
         if content.isText { return parts.append(content) }
-        guard let blocks = content.items else { throw .untranslatable(path, "expected a string or a list of blocks") }
-        for (index, block) in blocks.enumerated() { try add(block: block, "\(path).\(index)") }
+        guard let blocks = content.items else { throw .untranslatable(path(), "expected a string or a list of blocks") }
+        for (index, block) in blocks.enumerated() { try add(block: block, "\(path()).\(index)") }
     }
 
-    mutating func add(block: WireValue, _ path: String) throws(TranslationError) {
+    mutating func add(block: WireValue, _ path: @autoclosure () -> String) throws(TranslationError) {
         switch block["type"]?.text {
         case "text":
-            guard let text = block["text"], text.isText else { throw .untranslatable("\(path).text", "expected a string") }
+            guard let text = block["text"], text.isText else { throw .untranslatable("\(path()).text", "expected a string") }
             parts.append(text)
         case "image":
             guard block["transformations"]?["oversized_image"]?.text != "error" else {
                 throw .untranslatable(
-                    "\(path).transformations.oversized_image",
+                    "\(path()).transformations.oversized_image",
                     "the server may scale an image down without an error; scale it yourself, and omit this field")
             }
-            add(images: [try Self.image(block["source"], path)])
+            add(images: [try Self.image(block["source"], path())])
         case "document":
             for name in ["title", "context"] { if let text = block[name]?.text { add(text: text) } }
-            try add(document: block["source"], "\(path).source")
+            try add(document: block["source"], "\(path()).source")
         case "search_result":
             for name in ["title", "source"] { if let text = block[name]?.text { add(text: text) } }
-            try add(block["content"] ?? .null, "\(path).content")
+            try add(block["content"] ?? .null, "\(path()).content")
         // A summary of the earlier conversation.
         case "compaction": if let text = block["content"]?.text { add(text: text) }
         case .some(let type):
             throw .untranslatable(
-                path, "the server of this model does not accept \(type.prefix(100)) here; send text instead")
-        case nil: throw .untranslatable("\(path).type", "it is missing")
+                path(), "the server of this model does not accept \(type.prefix(100)) here; send text instead")
+        case nil: throw .untranslatable("\(path()).type", "it is missing")
         }
     }
 
@@ -266,37 +277,42 @@ struct ChatContent {
 
     mutating func add(_ text: EncodedText) { parts.append(.encoded(text)) }
 
-    private static func image(_ source: WireValue?, _ path: String) throws(TranslationError) -> WireValue {
+    private static func image(_ source: WireValue?, _ path: @autoclosure () -> String) throws(TranslationError) -> WireValue
+    {
         let url: EncodedText
         switch source?["type"]?.text {
         case "base64":
             guard let data = source?["data"]?.encodedText, let type = source?["media_type"]?.text else {
-                throw .untranslatable("\(path).source", "it needs media_type and data")
+                throw .untranslatable("\(path()).source", "it needs media_type and data")
             }
             url = EncodedText("data:\(type);base64,") + data
         case "url":
             guard let sourceURL = source?["url"]?.encodedText else {
-                throw .untranslatable("\(path).source.url", "it is missing")
+                throw .untranslatable("\(path()).source.url", "it is missing")
             }
             url = sourceURL
-        default: throw .untranslatable("\(path).source", "an image must come as base64 or url: file ids are not supported")
+        default: throw .untranslatable("\(path()).source", "an image must come as base64 or url: file ids are not supported")
         }
         return .members(["type": .string("image_url"), "image_url": .members(["url": .encoded(url)])])
     }
 
-    private mutating func add(document source: WireValue?, _ path: String) throws(TranslationError) {
+    private mutating func add(document source: WireValue?, _ path: @autoclosure () -> String) throws(TranslationError) {
         switch source?["type"]?.text {
         case "text":
-            guard let text = source?["data"]?.encodedText else { throw .untranslatable("\(path).data", "expected a string") }
+            guard let text = source?["data"]?.encodedText else {
+                throw .untranslatable("\(path()).data", "expected a string")
+            }
             add(text)
-        case "content": try add(source?["content"] ?? .null, "\(path).content")
+        case "content": try add(source?["content"] ?? .null, "\(path()).content")
         case "base64":
             guard
                 let text = EmbeddedFile.text(
                     mediaType: source?["media_type"]?.text ?? "", base64: source?["data"]?.text ?? "")
-            else { throw .untranslatable(path, "the server of this model cannot read this type of document; send its text") }
+            else {
+                throw .untranslatable(path(), "the server of this model cannot read this type of document; send its text")
+            }
             add(text: text)
-        default: throw .untranslatable(path, "the server of this model cannot read this type of document; send its text")
+        default: throw .untranslatable(path(), "the server of this model cannot read this type of document; send its text")
         }
     }
 }

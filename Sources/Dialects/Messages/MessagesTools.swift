@@ -19,8 +19,10 @@ struct MessagesTools {
         var deferred: [WireValue] = []
         var hosted: (path: String, type: String)?
         var isSearchedByServer = false
-        for (index, tool) in tools.enumerated() where latestIndex[tool["name"]?.text, default: index] == index {
-            if let name = tool["name"]?.text, loaded.removedNames.contains(name) { continue }
+        for (index, tool) in tools.enumerated() {
+            let name = tool["name"]?.text
+            guard latestIndex[name, default: index] == index else { continue }
+            if let name, loaded.removedNames.contains(name) { continue }
             let type = tool["type"]?.text ?? "custom"
             guard !type.hasPrefix("computer_"), !type.hasPrefix("browser_") else {
                 throw .untranslatable(
@@ -30,10 +32,10 @@ struct MessagesTools {
             guard let schema = type == "custom" ? tool["input_schema"] ?? Self.noParameters : Self.clientTool(type) else {
                 hosted = hosted ?? ("tools.\(index)", type)
                 if type.hasPrefix("tool_search") { isSearchedByServer = true }
-                if tool["name"]?.text == requiredName, requiredName != nil { throw Self.refusal("tools.\(index)", type) }
+                if name == requiredName, requiredName != nil { throw Self.refusal("tools.\(index)", type) }
                 continue
             }
-            guard let name = tool["name"]?.text, !name.isEmpty else {
+            guard let name, !name.isEmpty else {
                 throw .untranslatable("tools.\(index).name", "expected a name")
             }
             guard tool["allowed_callers"]?.items?.contains(.string("direct")) != false else {

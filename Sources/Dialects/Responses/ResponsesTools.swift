@@ -269,6 +269,9 @@ enum BuiltInTool: String, CaseIterable {
         }
     }
 
+    static let byCallType = Dictionary(uniqueKeysWithValues: allCases.map { ($0.callType, $0) })
+    static let byOutputType = Dictionary(uniqueKeysWithValues: allCases.map { ($0.outputType, $0) })
+
     var callType: String { "\(rawValue)_call" }
     var outputType: String { self == .toolSearch ? "tool_search_output" : "\(rawValue)_call_output" }
 

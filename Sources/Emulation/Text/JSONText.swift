@@ -91,6 +91,7 @@ extension WireValue {
         case .string, .encoded, .bytes: "a text"
         case .list, .tuple: "a list"
         case .dictionary, .literal: "an object"
+        case .slice: isObject ? "an object" : "a list"
         }
     }
 }

@@ -17,8 +17,7 @@ extension InferenceRequest {
     /// Whether `adapt(to:)` may have something to do.
     @inline(never)
     func mayNeedAdapting(to model: LocalModel) -> Bool {
-        route.isTranslated
-            || route == .chat && (model.refused.contains(.messageOrder) || Thought.mayOccur(in: receivedBytes))
+        route.isTranslated || route == .chat && (hasThoughts || model.refused.contains(.messageOrder))
     }
 
     /// Adapts the request to what the model's server is known to accept.
@@ -62,20 +61,21 @@ extension InferenceRequest {
         let received = receivedBytes
         let isFromPeer = inFlight.peer != nil
         let isForGroup = isForGroup
-        let translated = try await withParsed(received) {
-            (root, memory) throws(RoutingFailure) -> (
+        let translated = try await withOutline(of: received, known: outlinedBody) {
+            (request, memory) throws(RoutingFailure) -> (
                 body: ScannedBody, rewriter: any ResponseRewriter, alternatives: Fallbacks
             )? in
+            let root = request.value
             let translation: Translation
             do throws(TranslationError) {
-                if isFromPeer { try UnsupportedFields.check(received, kind) }
+                if isFromPeer { try UnsupportedFields.check(request, kind) }
                 if unlessNative, model.acceptsNatively(root, route) { return nil }
                 let named = isForGroup ? root.with("model", .string(model.id)) : root
                 translation = try Translation.of(named, kind, requestID: requestID, traits)
             } catch {
                 throw RoutingFailure(error)
             }
-            let body = try ScannedBody(WireJSON.copy(of: translation.chat, capacity: received.count), memory)
+            let body = try ScannedBody(translation, capacity: received.count, memory)
             return (body, translation.rewriter, translation.alternatives)
         }
         guard let translated else { return }
@@ -109,8 +109,8 @@ extension InferenceRequest {
     /// - Returns: whether it was replaced.
     @discardableResult
     func rewriteBody(_ change: @escaping (WireValue) -> WireValue?) async throws(RoutingFailure) -> Bool {
-        let body = try await withParsed(bodyBytes) { (root, memory) throws(RoutingFailure) -> ScannedBody? in
-            guard let changed = change(root) else { return nil }
+        let body = try await withOutline(of: bodyBytes) { (request, memory) throws(RoutingFailure) -> ScannedBody? in
+            guard let changed = change(request.value) else { return nil }
             return try ScannedBody(WireJSON.copy(of: changed), memory)
         }
         guard let body else { return false }
@@ -120,10 +120,11 @@ extension InferenceRequest {
 
     /// Gives earlier thoughts in a chat the name that this server reads.
     private func copyThoughts(for model: LocalModel) async throws(RoutingFailure) {
-        guard attempt.form.splices.isEmpty, let field = Thought.Field(engine: model.variant.engine.value) else { return }
+        guard hasThoughts, attempt.form.splices.isEmpty, let field = Thought.Field(engine: model.variant.engine.value) else {
+            return
+        }
         let (bytes, memory) = (bodyBytes, inFlight.client.memory)
         let body = try await offLoop(.parsing(bytes.count)) { () throws(RoutingFailure) -> ScannedBody? in
-            guard Thought.mayOccur(in: bytes) else { return nil }
             let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in try memory.reserve(4 * bytes.count) }
             let copies = Thought.copies(in: bytes, to: field)
             return copies.isEmpty ? nil : try ScannedBody(TextBuffer(bytes, with: copies), reservation)
@@ -131,21 +132,33 @@ extension InferenceRequest {
         if let body { replaceBody(body) }
     }
 
-    /// Parses a body that has been scanned, and works with it, away from the loop if it is large.
+    /// Works with a JSON body, away from the loop if it is large.
     ///
-    /// - Parameter work: also gets the memory that is reserved for it, which it may keep for its result.
-    func withParsed<Value>(
-        _ body: UnsafeRawBufferPointer, _ work: @escaping (WireValue, Reservation) throws(RoutingFailure) -> Value
+    /// - Parameters:
+    ///   - known: what an earlier scan of these bytes has found.
+    ///   - work: may keep no slice. It also gets the memory that is reserved for it, which it may keep for its result.
+    func withOutline<Value>(
+        of body: UnsafeRawBufferPointer, known: OutlinedBody? = nil,
+        _ work: @escaping (JSONSlice, Reservation) throws(RoutingFailure) -> Value
     ) async throws(RoutingFailure) -> Value {
         let memory = inFlight.client.memory
         return try await offLoop(.parsing(body.count)) { () throws(RoutingFailure) in
-            let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in try memory.reserve(forParsing: body)
+            let outlined = try RoutingFailure.ifShort { () throws(MemoryShortage) in
+                if let known { known } else { try OutlinedBody(body, charging: memory) }
             }
-            let root: WireValue
-            do throws(WireError) { root = try WireJSON.parse(validated: body) } catch {
-                throw RoutingFailure(.unsupported, status: 400, error.message)
+            defer { withExtendedLifetime(outlined) {} }
+            guard let outline = outlined.outline else {
+                throw RoutingFailure(.unsupported, status: 400, "the body is not a JSON object")
             }
-            return try work(root, reservation)
+            return try outline.withRoot(of: body) { (root) throws(RoutingFailure) in
+                let reservation = try RoutingFailure.ifShort { () throws(MemoryShortage) in
+                    try memory.reserve(outlined.workingMemory(for: root))
+                }
+                do throws(WireError) { try outline.check(.default) } catch {
+                    throw RoutingFailure(.unsupported, status: 400, error.message)
+                }
+                return try work(root, reservation)
+            }
         }
     }
 
@@ -214,11 +227,32 @@ private struct ScannedBody {
     init(_ text: consuming TextBuffer, _ reservation: Reservation) throws(RoutingFailure) {
         do throws(MemoryShortage) { generated = try GeneratedBody(text, reservation) } catch { throw RoutingFailure(error) }
         guard let scan = try? InferenceBody.scan(generated.bytes), let model = scan.model else {
-            throw RoutingFailure(.unsupported, status: 500, "the request could not be translated")
+            throw Self.failure
         }
         self.model = model
         salt = scan.cacheSalt
         usageSplice = InferenceRequest.usageSplice(scan, generated.bytes)
+    }
+
+    /// It needs no scan: the request had one, and a translated stream always asks for its usage.
+    ///
+    /// - Parameter capacity: the expected size.
+    init(_ translation: Translation, capacity: Int, _ reservation: Reservation) throws(RoutingFailure) {
+        var model: Range<Int>?
+        var salt: Range<Int>?
+        let text = WireJSON.copy(ofObject: translation.chat, capacity: capacity) { name, range in
+            if name == "model" { model = range.dropFirst().dropLast() }
+            if name == "cache_salt" { salt = range }
+        }
+        guard let model else { throw Self.failure }
+        do throws(MemoryShortage) { generated = try GeneratedBody(text, reservation) } catch { throw RoutingFailure(error) }
+        self.model = model
+        self.salt = salt
+        usageSplice = nil
+    }
+
+    private static var failure: RoutingFailure {
+        RoutingFailure(.unsupported, status: 500, "the request could not be translated")
     }
 }
 

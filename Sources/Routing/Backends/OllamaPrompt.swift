@@ -77,11 +77,12 @@ extension Router {
         // A token has at least one byte.
         guard request.bodyBytes.count + OllamaPrompt.templateTokens > context ?? 0 else { return nil }
         let route = request.attempt.form.route
+        guard !route.isForm else { return nil }
         let prompt: (path: String, body: [UInt8], memory: Reservation)?
         do throws(RoutingFailure) {
-            prompt = try await request.withParsed(request.bodyBytes) { root, memory in
-                guard root["truncate_prompt_tokens"]?.isNull != false else { return nil }
-                return OllamaPrompt(root, route, model: model.upstreamModel).map { ($0.path, $0.body.json, memory) }
+            prompt = try await request.withOutline(of: request.bodyBytes) { root, memory in
+                guard root["truncate_prompt_tokens"] == nil else { return nil }
+                return OllamaPrompt(root.value, route, model: model.upstreamModel).map { ($0.path, $0.body.json, memory) }
             }
         } catch { return .failed(error) }
         guard let prompt else { return nil }

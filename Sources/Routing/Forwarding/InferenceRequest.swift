@@ -22,6 +22,10 @@ public final class InferenceRequest {
     var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
+    /// Of the body as the entry node received it. Set for the routes that may be translated.
+    public var outlinedBody: OutlinedBody?
+    /// Whether a message has an earlier thought of the model.
+    private(set) var hasThoughts = false
     /// What is cut from a task's body before a server gets it.
     var endpointRemoval: Range<Int>?
     /// Where the body has its generation parameters.
@@ -113,6 +117,7 @@ public final class InferenceRequest {
     public func locate(_ scan: InferenceBody) {
         promptRange = scan.prompt
         parameterRanges = scan.parameters
+        hasThoughts = scan.hasThoughts
         form.saltRange = scan.cacheSalt
         attempt.form.saltRange = scan.cacheSalt
     }

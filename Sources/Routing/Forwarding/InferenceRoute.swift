@@ -173,18 +173,14 @@ extension JSONKind {
 
 extension InferenceRoute {
     /// Whether all images in a request come from tools. A model without image support gets a line of text in their place.
-    public func hasToolImagesOnly(_ body: UnsafeRawBufferPointer) -> Bool {
-        guard isTranslated, let root = JSONMembers(body, ["messages", "input"]) else { return false }
-        var hasOwnImage = false
-        root.forEach(in: self == .responses ? "input" : "messages") { turn in
-            JSONMembers(body, in: turn, ["content"])?.forEach(in: "content") { part in
-                if ["image", "input_image"].contains(JSONMembers(body, in: part, ["type"])?.text("type")) {
-                    hasOwnImage = true
-                }
-            }
-        }
-        return !hasOwnImage
+    public func hasToolImagesOnly(_ request: JSONSlice) -> Bool {
+        func isImage(_ part: JSONSlice) -> Bool { ["image", "input_image"].contains(part["type"]?.value.text) }
+        guard let turns = request[self == .responses ? "input" : "messages"], turns.isArray else { return true }
+        return !turns.contains { turn in turn["content"].map { $0.isArray && $0.contains(where: isImage) } ?? false }
     }
+
+    /// How long it takes to scan a body. One that may be translated also gets an outline.
+    public func scanSize(bytes: Int) -> WorkSize { isTranslated ? .outlining(bytes) : .scanning(bytes) }
 
     /// Extracts from a body what routing needs.
     ///

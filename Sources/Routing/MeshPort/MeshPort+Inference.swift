@@ -163,7 +163,7 @@ extension MeshPort {
         do throws(HTTPSyntaxError) {
             var body = try await exchange.readBody(limit: bodyLimit)
             if let transfer = request.received { body = try await complete(transfer, body, exchange) }
-            if WorkSize.scanning(body.count).fitsLoop {
+            if request.route.scanSize(bytes: body.count).fitsLoop {
                 try scan(body, exchange, model, into: request)
             } else {
                 try await scanLarge(body, exchange, model, into: request)
@@ -185,7 +185,7 @@ extension MeshPort {
     )
         async throws(HTTPSyntaxError)
     {
-        try await offLoop(.scanning(range.count)) { () throws(HTTPSyntaxError) in
+        try await offLoop(request.route.scanSize(bytes: range.count)) { () throws(HTTPSyntaxError) in
             try self.scan(range, exchange, model, into: request)
         }
     }
@@ -195,9 +195,19 @@ extension MeshPort {
         throws(HTTPSyntaxError)
     {
         let bytes = UnsafeRawBufferPointer(rebasing: exchange.headBytes[range])
+        if request.route.isTranslated {
+            do throws(MemoryShortage) {
+                request.outlinedBody = try OutlinedBody(bytes, charging: request.inFlight.client.memory)
+            } catch {
+                throw HTTPSyntaxError(status: error.status, reason: error.message)
+            }
+        }
         let scan: InferenceBody
         do throws(JSONSyntaxError) {
-            scan = try request.route.scan(bytes, contentTypes: exchange.texts(.contentType))
+            scan =
+                if let outlined = request.outlinedBody { try outlined.scan.get() } else {
+                    try request.route.scan(bytes, contentTypes: exchange.texts(.contentType))
+                }
         } catch { throw HTTPSyntaxError(status: 400, reason: error.reason) }
         // The body must name the model that was admitted.
         guard let named = scan.model, bytes[named].elementsEqual(model.id.utf8) else {

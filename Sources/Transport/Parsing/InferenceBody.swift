@@ -25,6 +25,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var hasTools = false
     public internal(set) var hasImages = false
     public internal(set) var hasAudio = false
+    /// Whether a message has a text in `reasoning` or `reasoning_content`.
+    public internal(set) var hasThoughts = false
     /// `response_format`, `text.format` or `output_config.format` (Anthropic's) of a type that begins with `json_`.
     public internal(set) var wantsStructuredOutput = false
     public internal(set) var wantsLogprobs = false
@@ -106,11 +108,17 @@ extension InferenceBody {
     /// Validates a whole body and extracts what routing needs.
     /// - Throws: if the body is not a JSON object, or a scanned field is duplicated, obfuscated or of the wrong type. `null` counts as absent.
     public static func scan(_ bytes: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> InferenceBody {
+        try scan(bytes, recorder: nil)
+    }
+
+    static func scan(_ bytes: UnsafeRawBufferPointer, recorder: UnsafeMutablePointer<OutlineRecorder>?)
+        throws(JSONSyntaxError) -> InferenceBody
+    {
         guard bytes.count > 0, let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
             throw JSONSyntaxError(offset: 0, reason: "the body is empty; expected a JSON object")
         }
         var body = InferenceBody()
-        var walker = JSONWalker(pointer: pointer, at: 0, end: bytes.count)
+        var walker = JSONWalker(pointer: pointer, at: 0, end: bytes.count, recorder: recorder)
         var seen: UInt32 = 0
         var promptBytes = 0
         var followsParameter = false
@@ -150,6 +158,7 @@ extension InferenceBody {
         try walker.finish()
         body.hasImages = walker.sawImage
         body.hasAudio = walker.sawAudio
+        body.hasThoughts = walker.sawThought
         promptBytes = promptBytes &- walker.embeddedBytes &+ walker.embeddedFiles &* embeddedFileBytes
         body.estimatedPromptTokens = max(1, promptBytes / 4)
         return body
@@ -379,7 +388,7 @@ extension JSONWalker {
             })
     }
 
-    /// Inspects a string inside `messages` or `input` for images and embedded files.
+    /// Inspects a string inside `messages` or `input` for images, thoughts and embedded files.
     ///
     /// - Parameter escapeBytes: how many bytes longer the string's escapes are than their decoded form.
     mutating func watch(_ key: Range<Int>, _ value: Range<Int>, escapeBytes: Int) {
@@ -390,6 +399,8 @@ extension JSONWalker {
             if isWord(value, "input_audio") || isWord(value, "audio_url") { sawAudio = true }
         } else if key.count == 9, isWord(key, "image_url") {
             sawImage = true  // servers also accept it without a type
+        } else if isWord(key, "reasoning") || isWord(key, "reasoning_content") {
+            sawThought = true
         }
         // A file's base64 is far longer than the tokens it becomes.
         guard value.count > InferenceBody.embeddedFileBytes else { return }

@@ -1,3 +1,5 @@
+import Base
+
 /// Where some members of a JSON object are. It reads and edits large JSON in place, without the memory that parsed values take.
 public struct JSONMembers {
     public struct Member {
@@ -25,6 +27,18 @@ public struct JSONMembers {
         self.range = range ?? 0..<bytes.count
         var finder = Finder(names: names, members: self)
         guard (try? JSONScanner.object(bytes, in: self.range, visitor: &finder)) != nil else { return nil }
+        self = finder.members
+    }
+
+    /// The same for an object of an outlined text, which need not be scanned again.
+    public init(_ bytes: UnsafeRawBufferPointer, _ object: JSONSlice, _ names: [StaticString]) {
+        self.bytes = bytes
+        range = object.range
+        var finder = Finder(names: names, members: self)
+        for member in object {
+            guard let name = member.nameRange else { break }
+            finder.field(key: name, value: member.range, kind: JSONKind(firstByte: member.firstByte))
+        }
         self = finder.members
     }
 

@@ -1,6 +1,18 @@
 /// The type of a JSON value, determined by its first byte.
 public enum JSONKind: UInt8, Sendable {
     case object, array, string, number, bool, null
+
+    init(firstByte: UInt8) {
+        self =
+            switch firstByte {
+            case 0x7B: .object
+            case 0x5B: .array
+            case 0x22: .string
+            case 0x74, 0x66: .bool
+            case 0x6E: .null
+            default: .number
+            }
+    }
 }
 
 /// Input that is not the expected JSON.
@@ -95,6 +107,15 @@ public enum JSONScanner {
         var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
         do throws(JSONSyntaxError) { try walker.value(depth: 1) } catch { return range.count }
         return range.count - walker.escapeBytes
+    }
+
+    /// The text of a string that takes exactly this range with its quotes; nil if the range holds anything else.
+    public static func string(_ bytes: UnsafeRawBufferPointer, filling range: Range<Int>) -> String? {
+        precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count, "a range outside the bytes")
+        guard let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return nil }
+        var walker = JSONWalker(pointer: pointer, at: range.lowerBound, end: range.upperBound)
+        guard walker.kind == .string, let inside = try? walker.string(), walker.at == range.upperBound else { return nil }
+        return text(bytes, in: inside)
     }
 
     /// Decodes a validated string. `range` excludes the quotes.

@@ -6,10 +6,13 @@ struct JSONWalker {
     let pointer: UnsafePointer<UInt8>
     var at: Int
     let end: Int
+    /// If there is one, it is told of each value.
+    var recorder: UnsafeMutablePointer<OutlineRecorder>?
     /// While set, strings are inspected as chat message content for images and embedded files.
     var watching = false
     var sawImage = false
     var sawAudio = false
+    var sawThought = false
     var embeddedBytes = 0
     var embeddedFiles = 0
     /// How many bytes longer the escapes seen so far are than their decoded UTF-8.
@@ -30,22 +33,13 @@ struct JSONWalker {
     }
 
     /// The kind of the value that begins here.
-    var kind: JSONKind {
-        guard at < end else { return .null }
-        switch pointer[at] {
-        case 0x7B: return .object
-        case 0x5B: return .array
-        case 0x22: return .string
-        case 0x74, 0x66: return .bool
-        case 0x6E: return .null
-        default: return .number
-        }
-    }
+    var kind: JSONKind { at < end ? JSONKind(firstByte: pointer[at]) : .null }
 
     /// Enters the top-level object. Returns false if it is empty.
     mutating func openTopLevelObject() throws(JSONSyntaxError) -> Bool {
         skipSpace()
         guard at < end, pointer[at] == 0x7B else { throw fail("not a JSON object") }
+        recorder?.pointee.open(at: at)
         at &+= 1
         skipSpace()
         guard at < end else { throw fail("the JSON ends inside an object") }
@@ -60,7 +54,9 @@ struct JSONWalker {
     @inline(__always)
     mutating func key() throws(JSONSyntaxError) -> Range<Int> {
         guard at < end, pointer[at] == 0x22 else { throw fail("expected a key in double quotes") }
+        let before = escapeBytes
         let key = try string()
+        recorder?.pointee.name(key, escapeBytes: escapeBytes &- before)
         skipSpace()
         guard at < end, pointer[at] == 0x3A else { throw fail("expected a colon after the key") }
         at &+= 1
@@ -83,7 +79,9 @@ struct JSONWalker {
         return true
     }
 
+    /// Leaves the top-level object, after its closing brace.
     mutating func finish() throws(JSONSyntaxError) {
+        recorder?.pointee.close(at: at)
         skipSpace()
         guard at == end else { throw fail("more bytes after the end of the JSON object") }
     }
@@ -102,26 +100,28 @@ struct JSONWalker {
             case 0x22:
                 let before = escapeBytes
                 let string = try string()
+                recorder?.pointee.string(string, escapeBytes: escapeBytes &- before)
                 if watching { watch(key, string, escapeBytes: escapeBytes &- before) }
             case 0x7B, 0x5B:
                 guard level < JSONScanner.depthLimit else { throw fail("JSON nested more than 128 deep") }
                 if watching, isWord(key, "image_url") { sawImage = true }
+                recorder?.pointee.open(at: at)
                 at &+= 1
                 skipSpace()
                 guard at < end else { throw fail("the JSON ends inside an array or object") }
                 if pointer[at] == byte &+ 2 {  // the closing bracket is two after the opening one
                     at &+= 1
+                    recorder?.pointee.close(at: at)
                 } else {
                     level &+= 1
                     stack = stack &<< 1 | (byte == 0x7B ? 1 : 0)
                     key = byte == 0x7B ? try self.key() : 0..<0
                     continue
                 }
-            case 0x2D, 0x30...0x39: try number()
-            case 0x74: try literal("true")
-            case 0x66: try literal("false")
-            case 0x6E: try literal("null")
-            default: throw fail("no JSON value begins with this byte")
+            default:
+                let start = at
+                try scalar()
+                recorder?.pointee.scalar(start..<at)
             }
             // 2) The value has ended; close any containers that end with it.
             while true {
@@ -138,6 +138,7 @@ struct JSONWalker {
                 }
                 guard next == (inObject ? 0x7D : 0x5D) else { throw fail("expected a comma or a closing bracket") }
                 at &+= 1
+                recorder?.pointee.close(at: at)
                 level &-= 1
                 stack = stack &>> 1
                 if sawUser, userMessageEnd == 0, level == depth &+ 1 { userMessageEnd = at }
@@ -147,6 +148,18 @@ struct JSONWalker {
 }
 
 extension JSONWalker {
+    /// Skips a number, a Boolean or null.
+    @inline(__always)
+    private mutating func scalar() throws(JSONSyntaxError) {
+        switch pointer[at] {
+        case 0x2D, 0x30...0x39: try number()
+        case 0x74: try literal("true")
+        case 0x66: try literal("false")
+        case 0x6E: try literal("null")
+        default: throw fail("no JSON value begins with this byte")
+        }
+    }
+
     /// Skips the string at the cursor, validating its escapes and UTF-8. The returned range excludes the quotes.
     @inline(__always)
     mutating func string() throws(JSONSyntaxError) -> Range<Int> {

@@ -11,23 +11,33 @@ enum TranslationTarget {
 
     static func run(_ input: [UInt8]) throws {
         // The entry node has scanned each request that is translated.
-        guard input.withExactCopy({ try? InferenceBody.scan($0) }) != nil, let root = try? WireJSON.parse(input) else {
-            return
+        try input.withExactCopy { bytes in
+            let body = try OutlinedBody(bytes, charging: nil)
+            guard (try? body.scan.get()) != nil, let root = try? WireJSON.parse(input) else { return }
+            try require(body.outline, "an accepted body has an outline").withRoot(of: bytes) { try compare($0, with: root) }
         }
-        let copied = try require(input.withExactCopy { try? WireJSON.parse(validated: $0) }, "both readers accept it")
-        try check(copied == root, "a string that stays encoded has the same text")
+    }
+
+    /// - Parameter root: the same request, parsed.
+    private static func compare(_ request: JSONSlice, with root: WireValue) throws {
+        let copied = request.value
+        try check(copied == root, "slices have the parsed values")
         for kind in [TranslatableRequest.message, .tokenCount, .response] {
-            guard input.withExactCopy({ try? UnsupportedFields.check($0, kind) }) != nil else { continue }
+            guard (try? UnsupportedFields.check(request, kind)) != nil else { continue }
             try check(NativeSchema.accepts(copied, kind), equals: NativeSchema.accepts(root, kind), "the route is the same")
             for server in servers {
                 let decoded = try? Translation.of(root, kind, requestID: "req_1", server)
                 let translation = try? Translation.of(copied, kind, requestID: "req_1", server)
-                try check((translation == nil) == (decoded == nil), "copying strings changes no refusal")
+                try check((translation == nil) == (decoded == nil), "slices change no refusal")
                 guard let translation, let decoded else { continue }
                 let sent = WireJSON.copy(of: translation.chat).bytes
                 try check(
                     (try? WireJSON.parse(sent)) == (try? WireJSON.parse(decoded.chat.json)),
-                    "copying strings changes no value")
+                    "slices change no value")
+                try check(!sent.contains(0x0A) && !sent.contains(0x0D), "a copy has no line breaks")
+                try check(
+                    sent.withExactCopy { try? InferenceBody.scan($0) }.map { !$0.stream || $0.includeUsage } != false,
+                    "the body needs no edit for its usage")
                 try checkChat(translation.chat, of: root, kind)
                 if kind != .tokenCount { try checkResponse(to: translation, of: root, kind) }
             }
