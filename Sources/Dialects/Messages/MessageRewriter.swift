@@ -15,7 +15,7 @@ final class MessageRewriter: ResponseRewriter {
 
     var heldBytes: Int { head.repeatedText.utf8.count + stream.bufferedBytes }
 
-    func repeatedBytes(after events: UnsafeRawBufferPointer) -> Int { events.mayEndChat ? stream.bufferedBytes : 0 }
+    func repeatedBytes(after events: UnsafeRawBufferPointer) -> Int { events.ifLast(stream.bufferedBytes) }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {
         guard let chat = try? WireJSON.parse(body, limits: .response), let choice = chat["choices"]?.items?.first,
@@ -66,13 +66,15 @@ final class MessageRewriter: ResponseRewriter {
 extension WireValue {
     /// The reasoning in a chat completion's message or delta; nil if it is empty.
     var reasoning: String? {
-        [self["reasoning_content"]?.text, self["reasoning"]?.text].lazy.compactMap(\.self).first { !$0.isEmpty }
+        nonEmptyText("reasoning_content") ?? nonEmptyText("reasoning")
     }
 
     /// The text of a chat completion's message or delta, or the model's refusal; nil if it is empty.
     var contentText: String? {
-        [self["content"]?.text, self["refusal"]?.text].lazy.compactMap(\.self).first { !$0.isEmpty }
+        nonEmptyText("content") ?? nonEmptyText("refusal")
     }
+
+    private func nonEmptyText(_ name: String) -> String? { self[name]?.text.flatMap { $0.isEmpty ? nil : $0 } }
 }
 
 /// The metadata of a message.

@@ -29,6 +29,7 @@ struct MessageStream {
     private let head: MessageHead
     /// Maximum bytes buffered for unfinished blocks.
     private let maxBufferedBytes: Int
+    private var reader = ChunkReader()
     private var output: [UInt8] = []
     private var hasStarted = false
     /// Whether the stream has ended; further input is ignored.
@@ -63,19 +64,34 @@ struct MessageStream {
         var events = EventData(events)
         while !hasEnded, let event = events.next() {
             if event.data != nil {
-                take(event.text)
+                event.withData { take($0) }
             } else if !event.isBlank {
                 // Comments keep connections alive.
                 self.output.append(contentsOf: event.bytes)
             }
         }
-        output += self.output
-        self.output.removeAll(keepingCapacity: true)
+        if output.isEmpty { swap(&output, &self.output) } else { output += self.output }
+        self.output = []
     }
 
-    private mutating func take(_ data: [UInt8]) {
+    private mutating func take(_ data: UnsafeRawBufferPointer) {
+        if let piece = reader.piece(in: data) { return take(piece) }
         if data.elementsEqual("[DONE]".utf8) { return end() }
-        guard let chunk = try? WireJSON.parse(data, limits: .response), chunk.pairs != nil else {
+        let earlier = reader
+        reader = earlier.read(data) { take(chunk: $0) }
+    }
+
+    private mutating func take(_ piece: ChunkReader.Piece) {
+        guard !head.hidesOutput else { return }
+        switch piece.kind {
+        case .text: add(content: piece.text)
+        case .thought: add(piece.text, to: .thinking)
+        case .arguments(let number): add(arguments: piece.text, name: nil, id: nil, number: number)
+        }
+    }
+
+    private mutating func take(chunk: WireValue?) {
+        guard let chunk, chunk.isObject else {
             return fail(FirstError(status: 502, message: "the server sent an event that is not a JSON object"))
         }
         if let error = FirstError(event: chunk) { return fail(error) }
@@ -83,7 +99,7 @@ struct MessageStream {
         begin(of: chunk)
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
         if let delta = choice["delta"], !head.hidesOutput { take(delta: delta) }
-        if choice["finish_reason"]?.text != nil { last = choice }
+        if choice["finish_reason"]?.text != nil { last = choice.detached }
     }
 
     private mutating func begin(of chunk: WireValue) {
@@ -95,11 +111,13 @@ struct MessageStream {
 
     private mutating func take(delta: WireValue) {
         if let reasoning = delta.reasoning { add(reasoning, to: .thinking) }
-        if let text = delta.contentText {
-            add(hasText ? text : head.withoutRepetition(text), to: .text)
-            hasText = true
-        }
+        if let text = delta.contentText { add(content: text) }
         for call in delta["tool_calls"]?.items ?? [] where !hasEnded { take(call: call) }
+    }
+
+    private mutating func add(content text: String) {
+        add(hasText ? text : head.withoutRepetition(text), to: .text)
+        hasText = true
     }
 
     private mutating func add(_ text: String, to kind: Kind) {
@@ -110,9 +128,12 @@ struct MessageStream {
     private mutating func take(call: WireValue) {
         let name = call["function"]?["name"]?.text.flatMap { $0.isEmpty ? nil : $0 }
         let id = call["id"]?.text.flatMap { $0.isEmpty ? nil : $0 }
-        let number = call["index"]?.integer
         let arguments = call["function"]?["arguments"] ?? .null
         let text = arguments.isNull ? "" : arguments.text ?? String(decoding: arguments.json, as: UTF8.self)
+        add(arguments: text, name: name, id: id, number: call["index"]?.integer)
+    }
+
+    private mutating func add(arguments text: String, name: String?, id: String?, number: Int?) {
         // Some servers omit the call index or always use the same one, so a name with a different id also starts a call.
         var position =
             if let id, name != nil { callsByID[id] } else if let number { callsByNumber[number] } else { lastCall }
@@ -198,7 +219,7 @@ struct MessageStream {
     }
 
     private mutating func writeDelta(_ text: String, of kind: Kind) {
-        let (type, member) =
+        let (type, member): (StaticString, StaticString) =
             switch kind {
             case .thinking: ("thinking_delta", "thinking")
             case .text: ("text_delta", "text")
@@ -207,9 +228,12 @@ struct MessageStream {
         writeDelta(type, member, text)
     }
 
-    private mutating func writeDelta(_ type: String, _ member: String, _ text: String) {
-        let delta = WireValue.dictionary([WirePair("type", .string(type)), WirePair(member, .string(text))])
-        write("content_block_delta", ["index": .integer(Int64(open)), "delta": delta])
+    private mutating func writeDelta(_ type: StaticString, _ member: StaticString, _ text: String) {
+        guard !hasFailed else { return }
+        var event = TypedEvent("content_block_delta")
+        event.add("index", .integer(Int64(open)))
+        event.add("delta", type: type, member, text)
+        event.write(to: &output)
     }
 
     // MARK: End of stream
@@ -241,9 +265,10 @@ struct MessageStream {
         output += Array("event: error\ndata: \(body)\n\n".utf8)
     }
 
-    private mutating func write(_ name: String, _ members: KeyValuePairs<String, WireValue>) {
+    private mutating func write(_ name: String, _ members: KeyValuePairs<StaticString, WireValue>) {
         guard !hasFailed else { return }
-        let data = WireValue.dictionary([WirePair("type", .string(name))] + members.map { WirePair($0.key, $0.value) })
-        output.appendEvent(name, data)
+        var event = TypedEvent(name)
+        for (name, value) in members { event.add(name, value) }
+        event.write(to: &output)
     }
 }

@@ -33,7 +33,7 @@ struct ResponseAssembler {
     mutating func take(_ chunk: WireValue) {
         if model == nil { model = chunk["model"]?.text }
         begin()
-        if let reported = chunk["usage"], reported.pairs != nil { usage = ResponseFrame.usage(reported) }
+        if let reported = chunk["usage"], reported.isObject { usage = ResponseFrame.usage(reported) }
         // Use the first choice. Only a stray field could have requested several.
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
         if let delta = choice["delta"] ?? choice["message"] {
@@ -47,12 +47,21 @@ struct ResponseAssembler {
         finishReason = choice["finish_reason"]?.text ?? finishReason
     }
 
+    /// Consumes a piece that follows a chunk of its kind.
+    mutating func take(_ piece: ChunkReader.Piece) {
+        switch piece.kind {
+        case .text: write(piece.text, .text)
+        case .thought: write(piece.text, .reasoning)
+        case .arguments(let number): if let index = calls[number ?? 0] { write(arguments: piece.text, index) }
+        }
+    }
+
     private mutating func begin() {
         guard !hasStarted else { return }
         hasStarted = true
         let object = frame.object(.inProgress, model: model)
-        events.add("created", ["response": object])
-        events.add("in_progress", ["response": object])
+        events.add("response.created", ["response": object])
+        events.add("response.in_progress", ["response": object])
     }
 
     // MARK: Items
@@ -67,7 +76,7 @@ struct ResponseAssembler {
             }
         items.append(ResponseItem(kind: kind, id: "\(prefix)_\(frame.name)\(index)", index: index, options: frame.reasoning))
         bytes += Self.itemBytes
-        events.add("output_item.added", ["output_index": .integer(Int64(index)), "item": items[index].value])
+        events.add("response.output_item.added", ["output_index": .integer(Int64(index)), "item": items[index].value])
         return index
     }
 
@@ -83,23 +92,25 @@ struct ResponseAssembler {
         switch part {
         case .text:
             events.add(
-                "output_text.delta", on: items[index],
+                "response.output_text.delta", on: items[index],
                 ["delta": .string(text), "logprobs": .list(logprobs.map(WireValue.literal))])
-        case .refusal: events.add("refusal.delta", on: items[index], ["delta": .string(text)])
+        case .refusal: events.add("response.refusal.delta", on: items[index], ["delta": .string(text)])
         case .reasoning:
-            events.add("reasoning_text.delta", on: items[index], ["delta": .string(text)])
-            addSummaryEvent("text.delta", index, WirePair("delta", .string(text)))
+            events.add("response.reasoning_text.delta", on: items[index], ["delta": .string(text)])
+            addSummaryEvent("text.delta", index, "delta", .string(text))
         }
     }
 
     /// Servers make no summaries, so a client that asks for one gets the whole thought as that too.
-    private mutating func addSummaryEvent(_ name: String, _ index: Int, _ member: WirePair) {
+    private mutating func addSummaryEvent(
+        _ name: String, _ index: Int, _ member: StaticString, _ value: @autoclosure () -> WireValue
+    ) {
         guard frame.reasoning.wantsSummary, items[index].kind == .reasoning else { return }
         events.add(
-            "reasoning_summary_\(name)",
+            "response.reasoning_summary_\(name)",
             [
                 "item_id": .string(items[index].id), "output_index": .integer(Int64(index)), "summary_index": .integer(0),
-                member.name: member.value,
+                member: value(),
             ])
     }
 
@@ -113,8 +124,9 @@ struct ResponseAssembler {
             closePart(index)
             items[index].parts.append(ResponseItem.Part(kind: part))
             events.add(
-                "content_part.added", on: items[index], ["part": items[index].parts[items[index].parts.count - 1].value])
-            addSummaryEvent("part.added", index, WirePair("part", ResponseItem.summary("")))
+                "response.content_part.added", on: items[index],
+                ["part": items[index].parts[items[index].parts.count - 1].value])
+            addSummaryEvent("part.added", index, "part", ResponseItem.summary(""))
             bytes += Self.itemBytes
         }
         return index
@@ -147,20 +159,22 @@ struct ResponseAssembler {
         bytes += arguments.utf8.count
         // A custom tool's input can be extracted from the JSON only once that is complete.
         guard case .call(_, let tool) = items[index].kind, tool.form == .function else { return }
-        events.add("function_call_arguments.delta", on: items[index], ["delta": .string(arguments)])
+        events.add("response.function_call_arguments.delta", on: items[index], ["delta": .string(arguments)])
     }
 
     private mutating func closePart(_ index: Int) {
         guard let part = items[index].parts.last else { return }
         switch part.kind {
         case .text:
-            events.add("output_text.done", on: items[index], ["text": .string(part.text), "logprobs": .list(part.logprobs)])
-        case .refusal: events.add("refusal.done", on: items[index], ["refusal": .string(part.text)])
-        case .reasoning: events.add("reasoning_text.done", on: items[index], ["text": .string(part.text)])
+            events.add(
+                "response.output_text.done", on: items[index],
+                ["text": .string(part.text), "logprobs": .list(part.logprobs)])
+        case .refusal: events.add("response.refusal.done", on: items[index], ["refusal": .string(part.text)])
+        case .reasoning: events.add("response.reasoning_text.done", on: items[index], ["text": .string(part.text)])
         }
-        events.add("content_part.done", on: items[index], ["part": part.value])
-        addSummaryEvent("text.done", index, WirePair("text", .string(part.text)))
-        addSummaryEvent("part.done", index, WirePair("part", ResponseItem.summary(part.text)))
+        events.add("response.content_part.done", on: items[index], ["part": part.value])
+        addSummaryEvent("text.done", index, "text", .string(part.text))
+        addSummaryEvent("part.done", index, "part", ResponseItem.summary(part.text))
     }
 
     private mutating func close(_ index: Int, _ status: ResponseFrame.Status) {
@@ -173,16 +187,16 @@ struct ResponseAssembler {
         switch items[index].kind {
         case .call(_, let tool) where tool.form == .function:
             events.add(
-                "function_call_arguments.done", on: items[index],
+                "response.function_call_arguments.done", on: items[index],
                 ["name": .string(tool.name), "arguments": .string(items[index].arguments)])
         case .call(_, let tool) where tool.form == .custom:
             let input = WireValue.string(ClientTool.input(items[index].arguments))
-            events.add("custom_tool_call_input.delta", on: items[index], ["delta": input])
-            events.add("custom_tool_call_input.done", on: items[index], ["input": input])
+            events.add("response.custom_tool_call_input.delta", on: items[index], ["delta": input])
+            events.add("response.custom_tool_call_input.done", on: items[index], ["input": input])
         case .call: break
         case .reasoning, .message: closePart(index)
         }
-        events.add("output_item.done", ["output_index": .integer(Int64(index)), "item": items[index].value])
+        events.add("response.output_item.done", ["output_index": .integer(Int64(index)), "item": items[index].value])
     }
 
     // MARK: Finishing
@@ -209,7 +223,7 @@ struct ResponseAssembler {
         let response = frame.object(
             status, model: model, output: items.map(\.value), usage: usage, reason: reason,
             endedAt: reason == nil ? now : nil)
-        events.add(status.rawValue, ["response": response])
+        events.add("response.\(status.rawValue)", ["response": response])
         return response
     }
 
@@ -220,7 +234,7 @@ struct ResponseAssembler {
         for index in items.indices where items[index].status == .inProgress { items[index].status = .incomplete }
         let error = WireValue.members(["code": .string(code), "message": .string(message), "reason": .string(reason)])
         let response = frame.object(.failed, model: model, output: items.map(\.value), usage: usage, error: error)
-        events.add("failed", ["response": response])
+        events.add("response.failed", ["response": response])
         return response
     }
 }
@@ -264,11 +278,11 @@ struct ResponseItem {
     var arguments = ""
     var status = ResponseFrame.Status.inProgress
 
-    /// The event members that identify this item and its open part.
-    var locationMembers: [WirePair] {
-        let locationMembers = [WirePair("item_id", .string(id)), WirePair("output_index", .integer(Int64(index)))]
-        return parts.isEmpty
-            ? locationMembers : locationMembers + [WirePair("content_index", .integer(Int64(parts.count - 1)))]
+    /// Adds the members that identify this item and its open part.
+    func addLocation(to event: inout TypedEvent) {
+        event.add("item_id", .string(id))
+        event.add("output_index", .integer(Int64(index)))
+        if !parts.isEmpty { event.add("content_index", .integer(Int64(parts.count - 1))) }
     }
 
     static func summary(_ text: String) -> WireValue { .members(["type": .string("summary_text"), "text": .string(text)]) }
@@ -306,13 +320,15 @@ struct ResponseEvents {
 
     /// - Parameter item: The item that the event refers to; nil if it refers to the response or contains the whole item.
     mutating func add(
-        _ type: String, on item: ResponseItem? = nil, _ members: @autoclosure () -> KeyValuePairs<String, WireValue>
+        _ type: String, on item: ResponseItem? = nil, _ members: @autoclosure () -> KeyValuePairs<StaticString, WireValue>
     ) {
         guard isEnabled else { return }
-        var head = [WirePair("type", .string("response.\(type)")), WirePair("sequence_number", .integer(next))]
+        var event = TypedEvent(type)
+        event.add("sequence_number", .integer(next))
         next += 1
-        if let item { head += item.locationMembers }
-        bytes.appendEvent("response.\(type)", .dictionary(head + members().map { WirePair($0.key, $0.value) }))
+        item?.addLocation(to: &event)
+        for (name, value) in members() { event.add(name, value) }
+        event.write(to: &bytes)
     }
 
     /// Returns and clears the events written since the last call.

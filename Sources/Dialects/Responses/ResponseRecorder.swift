@@ -69,6 +69,8 @@ public final class ResponseRecorder: ResponseRewriter {
         }
     }
 
+    public var hasPendingWork: Bool { held != nil }
+
     public func finishPendingWork(_ output: inout [UInt8]) async {
         guard case (var bytes, let response, let store)? = held.take() else { return }
         if await !save(bytes[response]) { bytes.replaceSubrange(store, with: "false".utf8) }

@@ -8,6 +8,7 @@ final class ResponsesRewriter: ResponseRewriter {
     private let tools: [String: ClientTool]
     private let maxBytes: Int
     private var streamAssembler: ResponseAssembler
+    private var reader = ChunkReader()
     /// Whether the stream has ended; further input is ignored.
     private var hasEnded = false
 
@@ -28,7 +29,7 @@ final class ResponsesRewriter: ResponseRewriter {
     /// The first two events have the request's settings. The end has the whole output in four events.
     func repeatedBytes(after events: UnsafeRawBufferPointer) -> Int {
         (streamAssembler.hasStarted ? 0 : 2 * frame.bytes)
-            + (events.mayEndChat ? frame.bytes + 4 * streamAssembler.bytes : 0)
+            + events.ifLast(frame.bytes + 4 * streamAssembler.bytes)
     }
 
     func workingMemory(for input: UnsafeRawBufferPointer) -> Int { WireJSON.workingMemory(for: input) + 2 * frame.bytes }
@@ -36,11 +37,11 @@ final class ResponsesRewriter: ResponseRewriter {
     func rewrite(events bytes: UnsafeRawBufferPointer, into output: inout [UInt8]) {
         var events = EventData(bytes)
         while !hasEnded, let event = events.next() {
-            guard let data = event.data else {
+            guard event.data != nil else {
                 if !event.isBlank { output.append(contentsOf: event.bytes) }
                 continue
             }
-            if event.isSplit { event.text.withUnsafeBytes(take) } else { take(data) }
+            event.withData(take)
             if streamAssembler.bytes > maxBytes, !hasEnded {
                 hasEnded = true
                 _ = streamAssembler.fail("the response is larger than \(maxBytes) bytes")
@@ -50,24 +51,29 @@ final class ResponsesRewriter: ResponseRewriter {
     }
 
     private func take(_ data: UnsafeRawBufferPointer) {
-        if data.elementsEqual("[DONE]".utf8) {
+        if let piece = reader.piece(in: data) {
+            streamAssembler.take(piece)
+        } else if data.elementsEqual("[DONE]".utf8) {
             hasEnded = true
             // A stream without a finish reason was truncated; omitting the final event signals that to the client.
             if streamAssembler.isComplete { _ = streamAssembler.finish(now: now) }
-        } else if let chunk = try? WireJSON.parse(data, limits: .response) {
-            if let error = FirstError(event: chunk) {
-                hasEnded = true
-                _ = streamAssembler.fail(
-                    Dialect.responses.worded(error.message, code: error.clientCode),
-                    code: BrokenStream.code(error.clientCode), reason: StreamErrorCode.of(status: error.status))
-            } else {
-                streamAssembler.take(chunk)
-            }
         } else if !data.allSatisfy(WireJSON.isSpace) {
+            reader = reader.read(data, take(chunk:))
+        }
+    }
+
+    private func take(chunk: WireValue?) {
+        guard let chunk else {
             // Without this event's text, the response would look complete but have a gap.
             hasEnded = true
             _ = streamAssembler.fail("the server sent an event that is not JSON")
+            return
         }
+        guard let error = FirstError(event: chunk) else { return streamAssembler.take(chunk) }
+        hasEnded = true
+        _ = streamAssembler.fail(
+            Dialect.responses.worded(error.message, code: error.clientCode), code: BrokenStream.code(error.clientCode),
+            reason: StreamErrorCode.of(status: error.status))
     }
 
     func rewrite(body: [UInt8], status: Int) -> [UInt8] {

@@ -43,7 +43,10 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
                     throw TransportError(.connectionLost, "the response is larger than \(RelayLimits.maxEventBytes) bytes")
                 }
                 buffer.append(part)
-                if isEventStream { try await passEvents() }
+                if isEventStream, var pass = beginPass() {
+                    if !rewriteAtOnce(&pass) { try await finish(&pass) }
+                    end(pass)
+                }
             } else {
                 isEnded = true
                 if !isEventStream { try await passBody() }
@@ -64,38 +67,75 @@ final class RewrittenResponse<Source: ResponseSource>: ResponseSource {
         do { try reservation.resize(to: (bytes + 0xFFFF) & ~0xFFFF) } catch { throw TransportError(error) }
     }
 
-    private func passEvents() async throws(TransportError) {
-        let completeBytes = boundaries.completeEvents(buffer.readable)
-        guard completeBytes > 0 else { return }
-        let received = UnsafeRawBufferPointer(rebasing: buffer.readable[..<completeBytes])
-        defer {
-            buffer.consume(completeBytes)
-            boundaries.consumed(completeBytes)
-        }
-        // An error in place of the response is left to the relay, which needs its status.
-        if !hasBegun, await offLoop(.scanning(completeBytes), { self.beginWithError(received) }) {
-            return output = Array(received)[...]
-        }
+    /// Some complete events on their way through the rewriters.
+    private struct Pass {
+        let received: UnsafeRawBufferPointer
+        /// How many rewriters have had them, and what the last one has written.
+        var count = 0
         var events: [UInt8]?
-        for rewriter in rewriters where events?.isEmpty != true {
-            let input = events
-            func withInput<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
-                input?.withUnsafeBytes(body) ?? body(received)
+
+        func withInput<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
+            events?.withUnsafeBytes(body) ?? body(received)
+        }
+
+        func rewritten(by rewriter: any ResponseRewriter) -> Pass {
+            var next: [UInt8] = []
+            withInput { rewriter.rewrite(events: $0, into: &next) }
+            return Pass(received: received, count: count + 1, events: next)
+        }
+    }
+
+    private func beginPass() -> Pass? {
+        let completeBytes = boundaries.completeEvents(buffer.readable)
+        return completeBytes > 0 ? Pass(received: UnsafeRawBufferPointer(rebasing: buffer.readable[..<completeBytes])) : nil
+    }
+
+    private func end(_ pass: Pass) {
+        output = pass.events?[...] ?? []
+        buffer.consume(pass.received.count)
+        boundaries.consumed(pass.received.count)
+    }
+
+    /// Goes on for as long as nothing has to be reserved or waited for, which for a token is to the end.
+    ///
+    /// - Returns: whether the pass is complete.
+    private func rewriteAtOnce(_ pass: inout Pass) -> Bool {
+        guard hasBegun else { return false }
+        while pass.count < rewriters.count, pass.events?.isEmpty != true {
+            let rewriter = rewriters[pass.count]
+            guard pass.withInput({ $0.count + rewriter.repeatedBytes(after: $0) }) <= MemoryAccount.freeBytes else {
+                return false
             }
-            let (count, repeated) = withInput { ($0.count, rewriter.repeatedBytes(after: $0)) }
-            var next = try await offLoop(.parsing(count + repeated)) { () throws(TransportError) in
+            pass = pass.rewritten(by: rewriter)
+            if rewriter.hasPendingWork { return false }
+        }
+        return true
+    }
+
+    @inline(never)
+    private func finish(_ pass: inout Pass) async throws(TransportError) {
+        let received = pass.received
+        // An error in place of the response is left to the relay, which needs its status.
+        if !hasBegun, await offLoop(.scanning(received.count), { self.beginWithError(received) }) {
+            pass.events = Array(received)
+            return
+        }
+        while true {
+            if pass.count > 0, rewriters[pass.count - 1].hasPendingWork, var events = pass.events.take() {
+                await rewriters[pass.count - 1].finishPendingWork(&events)
+                pass.events = events
+            }
+            guard pass.count < rewriters.count, pass.events?.isEmpty != true else { return }
+            let rewriter = rewriters[pass.count]
+            let (count, repeated) = pass.withInput { ($0.count, rewriter.repeatedBytes(after: $0)) }
+            pass = try await offLoop(.parsing(count + repeated)) { [pass] () throws(TransportError) in
                 if count + repeated > MemoryAccount.freeBytes {
                     // An array that grows is copied.
-                    try self.reserve((input?.count ?? 0) + withInput(rewriter.workingMemory) + 2 * repeated)
+                    try self.reserve((pass.events?.count ?? 0) + pass.withInput(rewriter.workingMemory) + 2 * repeated)
                 }
-                var next: [UInt8] = []
-                withInput { rewriter.rewrite(events: $0, into: &next) }
-                return next
+                return pass.rewritten(by: rewriter)
             }
-            await rewriter.finishPendingWork(&next)
-            events = next
         }
-        output = events?[...] ?? []
     }
 
     private func beginWithError(_ events: UnsafeRawBufferPointer) -> Bool {

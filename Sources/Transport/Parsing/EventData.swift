@@ -29,7 +29,7 @@ public struct EventData {
             let line = nextLine()
             if line.isEmpty { break }
             event.isBlank = false
-            guard line.starts(with: "data:".utf8) else { continue }
+            guard line.count >= 5, let first = line.baseAddress, memcmp(first, "data:", 5) == 0 else { continue }
             let skipped = line.count > 5 && line[5] == 0x20 ? 6 : 5
             if event.data == nil {
                 event.data = UnsafeRawBufferPointer(rebasing: line[skipped...])

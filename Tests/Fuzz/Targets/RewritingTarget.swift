@@ -32,6 +32,24 @@ enum RewritingTarget {
             try check(body?.pairs != nil, "a rewritten body is a JSON object")
         }
         try checkRecorder(input)
+        try checkRecognizedChunks(input)
+    }
+
+    /// Each chunk gets its own number of spaces, so that none is recognized as an earlier one with another text.
+    private static func checkRecognizedChunks(_ stream: [UInt8]) throws {
+        let chunks = EventStream.data(in: stream).filter { !$0.contains(0x0A) }
+        let spaced = chunks.enumerated().map { index, chunk in
+            chunk.first == UInt8(ascii: "{") ? chunk + repeatElement(0x20, count: index) : chunk
+        }
+        let rewriters: [() -> any ResponseRewriter] = [
+            { MessageRewriter(messageHead) }, { ResponsesRewriter(frame, tools: tools) },
+        ]
+        for rewriter in rewriters {
+            let events = try [chunks, spaced].map { chunks in
+                try ClientStream.events(from: rewriter(), of: [chunks.flatMap { EventStream.event(of: $0) }[...]])
+            }
+            try check(events[0] == events[1], "a recognized chunk has the effect of a parsed one")
+        }
     }
 
     /// The text of the first choice; nil unless the stream is valid up to its `[DONE]`, and has a finish reason.

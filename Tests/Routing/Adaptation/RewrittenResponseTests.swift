@@ -41,6 +41,7 @@ private final class Marker: ResponseRewriter {
         output += Array(mark.utf8) + Array(events)
     }
     func rewrite(body: [UInt8], status: Int) -> [UInt8] { Array(mark.utf8) + body }
+    var hasPendingWork: Bool { true }
     func finishPendingWork(_ output: inout [UInt8]) async { output += Array(mark.utf8) }
 }
 
