@@ -1,10 +1,13 @@
 """A coding agent's turn of 200 KB in three APIs: instructions, twenty tools, and fifty files that it has read."""
 
+import base64
 import itertools
 import json
+import random
 
 PATHS = {"chat": "/v1/chat/completions", "messages": "/v1/messages", "responses": "/v1/responses"}
 TOOLS, STEPS = 20, 50
+PICTURE_BYTES = 750_000
 INSTRUCTION_BYTES, DESCRIPTION_BYTES, FILE_BYTES = 8000, 500, 3000
 
 # Generated, so that every machine counts the same bytes. It has escapes as often as Python's own library has.
@@ -69,3 +72,17 @@ def turn(api: str, model: str) -> dict:
         return {"model": model, "max_tokens": 1000, "system": instructions, "messages": items, "tools": functions}
     functions = [{"type": "function", **tool, "parameters": schema} for tool in tools]
     return {"model": model, "store": False, "instructions": instructions, "input": items, "tools": functions}
+
+
+def with_picture(api: str, model: str) -> dict:
+    """The turn, and a last message with a screenshot of 1 MB in base64. No server here decodes it."""
+    data = base64.b64encode(random.Random(0).randbytes(PICTURE_BYTES)).decode()
+    url = f"data:image/png;base64,{data}"
+    picture = {
+        "chat": {"type": "image_url", "image_url": {"url": url}},
+        "messages": {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": data}},
+        "responses": {"type": "input_image", "image_url": url},
+    }[api]
+    request = turn(api, model)
+    request["input" if api == "responses" else "messages"].append({"role": "user", "content": [picture]})
+    return request

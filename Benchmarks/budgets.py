@@ -9,8 +9,9 @@ import signal
 import subprocess
 import sys
 
+from budget_counts import count_all
 from callgrind import UNNAMED
-from counting import Result, count_all
+from counting import Result
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 BUDGETS = pathlib.Path(__file__).resolve().with_name("budgets.json")
@@ -33,9 +34,17 @@ MEANINGS = {
     "hop.entryBackground": "The same request: the other threads of the first node.",
     "hop.servingBackground": "The same request: the other threads of the second node.",
     "token.eventLoop": "One token of a streamed answer: the node's event loop.",
+    "token.messages": "The same token, translated to Anthropic's API.",
+    "token.messagesCall": "One piece of a tool call's arguments, translated to Anthropic's API.",
+    "token.responses": "One token, translated to the Responses API.",
+    "token.responsesCall": "One piece of a tool call's arguments, translated to the Responses API.",
     "turn.chat": "A coding agent's turn of 200 KB to a model of the node's own site: all threads, until its answer.",
     "turn.messages": "The same turn in Anthropic's API, translated.",
     "turn.responses": "The same turn in the Responses API, translated.",
+    "turn.hop": "The turn in Anthropic's API to a model of another site: both nodes.",
+    "turn.picture": "The turn in Anthropic's API, with a picture of 1 MB.",
+    "turn.stored": "The turn in the Responses API, stored.",
+    "turn.keys": "The chat turn with one of a thousand API keys, and a quota.",
 }
 UNITS = {"instructions": "instructions", "systemCalls": "system calls", "allocations": "allocations"}
 GROWTH, CALLS = 0.05, 0.5
@@ -89,10 +98,9 @@ def sections(result: Result) -> dict[str, float]:
 
 
 def write_link_order(results: dict[str, Result]) -> None:
-    """Lists the functions that small requests run, those of event loops first."""
-    small = [name for name in results if not name.startswith("turn.")]
-    loops_first = sorted(small, key=lambda name: name.lower().endswith("background"))
-    names = dict.fromkeys(section for name in loops_first for section in sorted(sections(results[name])))
+    """Lists the functions that requests run: those of event loops first, those of large requests last."""
+    order = sorted(results, key=lambda name: (name.startswith("turn."), name.lower().endswith("background")))
+    names = dict.fromkeys(section for name in order for section in sorted(sections(results[name])))
     LINK_ORDER.write_text("".join(f"{name}\n" for name in names))
 
 

@@ -4,7 +4,6 @@ import collections
 import contextlib
 import dataclasses
 import functools
-import itertools
 import json
 import mmap
 import os
@@ -13,14 +12,14 @@ import queue
 import re
 import socket
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 
-from agent_turn import PATHS, turn
+from agent_turn import PATHS
 from callgrind import ALLOCATORS, Profile, read_profile
-from proxy import ANSWER, REQUEST, free_port, get, running, wait_for
+from proxy import MANY_KEYS, free_port, get, running, wait_for
+from ways import ANSWER, REQUEST
 
 HERE = pathlib.Path(__file__).resolve().parent
 TOKEN = "bench-token-of-a-user"
@@ -30,9 +29,7 @@ START_SECONDS, ANSWER_SECONDS = 600, 300
 CLOCK_LIBRARY = "stopped_clock.so"
 
 START_STEP_MILLISECONDS = 200
-WARM_UP_ROUNDS, ROUNDS = 2, 9
-REQUESTS, TOKENS = 20, 50
-TURN_ROUNDS, TURNS = 5, 4
+WARM_UP_ROUNDS, REQUESTS = 2, 20
 # Steps of the clock after a round's requests. In the first, the journal hands them to the writers. These gather them
 # for up to 200 ms and write them together; in the last step they see that nothing is left.
 WRITE_STEPS_MILLISECONDS = 20, 210, 60
@@ -177,22 +174,20 @@ class Client:
     """One kept connection to a node, with one request at a time."""
 
     def __init__(self, address: str):
+        self.token = TOKEN
         host, _, port = address.rpartition("//")[2].partition(":")
         self.connection = socket.create_connection((host, int(port)), ANSWER_SECONDS)
         self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-
-    def send(self, model: str, stream: bool = False) -> None:
-        self.post(PATHS["chat"], {**REQUEST, "model": model, "stream": stream})
 
     def post(self, path: str, request: dict) -> None:
         body = json.dumps(request).encode()
         self.connection.sendall(
             b"POST %s HTTP/1.1\r\nHost: node\r\nContent-Type: application/json\r\n"
             b"Authorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s"
-            % (path.encode(), TOKEN.encode(), len(body), body))
+            % (path.encode(), self.token.encode(), len(body), body))
 
     def ask(self, model: str) -> None:
-        self.send(model)
+        self.post(PATHS["chat"], {**REQUEST, "model": model, "stream": False})
         self.expect_answer(model)
 
     def expect_answer(self, what: str) -> None:
@@ -282,6 +277,7 @@ class Mesh:
         self.server = server
         self.log = folder / "log"
         ready, topology = folder / "ready.json", folder / "topology.json5"
+        backend = {"kind": "openai", "url": self.server.url, "slots": 1024}
         topology.write_text(json.dumps({
             "federation": "bench", **settings,
             # Which requests are sampled differs from run to run. The ring is small so that the warm-up fills it.
@@ -289,7 +285,7 @@ class Mesh:
             "tokens": {"user": TOKEN, "viewer": f"{TOKEN}-viewer", "operator": f"{TOKEN}-operator"},
             "sites": [{
                 "site": site, "nodes": [{"node": "n1", "apiPort": free_port(), "meshPort": free_port()}],
-                "models": [{"id": model, "backend": {"kind": "openai", "url": self.server.url, "slots": 1024}}],
+                "models": [{"id": model, "capabilities": ["chat", "tools", "images"], "backend": backend}],
             } for site, model in (("alpha", NEAR), ("beta", FAR))]}))
         # `up` makes certificates and configurations, with which the nodes are then run under valgrind.
         up = [program, "up", topology, "--state", folder / "state", "--ready-file", ready]
@@ -315,10 +311,10 @@ class Mesh:
 
     @staticmethod
     def with_one_loop(pid: int) -> pathlib.Path:
-        """A copy of a running node's configuration, with one event loop."""
+        """A copy of a running node's configuration, with one event loop and room for many keys."""
         arguments = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().decode().split("\0")
         original = pathlib.Path(arguments[arguments.index("--config") + 1])
-        text, changes = re.subn(r'(["\']?\bloops["\']?\s*:\s*)\d+', r"\g<1>1", original.read_text())
+        text, changes = re.subn(r'(["\']?\bloops["\']?\s*:\s*)\d+', rf"\g<1>1, {MANY_KEYS}", original.read_text())
         if changes != 1:
             raise SystemExit(f"budgets: {original} does not set loops")
         configuration = original.with_name("one-loop.json5")
@@ -397,91 +393,3 @@ class Mesh:
             self.wait_until_idle()
             self.clock.step(milliseconds)
         self.wait_until_idle()
-
-
-def count_requests(mesh: Mesh, model: str, loops: list[Rounds], backgrounds: list[Rounds]) -> None:
-    """One round of requests.
-
-    :param loops: of the nodes that take part, in their order; `backgrounds` likewise"""
-    mesh.ask(model)
-    answering = mesh.profile(len(loops))
-    mesh.let_write()
-    writing = mesh.profile(len(loops))
-    for node, rounds, background, while_answering, while_writing in zip(
-            mesh.nodes, loops, backgrounds, answering, writing):
-        # The event loop is the thread that waits for connections again and again.
-        waits = {thread: work["systemCalls"]["epoll_wait"] for thread, work in while_answering.items()}
-        node.loop = node.loop or max(waits, key=lambda thread: waits[thread])
-        rounds.works.append([while_answering.pop(node.loop)])
-        # Timers run on the event loop while the clock is stepped on.
-        del while_writing[node.loop]
-        others = [*while_answering.values(), *while_writing.values()]
-        for work in others:
-            work["systemCalls"] = {name: count for name, count in work["systemCalls"].items() if WRITING.search(name)}
-        background.works.append(others)
-
-
-def count_tokens(mesh: Mesh, rounds: Rounds) -> None:
-    client = Client(mesh.url)
-    client.send(NEAR, stream=True)
-    numbers = itertools.count()
-
-    def send_tokens() -> None:
-        for number in itertools.islice(numbers, TOKENS):
-            text = f" word{number:05}"
-            event = {"id": "chatcmpl-bench", "object": "chat.completion.chunk", "created": 1, "model": NEAR,
-                     "choices": [{"index": 0, "delta": {"content": text}, "finish_reason": None}]}
-            mesh.server.events.put(f"data: {json.dumps(event)}\n\n".encode())
-            client.receive(text.encode())
-
-    send_tokens()
-    mesh.profile(1)
-    for _ in range(ROUNDS):
-        send_tokens()
-        rounds.works.append([mesh.profile(1)[0][mesh.nodes[0].loop]])
-    mesh.server.events.put(b"data: [DONE]\n\n")
-    mesh.server.events.put(None)
-
-
-def count_turns(mesh: Mesh, api: str) -> Result:
-    """The work of all threads for an agent's turn, without what they write later."""
-    rounds = Rounds()
-    for _ in range(TURN_ROUNDS):
-        mesh.let_write()
-        mesh.profile(1)
-        for _ in range(TURNS):
-            mesh.client.post(PATHS[api], turn(api, NEAR))
-            mesh.client.expect_answer(api)
-        rounds.works.append(list(mesh.profile(1)[0].values()))
-    result = rounds.result(TURNS)
-    # How many calls it takes to read and write a large body depends on the kernel's buffers.
-    del result.counts["systemCalls"]
-    return result
-
-
-def count_all(program: pathlib.Path) -> dict[str, Result]:
-    """Results by the names that budgets.json has."""
-    with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as folder:
-        mesh = Mesh(program, pathlib.Path(folder), InferenceServer())
-        try:
-            mesh.start()
-            near, near_background = Rounds(), Rounds()
-            entry, serving, tokens = Rounds(), Rounds(), Rounds()
-            # Apart: the nodes' periodic work may take turns, and leave no round without any.
-            entry_background, serving_background = Rounds(), Rounds()
-            mesh.profile(1)
-            for _ in range(ROUNDS):
-                count_requests(mesh, NEAR, [near], [near_background])
-            mesh.profile(2)
-            for _ in range(ROUNDS):
-                count_requests(mesh, FAR, [entry, serving], [entry_background, serving_background])
-            count_tokens(mesh, tokens)
-            turns = {f"turn.{api}": count_turns(mesh, api) for api in PATHS}
-        finally:
-            mesh.stop()
-    return {
-        "request.eventLoop": near.result(REQUESTS), "request.background": near_background.result(REQUESTS),
-        "hop.entryEventLoop": entry.result(REQUESTS), "hop.servingEventLoop": serving.result(REQUESTS),
-        "hop.entryBackground": entry_background.result(REQUESTS),
-        "hop.servingBackground": serving_background.result(REQUESTS), "token.eventLoop": tokens.result(TOKENS),
-        **turns}

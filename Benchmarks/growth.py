@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterator
 
 from agent_turn import PATHS
 from counting import ANSWER_SECONDS, FAR, TOKEN, InferenceServer, Mesh
-from proxy import ANSWER, PROGRAM
+from proxy import PROGRAM
+from ways import ANSWER
 
 LAST_EVENTS = {"chat": b"[DONE]", "messages": b"message_stop", "responses": b"response.completed"}
 TEXT = "word " * 40

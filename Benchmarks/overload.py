@@ -18,7 +18,7 @@ from collections.abc import Iterator
 import httpx
 from cpu_quota import cpu_quota
 from open_loop import TIMEOUT_SECONDS, Client, serve
-from proxy import ANSWER, MODEL, REQUEST
+from ways import ANSWER, MODEL, REQUEST
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
 import nodes  # noqa: E402

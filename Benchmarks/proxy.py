@@ -19,58 +19,25 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
-from agent_turn import PATHS, turn
+from agent_turn import PATHS
+from nginx_servers import backend_server, proxy_server, reading_server
+from proxy_plot import plot
+from ways import AGENT, FAR, FAR_AGENT, MODEL, STREAM, TOKENS, TOKENS_A_SECOND, WAYS
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 HERE = pathlib.Path(__file__).resolve().parent
 PROGRAM = ROOT / ".build/release/meshnode"
 NGINX = "/usr/sbin/nginx" if os.path.exists("/usr/sbin/nginx") else "nginx"
-MODEL, FAR, STREAM = "bench", "far", "stream"
-# Models whose server reads the whole request before it answers.
-AGENT, FAR_AGENT = "agent", "far-agent"
-TOKENS, TOKENS_A_SECOND = 200, 400
+SMG = ROOT / ".build-smg/bin/smg"
+# The ways through one proxy that need neither translation nor a stream.
+SMG_WAYS = ("proxy", "chat", "chat-picture")
 HELD_STREAMS = 5000
 READY_SECONDS = 70
 TURN_SECONDS = 0.2
 SERVER_CPU, LOAD_CPU = 0, 1
+MAX_KEYS = 1000
+MANY_KEYS = f'"keys": {{"perUser": {MAX_KEYS}}}'
 QUOTA = {"name": "users", "each": "user", "requestsPerMinute": 10**8, "tokensPerMinute": 10**11}
-
-ANSWER = {
-    "id": "chatcmpl-bench", "object": "chat.completion", "created": 1, "model": MODEL,
-    "choices": [{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": "word " * 150}}],
-    "usage": {"prompt_tokens": 150, "completion_tokens": 150, "total_tokens": 300},
-}
-REQUEST = {
-    "model": MODEL, "temperature": 0.5, "max_tokens": 150,
-    "messages": [{"role": "system", "content": "You are a bench mark."}, {"role": "user", "content": "word " * 165}],
-}
-
-
-@dataclasses.dataclass
-class Way:
-    """One kind of request."""
-
-    what: str
-    aim: float
-    """Processor time beside nginx's."""
-    request: dict
-    route: str = "proxy"
-    """Which proxies it passes: `proxy`, `hop`, `stream`, `agent` or `agent-hop`."""
-    path: str = PATHS["chat"]
-    """At a node. nginx passes the same bytes to chat completions."""
-
-
-WAYS = {
-    "proxy": Way("one proxy", 1.2, REQUEST),
-    "hop": Way("two proxies, mutual TLS 1.3 between them", 1.3, {**REQUEST, "model": FAR}, "hop"),
-    "stream": Way(
-        f"one proxy, a stream of {TOKENS} tokens", 1.1, {**REQUEST, "model": STREAM, "stream": True}, "stream"),
-}
-for api, path in PATHS.items():
-    turn_aim = 1.5 if api == "chat" else 3
-    WAYS[api] = Way(f"one proxy, an agent's turn to {path}", turn_aim, turn(api, AGENT), "agent", path)
-    WAYS[f"{api}-hop"] = Way(
-        f"two proxies, an agent's turn to {path}", turn_aim, turn(api, FAR_AGENT), "agent-hop", path)
 
 
 @dataclasses.dataclass
@@ -82,6 +49,14 @@ class Server:
     processes: list[int]
     url: str
     token: str = "unused"
+    keys: list[str] = dataclasses.field(default_factory=list)
+    """API keys that take turns in place of the token."""
+
+
+def request_of(server: Server) -> dict:
+    request = WAYS[server.way].request
+    # smg knows a server only by the first of its models.
+    return {**request, "model": MODEL} if server.name == "smg" else request
 
 
 def free_port() -> int:
@@ -99,65 +74,6 @@ def wait_for(what: str, probe: Callable[[], object], seconds: float = READY_SECO
         if time.monotonic() > deadline:
             raise SystemExit(f"{pathlib.Path(sys.argv[0]).stem}: not within {seconds:g} s: {what}")
         time.sleep(0.05)
-
-
-def nginx_text(value: object) -> str:
-    """A JSON value as a quoted string of nginx's configuration."""
-    text = json.dumps(value).replace("\\", "\\\\").replace("'", "\\'")
-    assert "$" not in text
-    return f"'{text}'"
-
-
-def backend_server(port: int) -> str:
-    models = {"object": "list", "data": [
-        {"id": name, "object": "model", "created": 1, "owned_by": "bench", "max_model_len": 1000000}
-        for name in (MODEL, FAR, AGENT, FAR_AGENT)]}
-    return f"""
-    server {{
-        listen 127.0.0.1:{port} backlog=1024;
-        location = /health {{ return 200 '{{"status":"ok"}}'; }}
-        location = /v1/models {{ return 200 {nginx_text(models)}; }}
-        location = /v1/chat/completions {{ return 200 {nginx_text(ANSWER)}; }}
-    }}"""
-
-
-def reading_server(port: int, backend: int) -> str:
-    """nginx answers `return` before it has read a body. This one reads it, and then asks the backend without it."""
-    return f"""
-    upstream answers {{ server 127.0.0.1:{backend}; keepalive 128; keepalive_requests 100000000; }}
-    server {{
-        listen 127.0.0.1:{port} backlog=1024;
-        location / {{
-            proxy_pass http://answers;
-            proxy_http_version 1.1;
-            proxy_set_header Connection "";
-            proxy_pass_request_body off;
-            proxy_set_header Content-Length "";
-        }}
-    }}"""
-
-
-TLS_SERVER = """
-        ssl_certificate node.pem; ssl_certificate_key node.key; ssl_protocols TLSv1.3;
-        ssl_client_certificate node.pem; ssl_verify_client on;"""
-TLS_CLIENT = """
-            proxy_ssl_certificate node.pem; proxy_ssl_certificate_key node.key; proxy_ssl_protocols TLSv1.3;
-            proxy_ssl_trusted_certificate node.pem; proxy_ssl_verify on; proxy_ssl_name node;"""
-
-
-def proxy_server(port: int, backend: int, *, tls_server: bool = False, tls_client: bool = False,
-                 streams: bool = False) -> str:
-    return f"""
-    upstream backend {{ server 127.0.0.1:{backend}; keepalive 128; keepalive_requests 100000000; }}
-    server {{
-        listen 127.0.0.1:{port} {"ssl " if tls_server else ""}backlog=1024;{TLS_SERVER if tls_server else ""}
-        location / {{
-            proxy_pass {"https" if tls_client else "http"}://backend;
-            proxy_http_version 1.1;
-            proxy_set_header Connection "";
-            proxy_buffering {"off" if streams else "on"};{TLS_CLIENT if tls_client else ""}
-        }}
-    }}"""
 
 
 @contextlib.contextmanager
@@ -229,9 +145,29 @@ def get(url: str, token: str | None = None) -> bytes:
         return answer.read()
 
 
+def post(url: str, token: str, body: dict) -> dict:
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers), timeout=5) as answer:
+        return json.load(answer)
+
+
+@contextlib.contextmanager
+def smg(way: str, backend: int, folder: pathlib.Path) -> Iterator[Server]:
+    """smg with its default policy, and as many threads as its one core allows."""
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    command = [SMG, "launch", "--worker-urls", f"http://127.0.0.1:{backend}", "--host", "127.0.0.1", "--port", port,
+               "--prometheus-host", "127.0.0.1", "--prometheus-port", free_port(), "--log-level", "warn",
+               "--disable-tokenizer-autoload"]
+    with running(command, SERVER_CPU, folder / "smg.log") as process:
+        server = Server("smg", way, [process.pid], url)
+        wait_for("smg answers", lambda: post(url + PATHS["chat"], "unused", request_of(server)))
+        yield server
+
+
 @contextlib.contextmanager
 def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: int,
-          quotas: bool = False) -> Iterator[list[Server]]:
+          quotas: bool = False, keys: int = 0) -> Iterator[list[Server]]:
     """Runs two sites with one node each, with everything that they have switched on.
 
     `up` makes the federation, its certificates and the nodes' configurations; then the nodes alone are run from these,
@@ -242,7 +178,8 @@ def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: i
 
     def site(name: str, models: dict[str, int]) -> dict:
         return {"site": name, "nodes": [{"node": "n1", "apiPort": free_port(), "meshPort": free_port()}], "models": [
-            {"id": model, "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}/v1", "slots": HELD_STREAMS}}
+            {"id": model, "capabilities": ["chat", "tools", "images"],
+             "backend": {"kind": "openai", "url": f"http://127.0.0.1:{port}/v1", "slots": HELD_STREAMS}}
             for model, port in models.items()]}
 
     topology.write_text(json.dumps({
@@ -263,7 +200,8 @@ def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: i
         for entry in entries:
             arguments = pathlib.Path(f"/proc/{entry['pid']}/cmdline").read_bytes().decode().split("\0")
             original = pathlib.Path(arguments[arguments.index("--config") + 1])
-            text, changes = re.subn(r'(["\']?\bloops["\']?\s*:\s*)\d+', rf"\g<1>{loops}", original.read_text())
+            text, changes = re.subn(r'(["\']?\bloops["\']?\s*:\s*)\d+', rf"\g<1>{loops}, {MANY_KEYS}",
+                                    original.read_text())
             if changes != 1:
                 raise SystemExit(f"proxy: {original} does not set loops")
             configurations.append(original.with_name("bench.json5"))
@@ -280,7 +218,8 @@ def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: i
 
         wait_for("the node offers the models", offers_all)
         ids = [process.pid for process in processes]
-        yield [Server("meshnode", name, ids if way.route.endswith("hop") else ids[:1], url, token)
+        secrets = [post(f"{url}/v1/keys", token, {"name": f"key{number}"})["key"] for number in range(keys)]
+        yield [Server("meshnode", name, ids if way.route.endswith("hop") else ids[:1], url, token, secrets)
                for name, way in WAYS.items()]
 
 
@@ -299,21 +238,32 @@ def cpu_nanoseconds(pid: int) -> int:
     return time.clock_gettime_ns((~pid << 3) | scheduler_clock)
 
 
+KEYS_IN_TURN = """
+local keys, count = {%s}, 0
+request = function()
+  count = count + 1
+  wrk.headers["Authorization"] = "Bearer " .. keys[count %% #keys + 1]
+  return wrk.format()
+end
+"""
+
+
 @contextlib.contextmanager
 def wrk(server: Server, seconds: float, connections: int, folder: pathlib.Path) -> Iterator[subprocess.Popen]:
     """Loads a server for some seconds."""
     script = folder / f"{server.name}.lua"
     script.write_text(
         'wrk.method = "POST"\n'
-        f"wrk.body = [==[{json.dumps(WAYS[server.way].request)}]==]\n"
+        f"wrk.body = [==[{json.dumps(request_of(server))}]==]\n"
         'wrk.headers["Content-Type"] = "application/json"\n'
         f'wrk.headers["Authorization"] = "Bearer {server.token}"\n'
+        + (KEYS_IN_TURN % ", ".join(map(json.dumps, server.keys)) if server.keys else "") +
         "done = function(summary, latency, requests)\n"
         '  local e = summary.errors\n'
         '  io.write(string.format("RESULT %d %d %d %d\\n", summary.requests, summary.duration,\n'
         "    e.connect + e.read + e.write + e.timeout + e.status, latency:percentile(50)))\n"
         "end\n")
-    path = WAYS[server.way].path if server.name == "meshnode" else PATHS["chat"]
+    path = PATHS[WAYS[server.way].api if server.name == "meshnode" else "chat"]
     command = ["taskset", "-c", str(LOAD_CPU), "wrk", "-t1", f"-c{connections}", f"-d{math.ceil(seconds)}s",
                "--timeout", "10s", "-s", str(script), server.url + path]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
@@ -417,7 +367,7 @@ def summarize(results: list[dict]) -> dict[str, dict]:
     for way in dict.fromkeys(row["way"] for row in results):
         of_way: dict = {"cpuRatio": None, "cpuRatios": []}
         by_name = {name: [row for row in results if (row["server"], row["way"]) == (name, way)]
-                   for name in ("nginx", "meshnode")}
+                   for name in ("nginx", "meshnode", "smg")}
         for name, rows in by_name.items():
             if rows:
                 of_way[name] = {key: statistics.median(row[key] for row in rows)
@@ -435,13 +385,14 @@ def table(summary: dict[str, dict]) -> str:
     lines = []
     for way, of_way in summary.items():
         lines.append(f"{WAYS[way].what}\n{'':10}{'req/s':>10}{'CPU us/req':>12}{'median ms':>11}")
-        for name in ("nginx", "meshnode"):
+        for name in ("nginx", "meshnode", "smg"):
             if row := of_way.get(name):
                 lines.append(f"{name:10}{row['requestsPerSecond']:>10.0f}{row['cpuMicrosecondsPerRequest']:>12.2f}"
                              f"{row['medianMilliseconds']:>11.2f}")
         if of_way["cpuRatio"] is not None:
             lines.append(f"CPU a request, meshnode to nginx: {of_way['cpuRatio']:.2f} (of the repeats: "
-                         f"{', '.join(f'{ratio:.2f}' for ratio in of_way['cpuRatios'])}); aim: at most {WAYS[way].aim}")
+                         f"{', '.join(f'{ratio:.2f}' for ratio in of_way['cpuRatios'])})"
+                         + (f"; aim: at most {WAYS[way].aim}" if WAYS[way].aim else ""))
         lines.append("")
     return "\n".join(lines[:-1])
 
@@ -464,7 +415,10 @@ def main() -> None:
     parser.add_argument("--only", choices=["nginx", "meshnode"], help="measure one of the two")
     parser.add_argument("--reconnect", action="store_true", help="include opening the connections in each measurement")
     parser.add_argument("--quotas", action="store_true", help="give each user two limits that no measurement reaches")
+    parser.add_argument("--keys", action="store_true", help=f"use {MAX_KEYS} API keys in turn")
+    parser.add_argument("--smg", action="store_true", help=f"also measure smg, for the ways {', '.join(SMG_WAYS)}")
     parser.add_argument("--memory", action="store_true", help="measure the node's private memory instead")
+    parser.add_argument("--plot", type=pathlib.Path, help="draw the main ways in this SVG file")
     parser.add_argument("--json", action="store_true", help="one JSON object on stdout")
     options = parser.parse_args()
     if len(os.sched_getaffinity(0)) < 2:
@@ -487,7 +441,11 @@ def main() -> None:
         if options.only != "meshnode":
             servers += stack.enter_context(nginx_proxies(backend, tokens, reader, folder))
         if options.only != "nginx":
-            servers += stack.enter_context(nodes(backend, tokens, reader, folder, options.loops, options.quotas))
+            keys = MAX_KEYS if options.keys else 0
+            servers += stack.enter_context(nodes(backend, tokens, reader, folder, options.loops, options.quotas, keys))
+        if options.smg:
+            servers += [stack.enter_context(smg(way, backend if way == "proxy" else reader, folder))
+                        for way in SMG_WAYS if way in (options.way or WAYS)]
         for way in options.way or WAYS:
             for repeat in range(1, options.repeats + 1):
                 for row in measure([server for server in servers if server.way == way], options, folder):
@@ -496,6 +454,8 @@ def main() -> None:
                           f"{row['cpuMicrosecondsPerRequest']:.1f} us", file=sys.stderr)
 
     summary = summarize(results)
+    if options.plot:
+        options.plot.write_text(plot(summary))
     print(json.dumps({"results": results, "summary": summary}) if options.json else table(summary))
 
 
