@@ -43,9 +43,10 @@ import Transport
 
     @Test func onlyACopyKeepsTheEscapes() throws {
         let json = #"{"a":"\u0064ata: x\/"}"#
+        let parsed = try WireJSON.parse(json)
         try withOutline(of: json) { root in
             #expect(WireJSON.copy(of: root.value).text == json)
-            #expect(try root.value.json == WireJSON.parse(json).json)
+            #expect(root.value.json == parsed.json)
             #expect(root["a"]?.value.encodedText?.starts(with: "data:") == true)
             #expect(root["a"]?.value.encodedText?.starts(with: "date:") == false)
         }

@@ -21,7 +21,8 @@ func withOutline<Value>(of json: String, _ work: (JSONSlice) throws -> Value) th
             for pair in parsed.pairs ?? [] { #expect(root.member(pair.name)?.value == pair.value) }
             #expect(root.member("absent") == nil)
             #expect(root.value.json == parsed.json)
-            #expect(try WireJSON.parse(WireJSON.copy(of: root.value).bytes) == parsed)
+            let copy = try WireJSON.parse(WireJSON.copy(of: root.value).bytes)
+            #expect(copy == parsed)
             return root.value.detached
         }
         #expect(detached == parsed)
@@ -49,7 +50,8 @@ func withOutline<Value>(of json: String, _ work: (JSONSlice) throws -> Value) th
     func onlyAValidObjectHasAnOutline(_ json: String) throws {
         try Array(json.utf8).withUnsafeBytes { bytes in
             #expect(JSONOutline(object: bytes) == nil)
-            #expect(try OutlinedBody(bytes, charging: nil).outline == nil)
+            let body = try OutlinedBody(bytes, charging: nil)
+            #expect(body.outline == nil)
         }
     }
 
