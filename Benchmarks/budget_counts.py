@@ -105,7 +105,7 @@ def count_turns_with_keys(program: pathlib.Path, folder: pathlib.Path) -> Result
 def count_all(program: pathlib.Path) -> dict[str, Result]:
     """Results by the names that budgets.json has."""
     with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as folder:
-        mesh = Mesh(program, pathlib.Path(folder), InferenceServer())
+        mesh = Mesh(program, pathlib.Path(folder), InferenceServer(), responses={"store": True})
         try:
             mesh.start()
             near, near_background = Rounds(), Rounds()

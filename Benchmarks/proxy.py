@@ -185,6 +185,7 @@ def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: i
     topology.write_text(json.dumps({
         "federation": "bench",
         "tokens": {"user": token, "viewer": "bench-token-of-a-viewer", "operator": "bench-token-of-an-operator"},
+        "responses": {"store": True},
         "quotas": [QUOTA] if quotas else [],
         "sites": [site("alpha", {MODEL: backend, STREAM: tokens, AGENT: reader}),
                   site("beta", {FAR: backend, FAR_AGENT: reader})],
@@ -214,10 +215,12 @@ def nodes(backend: int, tokens: int, reader: int, folder: pathlib.Path, loops: i
         def offers_all() -> bool:
             if any(process.poll() is not None for process in processes):
                 raise SystemExit(f"proxy: meshnode serve ended: {log.read_text()}")
-            return {MODEL, FAR, STREAM} <= {model["id"] for model in json.loads(get(f"{url}/v1/models", token))["data"]}
+            return {MODEL, FAR, STREAM, AGENT} <= {model["id"] for model in json.loads(get(f"{url}/v1/models", token))["data"]}
 
         wait_for("the node offers the models", offers_all)
         ids = [process.pid for process in processes]
+        if not post(url + PATHS["responses"], token, WAYS["responses-stored"].request)["store"]:
+            raise SystemExit("proxy: the node stores no responses")
         secrets = [post(f"{url}/v1/keys", token, {"name": f"key{number}"})["key"] for number in range(keys)]
         yield [Server("meshnode", name, ids if way.route.endswith("hop") else ids[:1], url, token, secrets)
                for name, way in WAYS.items()]
