@@ -10,7 +10,7 @@ struct ChunkReader {
     struct Piece {
         enum Kind {
             case text, thought
-            /// Of a tool call that has begun. `number` is its `index`.
+            /// More arguments of a tool call that has begun. `number` is the call's `index` field.
             case arguments(number: Int?)
         }
 

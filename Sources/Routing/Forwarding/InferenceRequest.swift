@@ -22,7 +22,7 @@ public final class InferenceRequest {
     var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
-    /// Of the body as the entry node received it. Set for the routes that may be translated.
+    /// The body as the entry node received it, with its outline. Set for the routes that may be translated.
     public var outlinedBody: OutlinedBody?
     /// Whether a message has an earlier thought of the model.
     private(set) var hasThoughts = false

@@ -6,7 +6,7 @@ struct JSONWalker {
     let pointer: UnsafePointer<UInt8>
     var at: Int
     let end: Int
-    /// If there is one, it is told of each value.
+    /// Records each value in an outline. Nil if no outline is needed.
     var recorder: UnsafeMutablePointer<OutlineRecorder>?
     /// While set, strings are inspected as chat message content for images and embedded files.
     var watching = false
