@@ -61,6 +61,34 @@ struct AllocationTests {
     }
 }
 
+struct SpareJobsTests {
+    @Test func aJobThatWasJustNeededOutlastsOneThatWasSpareBefore() {
+        var jobs = SpareJobs()
+        jobs.note(needed: 1, of: 2, now: 0)
+        jobs.note(needed: 0, of: 2, now: 48)
+        #expect(jobs.countToKeep(now: 59) == nil)
+        #expect(jobs.countToKeep(now: 60) == 1)
+        jobs.note(needed: 0, of: 1, now: 64)
+        #expect(jobs.countToKeep(now: 107) == nil)
+        #expect(jobs.countToKeep(now: 108) == 0)
+    }
+
+    @Test func jobsThatBecameSpareTogetherGoTogether() {
+        var jobs = SpareJobs()
+        jobs.note(needed: 1, of: 4, now: 0)
+        #expect(jobs.countToKeep(now: 60) == 1)
+    }
+
+    @Test func aJobThatIsNeededForAMomentBeginsAgain() {
+        var jobs = SpareJobs()
+        jobs.note(needed: 1, of: 3, now: 0)
+        jobs.note(needed: 2, of: 3, now: 30)
+        jobs.note(needed: 1, of: 3, now: 34)
+        #expect(jobs.countToKeep(now: 60) == 2)
+        #expect(jobs.countToKeep(now: 94) == 1)
+    }
+}
+
 struct ServerRoomTests {
     /// A server with room for one, which has taken 10 s to load `a`, and runs a request for it since.
     private func busyRoom(capacity: Int? = 1) -> ServerRoom {

@@ -3,8 +3,7 @@ struct JobCount: Sendable {
     private(set) var demand = JobDemand()
     /// The seconds for which models have waited because GPUs were short, less what counts as the price of sharing.
     private var swapSeconds = 0.0
-    /// Since when a job fewer would have done.
-    private var spareSince: Double?
+    private var spareJobs = SpareJobs()
     private var followedAt: Double?
 
     mutating func follow(_ round: PlacementRound, gpusPerJob: Int) {
@@ -23,13 +22,13 @@ struct JobCount: Sendable {
         let pinned = jobs(for: round.claims, gpusPerJob: gpusPerJob) { $0.pinned.contains($1.name) }
         let hasAllJobs = round.allocations.count { $0.isOpen && $0.job.isPlanned } >= demand.count
         if pinned > demand.count {
-            set(pinned, "its pinned models need it")
+            raise(to: pinned, "its pinned models need it")
         } else if hasServers, demand.count == 0 {
-            set(1, "a model was requested")
+            raise(to: 1, "a model was requested")
         } else if hasAllJobs, let model = round.crowdedOut.first {
-            set(demand.count + 1, "\(model) does not fit beside the pinned models")
+            raise(to: demand.count + 1, "\(model) does not fit beside the pinned models")
         } else if hasAllJobs, swapSeconds >= price, demand.count < round.jobs.settings.servers.max {
-            set(demand.count + 1, "swapping costs more than another job")
+            raise(to: demand.count + 1, "swapping costs more than another job")
             swapSeconds = 0
         } else {
             releaseIfSpare(round, hasServers: hasServers, gpusPerJob: gpusPerJob)
@@ -44,21 +43,21 @@ struct JobCount: Sendable {
         }
         let enough = max(kept, hasServers ? 1 : 0)
         guard enough < demand.count, round.delayedModels == 0 else {
-            spareSince = nil
+            spareJobs = SpareJobs()
             return
         }
-        let since = spareSince ?? now
-        spareSince = since
+        spareJobs.note(needed: enough, of: demand.count, now: now)
         // A job that has not started costs nothing to give up.
         let isUnstarted = !hasServers && round.allocations.isEmpty
-        guard isUnstarted || now - since >= Thresholds.emptyJobSeconds else { return }
-        set(enough, hasServers ? "the models in use fit into fewer jobs" : "no model is loaded")
+        guard let count = isUnstarted ? enough : spareJobs.countToKeep(now: now) else { return }
+        demand.count = count
+        demand.reason = count > 0 ? "the models in use fit into fewer jobs" : "no model is loaded"
     }
 
-    private mutating func set(_ count: Int, _ reason: String) {
+    private mutating func raise(to count: Int, _ reason: String) {
         demand.count = count
         demand.reason = reason
-        spareSince = nil
+        spareJobs = SpareJobs()
     }
 
     private func jobs(for claims: [GPUClaim], gpusPerJob: Int, where counts: (GPUClaim, Job) -> Bool) -> Int {
@@ -79,5 +78,20 @@ struct JobCount: Sendable {
         where !allocation.tenants.isEmpty && (allocation.job.isLive || allocation.inventory != nil) {
             demand.held[allocation.job.name] = allocation.held
         }
+    }
+}
+
+/// For how long each job has been spare. Each has its own time, so that a job which was needed a moment ago does not go with an idle one.
+struct SpareJobs: Sendable {
+    /// For each number of jobs that would do now: since when it would have.
+    private var enoughSince: [Int: Double] = [:]
+
+    mutating func note(needed: Int, of count: Int, now: Double) {
+        enoughSince = Dictionary(uniqueKeysWithValues: (needed..<count).map { ($0, enoughSince[$0] ?? now) })
+    }
+
+    /// Nil if no job has been spare for long enough to be released.
+    func countToKeep(now: Double) -> Int? {
+        enoughSince.filter { now - $0.value >= Thresholds.emptyJobSeconds }.keys.min()
     }
 }
