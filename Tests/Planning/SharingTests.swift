@@ -89,6 +89,56 @@ struct SpareJobsTests {
     }
 }
 
+struct EmptyJobTests {
+    private func runningJob() -> VirtualCluster {
+        var cluster = VirtualCluster()
+        cluster.requests = 1
+        cluster.run(200)
+        return cluster
+    }
+
+    /// A model whose server has just failed, for this many times in a row.
+    private func model(failures: Int, now: Double) -> Planner {
+        var settings = Planner.Settings()
+        settings.tenancy = Planner.Tenancy(sharedJob: "shared", need: GPUNeed(gpus: 1), command: nil)
+        var model = Planner(settings, Planner.Memory(prefix: "model-"), now: now)
+        model.memory.backoff.count = failures - 1
+        model.memory.backoff.record(Backoff.Failure(stage: .service, cause: "ended", at: now))
+        return model
+    }
+
+    /// Nil if the job is still wanted after an hour.
+    private func secondsUntilRelease(of cluster: VirtualCluster, models: [Planner]) -> Int? {
+        var placement = Placement(gpus: 4)
+        return (0...3600).first { second in
+            let now = cluster.now + Double(second)
+            let claims = models.compactMap { $0.claim(of: "model", on: "shared", now: now) }
+            _ = placement.plan(claims, jobs: cluster.planner, inventories: [:], now: now)
+            return placement.demand.count == 0
+        }
+    }
+
+    @Test(arguments: [(1, 30), (3, 120), (4, 240)])
+    func aJobOutlastsAShortPauseByAMinute(failures: Int, pauseSeconds: Int) {
+        let cluster = runningJob()
+        let models = [model(failures: failures, now: cluster.now)]
+        #expect(secondsUntilRelease(of: cluster, models: models) == pauseSeconds + 60)
+    }
+
+    @Test func aModelThatKeepsFailingHoldsNoJob() {
+        let cluster = runningJob()
+        #expect(secondsUntilRelease(of: cluster, models: [model(failures: 5, now: cluster.now)]) == 60)
+    }
+
+    @Test func aPauseCallsForNoNewJob() {
+        var cluster = VirtualCluster()
+        cluster.requests = 1
+        cluster.run(5)
+        #expect(cluster.planner.memory.demanded == 1)
+        #expect(secondsUntilRelease(of: cluster, models: [model(failures: 3, now: cluster.now)]) == 0)
+    }
+}
+
 struct ServerRoomTests {
     /// A server with room for one, which has taken 10 s to load `a`, and runs a request for it since.
     private func busyRoom(capacity: Int? = 1) -> ServerRoom {

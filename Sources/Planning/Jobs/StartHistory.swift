@@ -32,6 +32,11 @@ package struct Backoff: Codable, Sendable, Equatable {
     /// The last failure, in the words that users see.
     var reason: String? { failure.map { "its last job \($0.cause)" } }
 
+    func isInShortPause(now: Double) -> Bool {
+        guard let failure, now < until else { return false }
+        return until - failure.at <= Thresholds.shortPauseSeconds
+    }
+
     mutating func record(_ failure: Failure) {
         self.failure = failure
         guard failure.at >= until else { return }

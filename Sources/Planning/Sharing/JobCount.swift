@@ -42,7 +42,7 @@ struct JobCount: Sendable {
             claim.pinned.contains(server.name) || now - claim.usage.usedAt < Thresholds.regretSeconds
         }
         let enough = max(kept, hasServers ? 1 : 0)
-        guard enough < demand.count, round.delayedModels == 0 else {
+        guard enough < demand.count, round.delayedModels == 0, !isDemandHidden(round) else {
             spareJobs = SpareJobs()
             return
         }
@@ -52,6 +52,12 @@ struct JobCount: Sendable {
         guard let count = isUnstarted ? enough : spareJobs.countToKeep(now: now) else { return }
         demand.count = count
         demand.reason = count > 0 ? "the models in use fit into fewer jobs" : "no model is loaded"
+    }
+
+    /// Whether requests are refused for a reason that passes. A running job then looks spare even if its models are wanted.
+    private func isDemandHidden(_ round: PlacementRound) -> Bool {
+        guard round.allocations.contains(where: \.job.isLive) else { return false }
+        return round.claims.contains(where: \.isInShortPause) || round.jobs.status(now: round.now).state == .offline
     }
 
     private mutating func raise(to count: Int, _ reason: String) {

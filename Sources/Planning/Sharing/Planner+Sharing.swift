@@ -12,6 +12,8 @@ package struct GPUClaim: Sendable {
     /// 0 if unknown: a guess must not lengthen the estimates by which other models' requests are refused.
     let loadSeconds: Double
     let usage: ModelUsage
+    /// Whether a server has failed, and the model may soon start another.
+    let isInShortPause: Bool
 }
 
 /// The answer to a claim.
@@ -92,7 +94,8 @@ extension Planner {
         return GPUClaim(
             model: model, need: tenancy?.need, command: tenancy?.command, servers: servers,
             pinned: Set((planned.prefix(minimum) + leaving.prefix(minimum)).map(\.name)),
-            loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, usage: usage)
+            loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, usage: usage,
+            isInShortPause: tenancy != nil && memory.backoff.isInShortPause(now: now))
     }
 
     package mutating func onGrant(_ grant: GPUGrant, from sharedJob: String, now: Double) -> [Directive] {
