@@ -154,6 +154,15 @@ def test_register_waits_for_the_rate_limit(tmp_path: pathlib.Path, globus: Emula
     assert register(path, "--force")["meshnode_status"]["new"]
 
 
+@pytest.mark.parametrize("route", ["status", "allowed_functions", "submit", "batch_status"])
+def test_check_waits_for_the_rate_limit(tmp_path: pathlib.Path, globus: Emulation, stub: Stub, route: str):
+    path = configure(tmp_path, globus, stub.port)
+    register(path)
+    globus.fault(match={"route": route}, status=429, times=1, retryAfter=1)
+    assert all(step["ok"] for step in check(path))
+    assert 429 in [request["status"] for request in globus.requests()]
+
+
 def test_check_finds_a_callback_that_leads_elsewhere(tmp_path: pathlib.Path, globus: Emulation, stub: Stub):
     path = configure(tmp_path, globus, stub.port)
     change(path, lambda fields: fields["globusCompute"].update(callbackURL=globus.url))

@@ -48,14 +48,13 @@ class Site:
 
 
 @pytest.fixture
-def site(request, tmp_path, pbs):  # noqa: F811
+def site(tmp_path, pbs):  # noqa: F811
     (tmp_path / "org-m.json").write_text(json.dumps(RECIPE), encoding="utf-8-sig")
     environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path), "MESHNODE_JOBS": str(tmp_path),
                    "MESHNODE_SCHEDULER": "pbs", "GLOBUS_COMPUTE_CLIENT_SECRET": SECRET}
     (tmp_path / "secret").touch(0o600)
     (tmp_path / "secret").write_text(SECRET)
-    endpoints = [{"id": ENDPOINT, "name": "login", "environment": environment}]
-    with emulation(tmp_path, endpoints=endpoints, **getattr(request, "param", {})) as globus:
+    with emulation(tmp_path, endpoints=[{"id": ENDPOINT, "name": "login", "environment": environment}]) as globus:
         compute = {"clientId": CLIENT, "secretFile": str(tmp_path / "secret"),
                    "services": dict.fromkeys(("auth", "groups", "compute"), globus.url)}
         with Sites(tmp_path, [], globusCompute=compute) as sites:
@@ -131,8 +130,6 @@ def test_a_mistake_in_the_recipe_is_named(site):
     assert "org-m.json in MESHNODE_JOBS cannot be read" in site.sites.entry.ask(name="org/m").text
 
 
-# The node and both checks use one client, and each of the three counts only its own requests.
-@pytest.mark.parametrize("site", [{"rateLimit": {"requests": 100}}], indirect=True, ids=["room for three"])
 def test_check_says_whether_compute_nodes_reach_the_node(site):
     steps = check(site.gpu.path)
     assert [step["step"] for step in steps] == ["token", "endpoint", "functions", "scheduler", "job"]

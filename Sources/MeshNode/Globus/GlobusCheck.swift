@@ -190,7 +190,7 @@ extension GlobusCheck {
     func state(of endpoint: String) async throws(CheckFailure) -> String {
         let status: EndpointStatus
         do throws(ComputeFailure) {
-            status = try await site.service.status(of: endpoint)
+            status = try await site.service.status(of: endpoint, waitsWhenThrottled: ComputeService.commandWaits)
         } catch { throw failure(error, endpoint) }
         guard status.isOnline else {
             throw CheckFailure("it is offline", advice: "start it on its machine: globus-compute-endpoint start NAME")

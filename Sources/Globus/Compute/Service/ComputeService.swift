@@ -265,9 +265,12 @@ extension SubmitBatch {
 }
 
 extension ComputeService {
+    /// How often a command waits after a 429. It shares the rate limit with the running node, and knows nothing of its budget.
+    public static let commandWaits = 4
+
     /// An endpoint's status, cached for up to a minute. Only one query per endpoint is in flight at a time.
-    public func status(of endpoint: String, maximumAgeSeconds: Double = .infinity) async throws(ComputeFailure)
-        -> EndpointStatus
+    public func status(of endpoint: String, maximumAgeSeconds: Double = .infinity, waitsWhenThrottled: Int = 0)
+        async throws(ComputeFailure) -> EndpointStatus
     {
         let fetch: Task<Result<EndpointStatus, ComputeFailure>, Never> = statusCache.withLock { statusCache in
             let time = now
@@ -278,7 +281,7 @@ extension ComputeService {
             }
             // Bound the cache, so that querying arbitrary endpoints cannot exhaust memory.
             if statusCache.count >= settings.maxPendingQueries { statusCache = statusCache.filter { $0.value.isInFlight } }
-            let fetch = Task { await self.fetchStatus(of: endpoint) }
+            let fetch = Task { await self.fetchStatus(of: endpoint, waitsWhenThrottled: waitsWhenThrottled) }
             statusCache[endpoint] = CachedEndpointStatus(fetch: fetch)
             return fetch
         }
@@ -293,10 +296,10 @@ extension ComputeService {
         var until: UInt64 = 0
     }
 
-    private func fetchStatus(of endpoint: String) async -> Result<EndpointStatus, ComputeFailure> {
+    private func fetchStatus(of endpoint: String, waitsWhenThrottled: Int) async -> Result<EndpointStatus, ComputeFailure> {
         let result: Result<EndpointStatus, ComputeFailure>
         do throws(ComputeFailure) {
-            let body = try await query("GET", "/v2/endpoints/", endpoint, "/status")
+            let body = try await query("GET", "/v2/endpoints/", endpoint, "/status", waitsWhenThrottled: waitsWhenThrottled)
             guard let status = EndpointStatus(body) else { throw .invalidResponse }
             result = .success(status)
         } catch { result = .failure(error) }
@@ -332,7 +335,8 @@ extension ComputeService {
     /// The functions that an endpoint allows; it runs any function unless `restricted`.
     public func allowedFunctions(of endpoint: String) async throws(ComputeFailure) -> (restricted: Bool, functions: [String])
     {
-        let body = try await query("GET", "/v3/endpoints/", endpoint, "/allowed_functions")
+        let body = try await query(
+            "GET", "/v3/endpoints/", endpoint, "/allowed_functions", waitsWhenThrottled: Self.commandWaits)
         guard let response = try? WireJSON.parse(body), response.pairs != nil else { throw .invalidResponse }
         let functions = response["functions"]?.items?.compactMap(\.text) ?? []
         return (response["restricted"]?.truth ?? !functions.isEmpty, functions.map { $0.lowercased() })
@@ -340,19 +344,18 @@ extension ComputeService {
 
     /// Registers a function. Each call creates a new id, which the caller should store.
     public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
-        // A command shares the rate limit with the running node, and knows nothing of its budget.
-        let body = try await query("POST", "/v3/functions", body: function.json, waitsWhenThrottled: 4)
+        let body = try await query("POST", "/v3/functions", body: function.json, waitsWhenThrottled: Self.commandWaits)
         let response = try? WireJSON.parse(body)
         guard let id = response?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
         return id.lowercased()
     }
 
-    private func query(_ method: String, _ before: String, _ endpoint: String, _ after: String)
+    private func query(_ method: String, _ before: String, _ endpoint: String, _ after: String, waitsWhenThrottled: Int = 0)
         async throws(ComputeFailure)
         -> [UInt8]
     {
         guard isIdentifier(endpoint) else { throw ComputeFailure(.badRequest, "The endpoint id is not a valid UUID.") }
-        return try await query(method, before + endpoint + after)
+        return try await query(method, before + endpoint + after, waitsWhenThrottled: waitsWhenThrottled)
     }
 
     /// Waits for a slot in the request budget and sends the query. Retries once with a new token after a 401.
