@@ -32,6 +32,7 @@ public final class IdentityAsserter: Sendable {
         func hash(into hasher: inout Hasher) {
             hasher.combine(subject)
             hasher.combine(site)
+            if let project { hasher.combine(project) }
             if let endUser { hasher.combine(endUser.id) }
         }
     }

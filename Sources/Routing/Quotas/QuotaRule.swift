@@ -146,10 +146,13 @@ extension QuotaRequest: Hashable {
             && (a.user === b.user || a.user?.identity == b.user?.identity && a.user?.endUser == b.user?.endUser)
     }
 
-    /// Subject and model distinguish most requests.
+    /// Requests that differ only in what is left out here are searched one by one, so this has all of which one user can have many.
     public func hash(into hasher: inout Hasher) {
         hasher.combine(user?.identity.subject)
         hasher.combine(model)
+        if let key { hasher.combine(key) }
+        if let project { hasher.combine(project) }
+        if let peer { hasher.combine(peer) }
         if let endUser = user?.endUser { hasher.combine(endUser.id) }
     }
 }

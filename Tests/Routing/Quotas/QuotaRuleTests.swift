@@ -65,6 +65,15 @@ private let cases: [SubjectCase] = [
     #expect(row.rule.subject(of: row.request, at: "alpha") == row.subject)
 }
 
+/// Requests with one hash would be searched one by one, under the lock of all quotas.
+@Test func keysProjectsAndPeersHashDifferently() {
+    let keys = (0..<1000).map { QuotaRequest(user: alice, key: "k\($0)", model: "m") }
+    let projects = (0..<1000).map { QuotaRequest(user: alice, project: "p\($0)", model: "m") }
+    let peers = (0..<1000).map { QuotaRequest(user: nil, model: "m", peer: "s\($0)") }
+    let hashes = Set((keys + projects + peers).map(\.hashValue))
+    #expect(hashes.count == 3000)
+}
+
 @Test func theExpectedAmountIsCappedAtTheLimit() {
     let guessed = TokenEstimate(expected: 1100, minimum: 100)
     #expect(guessed.within(2000) == 1100 && guessed.within(500) == 500 && guessed.within(50) == 100)
