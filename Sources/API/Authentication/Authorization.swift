@@ -169,7 +169,8 @@ extension NodeAPI {
     /// The client's address: the connection's peer or, if that is a trusted proxy, the last `X-Forwarded-For` entry that is not one. Earlier
     /// entries can be forged.
     package func clientAddress(_ exchange: HTTPExchange) -> SocketAddress? {
-        guard let peer = exchange.stream.remoteAddress, isProxy(peer) else { return exchange.stream.remoteAddress }
+        guard let peer = exchange.stream.remoteAddress else { return nil }
+        guard isProxy(peer) else { return peer }
         // A proxy may extend the client's header or append its own. Either way the last entry is the nearest hop.
         let hops = exchange.texts(.xForwardedFor).flatMap { $0.split(separator: ",") }
         for hop in hops.reversed().prefix(16) {

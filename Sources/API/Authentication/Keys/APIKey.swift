@@ -78,9 +78,11 @@ package final class APIKey: Sendable {
     }
 
     /// Whether the key may be used from an address. An unknown address matches no block.
-    func allows(_ address: SocketAddress?) -> Bool {
+    ///
+    /// - Parameter address: takes a system call, so it is evaluated only for a key that is limited to networks.
+    func allows(_ address: @autoclosure () -> SocketAddress?) -> Bool {
         guard limits.networks != nil else { return true }
-        guard let address else { return false }
+        guard let address = address() else { return false }
         return networks.contains { $0.contains(address) }
     }
 }
