@@ -111,13 +111,20 @@ public struct Database: ~Copyable, @unchecked Sendable {
     /// - Throws: `.busy` while a reader still needs the write-ahead log.
     public func scrubDeletedData() throws(StorageError) {
         MigrationBackup.removeAll(of: path)
-        sqlite3_busy_timeout(handle, 1000)
-        defer { sqlite3_busy_timeout(handle, Self.busyMilliseconds) }
-        // SQLite reports a blocked checkpoint in the result row, not as an error.
-        guard try integer("PRAGMA wal_checkpoint(TRUNCATE)") == 0 else {
+        guard try truncateLog(waitMilliseconds: 1000) else {
             throw StorageError(
                 .busy, "\(path): deleted data stays in the write-ahead log until another program stops reading")
         }
+    }
+
+    /// Moves the write-ahead log's content into the file, and empties the log.
+    ///
+    /// - Returns: false if a reader still needs the log after this wait.
+    func truncateLog(waitMilliseconds: Int32 = 0) throws(StorageError) -> Bool {
+        sqlite3_busy_timeout(handle, waitMilliseconds)
+        defer { sqlite3_busy_timeout(handle, Self.busyMilliseconds) }
+        // SQLite reports a blocked checkpoint in the result row, not as an error.
+        return try integer("PRAGMA wal_checkpoint(TRUNCATE)") == 0
     }
 
     /// Rows that the last statement changed.

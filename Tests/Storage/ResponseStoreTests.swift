@@ -35,6 +35,12 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
     return try ResponseStore.open(folder.path + "/responses.db", thread: thread, limits: limits, now: 1_000_000).store
 }
 
+/// The content of the database and of its write-ahead log.
+private func contents(of folder: Folder) -> String {
+    let files = folder.names.compactMap { FileManager.default.contents(atPath: folder.path + "/" + $0) }
+    return files.map { String(decoding: $0, as: UTF8.self) }.joined()
+}
+
 @Suite struct ResponseStoreTests {
     @Test func responseIsStoredUntilDeleted() async throws {
         let folder = try Folder()
@@ -73,6 +79,59 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(try await store.find("d", now: 1_000_000) == nil)
         #expect(try await store.save("g", text: String(repeating: "x", count: 1001)) == false)
         #expect(try await store.find("f", now: 1_000_000) != nil)
+    }
+
+    @Test(.timeLimit(.minutes(1))) func evictedResponsesAreErasedFromTheDisk() async throws {
+        let folder = try Folder()
+        let store = try open(folder)
+        for number in 0..<9 { #expect(try await store.save("r\(number)", text: number < 6 ? "evicted" : "remains")) }
+        while contents(of: folder).contains("evicted") { try await Task.sleep(for: .milliseconds(20)) }
+        #expect(contents(of: folder).contains("remains"))
+    }
+
+    @Test(.timeLimit(.minutes(1))) func erasingWaitsForAReaderOfTheLog() async throws {
+        let folder = try Folder()
+        let store = try open(folder)
+        #expect(try await store.save("a", text: "evicted"))
+        let backup = try Database(path: folder.path + "/responses.db")
+        try backup.execute("BEGIN; SELECT count(*) FROM responses")
+        for id in ["b", "c", "d", "e"] { #expect(try await store.save(id)) }
+        #expect(contents(of: folder).contains("evicted"))
+        try backup.execute("COMMIT")
+        while contents(of: folder).contains("evicted") { try await Task.sleep(for: .milliseconds(20)) }
+    }
+
+    /// A store that is opened anew for each step adds its totals up from the file.
+    @Test func rememberedTotalsEvictAsThoseOfTheFile() async throws {
+        let folders = [try Folder(), try Folder()]
+        let limits = ResponseStore.Limits(days: 2, countPerUser: 6, bytesPerUser: 1500, bytes: 1 << 24)
+        let running = try open(folders[0], limits)
+        var steps: [String] = []
+        for number in 0..<60 {
+            let user = Bool.random() ? "u" : "v"
+            let input = (0..<Int.random(in: 0...4)).map { _ in "\(Int.random(in: 0...1))" }
+            let text = String(repeating: "x", count: .random(in: 1...300))
+            let deleted = "r\(number - Int.random(in: 1...12))"
+            steps.append("\(user) stores \(input) and \(text.count) bytes, then \(deleted) is deleted")
+            var kept: [[Int]] = []
+            for store in [running, try open(folders[1], limits)] {
+                #expect(try await store.save("r\(number)", of: user, text: text, input: input))
+                _ = try await store.delete(deleted)
+                kept.append([])
+                for earlier in 0...number where try await store.find("r\(earlier)", now: 1_000_000) != nil {
+                    kept[kept.count - 1].append(earlier)
+                }
+            }
+            try #require(kept[0] == kept[1], "\(steps)")
+        }
+    }
+
+    @Test func totalsAreRememberedOnlyForUsersWithResponsesAndUpToALimit() {
+        var totals = UserTotals()
+        for user in 0...UserTotals.maxUsers { totals.set(UserTotals.Total(count: 1, bytes: 9), of: "\(user)") }
+        #expect(totals.bySubject.count == 1)
+        totals.subtract(bytes: 9, of: "\(UserTotals.maxUsers)")
+        #expect(totals.bySubject.isEmpty)
     }
 
     @Test func fullFileRejectsNewResponses() async throws {
@@ -139,10 +198,7 @@ private func open(_ folder: Folder, _ limits: ResponseStore.Limits = limits) thr
         #expect(try await store.purge(user: name) == 2)
         #expect(try await store.purge(user: name) == 0)
         #expect(try await store.find("c", now: 1_000_000) != nil)
-        var left = ""
-        for file in try FileManager.default.contentsOfDirectory(atPath: folder.path) {
-            left += String(decoding: FileManager.default.contents(atPath: folder.path + "/" + file) ?? Data(), as: UTF8.self)
-        }
+        let left = contents(of: folder)
         #expect(!left.contains("a secret of u") && left.contains("a secret of v"), "the text is gone from the disk too")
     }
 }

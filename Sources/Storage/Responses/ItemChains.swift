@@ -38,7 +38,7 @@ enum ItemChains {
             digest = Digest.sha256(digest + Digest.sha256(item).bytes)
             return digest
         }
-        var row = try database.prepare("SELECT id, chainBytes FROM items WHERE digest = ?1")
+        var row = try database.statement("SELECT id, chainBytes FROM items WHERE digest = ?1")
         for index in items.indices.reversed() {
             row.reset()
             try row.bind(1, digests[index])
@@ -53,8 +53,9 @@ enum ItemChains {
     /// - Returns: the last item; nil if the input is empty.
     static func insert(_ plan: Plan, into database: borrowing Database) throws(StorageError) -> Int64? {
         var (last, chainBytes) = (plan.last?.id, plan.last?.chainBytes ?? 0)
+        guard !plan.newItems.isEmpty else { return last }
         var next = try database.integer("SELECT max(id) FROM items") ?? 0
-        var insert = try database.prepare("INSERT INTO items VALUES(?1,?2,?3,?4,?5,?6,?7)")
+        var insert = try database.statement("INSERT INTO items VALUES(?1,?2,?3,?4,?5,?6,?7)")
         try insert.bind(4, plan.subject)
         for (item, digest) in zip(plan.newItems, plan.newDigests) {
             next += 1
@@ -74,7 +75,7 @@ enum ItemChains {
 
     /// The chain as a JSON array.
     static func read(endingAt last: Int64?, from database: borrowing Database) throws(StorageError) -> [UInt8] {
-        var row = try database.prepare("SELECT previous, chainBytes, json FROM items WHERE id = ?1")
+        var row = try database.statement("SELECT previous, chainBytes, json FROM items WHERE id = ?1")
         var (next, array, end): (Int64?, [UInt8], Int) = (last, [], 0)
         while let id = next {
             row.reset()
@@ -100,13 +101,13 @@ enum ItemChains {
     /// Deletes a chain from its end, as far as no response and no other chain has its items.
     ///
     /// - Returns: the bytes freed.
-    static func release(endingAt last: Int64, in database: borrowing Database) throws(StorageError) -> Int {
-        var unused = try database.prepare(
+    static func release(endingAt last: Int64?, in database: borrowing Database) throws(StorageError) -> Int {
+        var unused = try database.statement(
             """
             SELECT previous, bytes FROM items WHERE id = ?1
                 AND NOT EXISTS(SELECT 1 FROM responses WHERE lastItem = ?1) AND NOT EXISTS(SELECT 1 FROM items WHERE previous = ?1)
             """)
-        var delete = try database.prepare("DELETE FROM items WHERE id = ?1")
+        var delete = try database.statement("DELETE FROM items WHERE id = ?1")
         var (next, bytes): (Int64?, Int) = (last, 0)
         while let id = next {
             try unused.bind(1, id)

@@ -5,6 +5,13 @@ public actor ResponseStore {
     public nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
     private let database: Database
     private let limits: Limits
+    private var totals = UserTotals()
+    /// Whether the write-ahead log may have content that was deleted, and whether a task is erasing that.
+    private var hasDeletedContent = false
+    private var isErasing = false
+
+    /// Erasing waits for the disk, and a user at their limit deletes a response with each new one. So it is done at most this often.
+    private static let eraseInterval = Duration.seconds(1)
 
     public struct Limits: Sendable, Equatable {
         public var days: Int
@@ -55,8 +62,11 @@ public actor ResponseStore {
         _ path: String, thread: StorageThread, limits: Limits, now: UInt64
     ) throws(StorageError) -> Opened {
         let database = try DatabaseFile.open(path, migrations: migrations, nowSeconds: now)
-        try database.execute("PRAGMA secure_delete=ON")
-        try deleteExpired(database, limits, now)
+        _ = try database.transaction { (database) throws(StorageError) in
+            try remove(where: isExpired, "\(oldest(limits, now))", database)
+        }
+        // The node may also have ended before it had erased what it deleted last.
+        _ = try database.truncateLog()
         let damaged = database.damagedFile
         return Opened(store: ResponseStore(database, thread, limits), damagedFile: damaged)
     }
@@ -79,30 +89,40 @@ public actor ResponseStore {
         throws(StorageError)
         -> Bool
     {
-        let limits = limits
         guard input.items.count <= Self.maxItems, ItemChains.size(of: input.items[...]) + json.count <= limits.bytesPerUser,
             limits.countPerUser > 0
         else { return false }
-        try Self.deleteExpired(database, limits, now)
-        let chain = try ItemChains.plan(input.items, of: response.owner.subject, in: database)
-        guard try usedBytes() + chain.newBytes + json.count <= limits.bytes else { return false }
-        let deleted = try database.transaction { (database) throws(StorageError) in
-            var insert = try database.prepare("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,'',?8,?9)")
-            try insert.bind(1, response.id)
-            try insert.bind(2, response.owner.subject)
-            try insert.bind(3, response.owner.username)
-            if let proof = response.owner.proof { try insert.bind(4, proof) }
-            try insert.bind(5, Int64(clamping: response.createdAt))
-            // Data class names contain no spaces.
-            try insert.bind(6, response.dataClasses.joined(separator: " "))
-            try insert.bind(7, Int64(json.count))
-            try insert.bind(8, String(decoding: json, as: UTF8.self))
-            try insert.bind(9, try ItemChains.insert(chain, into: database))
-            try insert.run()
-            return try Self.deleteExcess(of: response.owner.subject, sparing: response.id, database, limits)
+        try expire(now: now)
+        let subject = response.owner.subject
+        let chain = try ItemChains.plan(input.items, of: subject, in: database)
+        let newBytes = chain.newBytes + json.count
+        guard try usedBytes() + newBytes <= limits.bytes else { return false }
+        var total = try totals.total(of: subject, in: database)
+        total.add(bytes: newBytes)
+        let remaining = try database.transaction { (database) throws(StorageError) in
+            try Self.insert(response, json, lastItem: try ItemChains.insert(chain, into: database), database)
+            return try Self.removeExcess(of: response, total: total, database, limits)
         }
-        try Self.checkpoint(database, afterDeleting: deleted)
+        totals.set(remaining, of: subject)
+        if remaining.count < total.count { eraseSoon() }
         return true
+    }
+
+    private static func insert(
+        _ response: StoredResponse, _ json: ArraySlice<UInt8>, lastItem: Int64?, _ database: borrowing Database
+    ) throws(StorageError) {
+        var insert = try database.statement("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,'',?8,?9)")
+        try insert.bind(1, response.id)
+        try insert.bind(2, response.owner.subject)
+        try insert.bind(3, response.owner.username)
+        if let proof = response.owner.proof { try insert.bind(4, proof) }
+        try insert.bind(5, Int64(clamping: response.createdAt))
+        // Data class names contain no spaces.
+        try insert.bind(6, response.dataClasses.joined(separator: " "))
+        try insert.bind(7, Int64(json.count))
+        try insert.bind(8, String(decoding: json, as: UTF8.self))
+        try insert.bind(9, lastItem)
+        try insert.run()
     }
 
     private func usedBytes() throws(StorageError) -> Int {
@@ -114,7 +134,7 @@ public actor ResponseStore {
     ///
     /// - Parameter now: seconds since 1970.
     public func find(_ id: String, now: UInt64) throws(StorageError) -> StoredResponse? {
-        var row = try database.prepare(
+        var row = try database.statement(
             """
             SELECT r.subject, username, proof, createdAt, dataClasses, r.bytes, lastItem, chainBytes
             FROM responses r LEFT JOIN items ON items.id = lastItem WHERE r.id = ?1 AND createdAt >= ?2
@@ -142,7 +162,7 @@ public actor ResponseStore {
 
     /// - Returns: JSON; nil if the response does not exist.
     public func read(_ part: Part, of id: String) throws(StorageError) -> [UInt8]? {
-        var row = try database.prepare(
+        var row = try database.statement(
             "SELECT \(part == .input ? "input" : "response"), lastItem FROM responses WHERE id = ?1")
         try row.bind(1, id)
         guard try row.step() else { return nil }
@@ -152,7 +172,7 @@ public actor ResponseStore {
 
     /// - Returns: false if the response does not exist.
     public func delete(_ id: String) throws(StorageError) -> Bool {
-        let count = try Self.delete(where: "id = ?1", id, database)
+        let count = try delete(where: "id = ?1", id)
         // The deletion succeeds even if a backup is still reading the write-ahead log.
         if count > 0 { try? database.scrubDeletedData() }
         return count > 0
@@ -163,7 +183,7 @@ public actor ResponseStore {
     /// - Parameter user: the subject or the user name.
     /// - Returns: the number of responses deleted.
     public func purge(user: String) async throws(StorageError) -> Int {
-        let count = try Self.delete(where: "subject = ?1 OR username = ?1", user, database)
+        let count = try delete(where: "subject = ?1 OR username = ?1", user)
         try database.scrubDeletedData()
         return count
     }
@@ -171,79 +191,81 @@ public actor ResponseStore {
     /// Deletes expired responses.
     ///
     /// - Parameter now: seconds since 1970.
-    public func expire(now: UInt64) throws(StorageError) { try Self.deleteExpired(database, limits, now) }
+    public func expire(now: UInt64) throws(StorageError) {
+        _ = try delete(where: Self.isExpired, "\(Self.oldest(limits, now))")
+    }
 
     // MARK: Deletion
+
+    private static let isExpired = "createdAt < CAST(?1 AS INTEGER)"
 
     private static func oldest(_ limits: Limits, _ now: UInt64) -> Int64 {
         Int64(clamping: now) - Int64(limits.days) * 86_400
     }
 
-    private static func deleteExpired(_ database: borrowing Database, _ limits: Limits, _ now: UInt64) throws(StorageError) {
-        _ = try delete(where: "createdAt < CAST(?1 AS INTEGER)", "\(oldest(limits, now))", database)
-    }
-
-    /// Deletes a user's oldest responses until the rest is within the limits, and returns their number.
-    private static func deleteExcess(
-        of subject: String, sparing id: String, _ database: borrowing Database, _ limits: Limits
-    )
-        throws(StorageError) -> Int
-    {
-        var totals = try database.prepare(
-            """
-            SELECT count(*), total(bytes) + (SELECT total(bytes) FROM items WHERE subject = ?1) FROM responses WHERE subject = ?1
-            """)
-        try totals.bind(1, subject)
-        _ = try totals.step()
-        let count = Int(totals.integer(0))
-        var (bytes, deleted) = (Int(totals.integer(1)), 0)
-        totals.reset()
-        while count - deleted > limits.countPerUser || bytes > limits.bytesPerUser {
-            var oldest = try database.prepare(
+    /// Removes the oldest responses of a new one's owner, until the rest is within the limits. Call it in a transaction.
+    ///
+    /// - Parameter total: what the owner has stored, with the new response.
+    /// - Returns: what remains of that.
+    private static func removeExcess(
+        of response: StoredResponse, total: UserTotals.Total, _ database: borrowing Database, _ limits: Limits
+    ) throws(StorageError) -> UserTotals.Total {
+        var remaining = total
+        while remaining.count > limits.countPerUser || remaining.bytes > limits.bytesPerUser {
+            var oldest = try database.statement(
                 "SELECT id FROM responses WHERE subject = ?1 AND id != ?2 ORDER BY createdAt, rowid LIMIT 1")
-            try oldest.bind(1, subject)
-            try oldest.bind(2, id)
-            guard try oldest.step(), let found = oldest.text(0) else { break }
+            try oldest.bind(1, response.owner.subject)
+            try oldest.bind(2, response.id)
+            guard try oldest.step(), let id = oldest.text(0) else { break }
             oldest.reset()
-            bytes -= try remove(where: "id = ?1", found, database).bytes
-            deleted += 1
+            for removed in try remove(where: "id = ?1", id, database) { remaining.subtract(bytes: removed.bytes) }
         }
-        return deleted
+        return remaining
     }
 
-    private static func delete(where condition: String, _ value: String, _ database: borrowing Database) throws(StorageError)
-        -> Int
-    {
-        let count = try database.transaction { (database) throws(StorageError) in
-            try remove(where: condition, value, database).count
+    /// - Returns: the number of responses deleted.
+    private func delete(where condition: String, _ value: String) throws(StorageError) -> Int {
+        let removed = try database.transaction { (database) throws(StorageError) in
+            try Self.remove(where: condition, value, database)
         }
-        try checkpoint(database, afterDeleting: count)
-        return count
+        for response in removed { totals.subtract(bytes: response.bytes, of: response.subject) }
+        if !removed.isEmpty { eraseSoon() }
+        return removed.count
     }
 
     /// Removes responses, and the items that no other has. Call it in a transaction.
+    ///
+    /// - Returns: for each response its owner, and the bytes that went with it.
     private static func remove(where condition: String, _ value: String, _ database: borrowing Database) throws(StorageError)
-        -> (count: Int, bytes: Int)
+        -> [(subject: String, bytes: Int)]
     {
-        var rows = try database.prepare("SELECT bytes, lastItem FROM responses WHERE \(condition)")
+        var rows = try database.statement("SELECT subject, bytes, lastItem FROM responses WHERE \(condition)")
         try rows.bind(1, value)
-        var (count, bytes, lastItems): (Int, Int, [Int64]) = (0, 0, [])
+        var found: [(subject: String, bytes: Int, lastItem: Int64?)] = []
         while try rows.step() {
-            count += 1
-            bytes += Int(rows.integer(0))
-            if !rows.isNull(1) { lastItems.append(rows.integer(1)) }
+            found.append((rows.text(0) ?? "", Int(rows.integer(1)), rows.isNull(2) ? nil : rows.integer(2)))
         }
-        guard count > 0 else { return (0, 0) }
-        var delete = try database.prepare("DELETE FROM responses WHERE \(condition)")
+        guard !found.isEmpty else { return [] }
+        var delete = try database.statement("DELETE FROM responses WHERE \(condition)")
         try delete.bind(1, value)
         try delete.run()
-        for item in lastItems { bytes += try ItemChains.release(endingAt: item, in: database) }
-        return (count, bytes)
+        return try found.map { (response) throws(StorageError) in
+            (response.subject, response.bytes + (try ItemChains.release(endingAt: response.lastItem, in: database)))
+        }
     }
 
-    /// Truncates the write-ahead log, to remove deleted content there too.
-    private static func checkpoint(_ database: borrowing Database, afterDeleting count: Int) throws(StorageError) {
-        if count > 0 { try database.execute("PRAGMA wal_checkpoint(TRUNCATE)") }
+    /// Truncates the write-ahead log, to remove deleted content there too. While a backup reads the log, this is tried again.
+    private func eraseSoon() {
+        hasDeletedContent = true
+        guard !isErasing else { return }
+        isErasing = true
+        Task {
+            while hasDeletedContent {
+                hasDeletedContent = (try? database.truncateLog()) != true
+                try? await Task.sleep(for: Self.eraseInterval)
+            }
+            isErasing = false
+        }
     }
 }
 
