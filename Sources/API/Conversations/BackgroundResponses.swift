@@ -127,11 +127,8 @@ extension NodeAPI {
         guard try await responses.find(record.id, now: now) == nil else { return true }
         let memory = memory.account(of: record.owner.username)
         let body = try request.withUnsafeBytes { try GeneratedBody($0, with: [], charging: memory) }
-        let input = try await offLoop(.scanning(request.count)) { () throws(MemoryShortage) in
-            try ResponsesBody.items(of: body.bytes, charging: memory)
-        }
-        defer { withExtendedLifetime((input, body)) {} }
-        return try await responses.save(record, object[...], input: BorrowedItems(input.items), now: now)
+        let input = try await InputToStore(body, charging: memory)
+        return try await input.save(with: record, object[...], in: responses, now: now)
     }
 
     /// Answers a query about a background response that has not ended.

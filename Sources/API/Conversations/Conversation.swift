@@ -15,7 +15,7 @@ extension NodeAPI {
     /// Prepares a request to `/v1/responses`.
     ///
     /// - Parameter received: the client's body.
-    /// - Returns: what the scan of the body has found; nil if the body has changed since.
+    /// - Returns: what a scan has found in the draft's body; nil if that has not been scanned.
     @inline(never)
     func prepareResponse(_ call: Call, _ draft: inout InferenceDraft, _ received: UnsafeRawBufferPointer)
         async throws(APIError) -> OutlinedBody?
@@ -23,17 +23,19 @@ extension NodeAPI {
         let source = draft.body
         let bytes = source?.bytes ?? received
         guard let body = try await scan(bytes, call, allowsBackground: call.lineAttempt == nil) else { return nil }
-        try await prepare(body, size: bytes.count, call, &draft)
-        return draft.body === source ? body.outlined : nil
+        let input = try await prepare(body, size: bytes.count, call, &draft)
+        return draft.body === source ? body.outlined : input?.outlined
     }
 
+    /// - Returns: the input of the draft's body, if that will be stored with the response.
     private func prepare(_ body: ResponsesBody, size: Int, _ call: Call, _ draft: inout InferenceDraft)
-        async throws(APIError)
+        async throws(APIError) -> InputToStore?
     {
         if let line = call.background {
             // It was expanded when it was made, and is stored when its batch ends.
             draft.previousModel = line.previousModel
-            return draft.rewriters.append(ResponseRecorder(id: line.id, previous: line.previous) { _ in true })
+            draft.rewriters.append(ResponseRecorder(id: line.id, previous: line.previous) { _ in true })
+            return nil
         }
         if body.isBackground {
             try checkBackground(body)
@@ -41,16 +43,23 @@ extension NodeAPI {
             draft.background = BackgroundLine(
                 id: "\(StoredObjectID(.response, at: router.me))", previous: body.previous,
                 previousModel: draft.previousModel)
-            return
+            return nil
         }
         // The lines of a batch would displace all of their user's conversations.
         let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
         let id = isStored ? StoredObjectID(.response, at: router.me) : nil
         if let expanded = try await expand(body, size: size, call, &draft) { draft.body = expanded }
-        let (expanded, classes) = (draft.body, draft.needs.data.classes)
-        let save = id.flatMap { id in expanded.flatMap { makeSaver(id, call, $0, classes) } }
+        var input: InputToStore?
+        if isStored, let expanded = draft.body {
+            do throws(MemoryShortage) { input = try await InputToStore(expanded, charging: call.client.memory) } catch {
+                throw APIError(error)
+            }
+        }
+        let classes = draft.needs.data.classes
+        let save = id.flatMap { id in input.flatMap { makeSaver(id, call, $0, classes) } }
         draft.rewriters.append(
             ResponseRecorder(id: id.map { "\($0)" }, previous: body.previous, save: save ?? { _ in false }))
+        return input
     }
 
     /// Replaces a request in the format of the Responses API by another that is made from its whole conversation.
@@ -157,20 +166,16 @@ extension NodeAPI {
     }
 
     /// Returns a closure that stores the completed response.
-    private func makeSaver(_ id: StoredObjectID, _ call: Call, _ body: GeneratedBody, _ dataClasses: [String])
+    private func makeSaver(_ id: StoredObjectID, _ call: Call, _ input: InputToStore, _ dataClasses: [String])
         -> ((ArraySlice<UInt8>) async -> Bool)?
     {
         guard let store = self.responses, let user = call.caller?.user.identity else { return nil }
         let owner = ResourceOwner(subject: user.subject, username: user.username, proof: proof(call, id))
-        let (log, memory) = (log, call.client.memory)
+        let log = log
         return { response in
             let stored = StoredResponse(id: "\(id)", owner: owner, createdAt: wallSeconds(), dataClasses: dataClasses)
             do {
-                let input = try await offLoop(.scanning(body.bytes.count)) { () throws(MemoryShortage) in
-                    try ResponsesBody.items(of: body.bytes, charging: memory)
-                }
-                defer { withExtendedLifetime((input, body)) {} }
-                return try await store.save(stored, response, input: BorrowedItems(input.items), now: stored.createdAt)
+                return try await input.save(with: stored, response, in: store, now: stored.createdAt)
             } catch {
                 log.warning(
                     "a response could not be stored: \((error as? MemoryShortage)?.message ?? (error as? StorageError)?.message ?? "")"

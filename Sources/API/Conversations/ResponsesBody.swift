@@ -1,7 +1,6 @@
 import Base
 import Dialects
 import Routing
-import Storage
 import Transport
 
 /// What the entry node changes in a Responses API request. The body is edited in place, without parsing it into values.
@@ -114,24 +113,5 @@ struct ResponsesBody {
         }
     }
 
-    private static let messageStart = #"{"type":"message","role":"user","content":"#
-
-    /// The input of an expanded body as items, each as it will stand in the requests that continue the response.
-    ///
-    /// - Returns: also the memory that they point into, if it is not the body.
-    static func items(of body: UnsafeRawBufferPointer, charging memory: MemoryAccount) throws(MemoryShortage)
-        -> (items: [UnsafeRawBufferPointer], owner: GeneratedBody?)
-    {
-        guard let members = JSONMembers(body, ["input"]), let input = members.json("input") else { return ([], nil) }
-        if members["input"]?.kind == .string {
-            let ends = [BodySplice(at: 0, messageStart), BodySplice(at: input.count, "}")]
-            let message = try GeneratedBody(input, with: ends, charging: memory)
-            return ([message.bytes], message)
-        }
-        var items: [UnsafeRawBufferPointer] = []
-        members.forEach(in: "input") {
-            if items.count <= ResponseStore.maxItems { items.append(UnsafeRawBufferPointer(rebasing: body[$0])) }
-        }
-        return (items, nil)
-    }
+    static let messageStart = #"{"type":"message","role":"user","content":"#
 }
