@@ -22,9 +22,11 @@ extension TrustService {
 
     /// Starts a renewal if it is time for one.
     func renewIfDue() {
-        guard !renewal.isInFlight, ownRevocation == nil else { return }
+        guard !renewal.isInFlight else { return }
         scheduleRenewal()
         guard let next = renewal.nextAttemptAt, next <= wallSeconds else { return }
+        // This verifies signatures, so it comes last.
+        guard ownRevocation == nil else { return }
         renewal.isInFlight = true
         Task(executorPreference: loop) { await self.tryToRenew() }
     }
