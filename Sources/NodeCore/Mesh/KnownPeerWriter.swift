@@ -18,8 +18,9 @@ package final class KnownPeerWriter {
     /// Maximum number of saved addresses that are tried when no seed responds.
     static let maxFallbackAddresses = 64
     private static let saveIntervalSeconds: UInt64 = 30
-    /// Interval between checks that find nothing to write.
+    /// Interval between checks that find nothing to write. A check reads all nodes, so a large mesh gets a second for each ten.
     private static let checkIntervalSeconds: UInt64 = 5
+    private static let nodesCheckedPerSecond = 10
     /// An unchanged node is written again once its saved last-contact time is this old.
     private static let resaveAfterSeconds: Int64 = 3600
 
@@ -71,7 +72,8 @@ package final class KnownPeerWriter {
             return
         }
         lastView = view
-        nextSaveAt = nowSeconds + Self.checkIntervalSeconds
+        let interval = max(Self.checkIntervalSeconds, UInt64(view.mesh.nodes.count / Self.nodesCheckedPerSecond))
+        nextSaveAt = nowSeconds + min(interval, Self.saveIntervalSeconds)
         let now = Int64(nowSeconds)
         let changed = takeChanges(view.mesh, me, now) { old, new in
             old.address != new.address || old.generation != new.generation || old.state != new.state
