@@ -32,6 +32,7 @@ from processes import free_port, wait_for  # noqa: E402
 
 ALPN = "meshnode/1"
 LOAD_SECONDS = 10
+WARM_SCRAPES = 3
 #: Nodes of each half that have the real node in their active view: as many as it has in its own.
 PARTNERS = 6
 TLS_RECORD_BYTES, SEGMENT_BYTES = 22, 52
@@ -349,7 +350,10 @@ async def run(options: argparse.Namespace) -> list[dict]:
                 await asyncio.sleep(0.05)
             joined = time.monotonic() - began
             print(f"all {every} nodes know each other after {joined:.1f} s", file=sys.stderr)
-            await asyncio.sleep(options.warm)
+            # A scrape asks other nodes for their health, and the first ones open the connections for that.
+            for _ in range(WARM_SCRAPES):
+                real.metrics()
+                await asyncio.sleep(options.warm / WARM_SCRAPES)
             results = [await measure(driver, real, options.seconds, options.repeats, "idle: no record changes")]
             tasks.append(asyncio.create_task(driver.loads(LOAD_SECONDS)))
             await asyncio.sleep(options.warm)
