@@ -196,9 +196,12 @@ struct Invariants {
             guard let record = site.nodes[job.node].job(named: job.name) else { continue }
             let counted = record.hours.nodes * 3600 / Double(site.script.nodesPerJob)
             let isFinal = job.hasEnded && record.hasEnded && record.id != nil && site.now - calmSince > 600 && job.runs == 1
+            // A scheduler forgets a run when it requeues the job.
+            let isForgotten = job.requeuedAt ?? .infinity <= calmSince
             let isBlind = site.now - calmSince <= Self.reactionSeconds
             let tolerance = Double(job.runs) * Self.hoursToleranceSeconds
-            if !isBlind, counted > job.totalSeconds + tolerance || isFinal && counted < job.totalSeconds - tolerance {
+            let isTooLow = isFinal && !isForgotten && counted < job.totalSeconds - tolerance
+            if !isBlind, counted > job.totalSeconds + tolerance || isTooLow {
                 return "job \(job.id) has run \(Int(job.totalSeconds)) s, and \(Int(counted)) s are counted"
             }
             let gpuHours = record.hours.nodes * Double(ListingPrinter.gpusPerNode)

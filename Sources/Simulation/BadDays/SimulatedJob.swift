@@ -41,6 +41,7 @@ struct SimulatedJob {
     var host = ""
     var runs = 0
     var startedAt = 0.0
+    var requeuedAt: Double?
     /// The walltime used by its latest run, and by all.
     var runSeconds = 0.0
     var totalSeconds = 0.0

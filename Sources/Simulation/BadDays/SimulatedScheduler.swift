@@ -86,6 +86,7 @@ struct SimulatedScheduler {
             let seconds = random.unit() < 0.1 ? random.within(60...900) : random.within(1...10)
             if jobs[index].isSuspended || jobs[index].process != .serving { jobs[index].process = .none }
             jobs[index].state = .ending(until: now + seconds, then: ending)
+            if ending == nil { jobs[index].requeuedAt = now }
         }
     }
 
