@@ -93,6 +93,8 @@ package struct Planner: Sendable {
     var listingNeededAt: Double
     /// The last server is not released before this time, so that the requests that have waited for it can arrive.
     var graceUntil: Double
+    /// The jobs whose end of walltime is known only from before the node's start. The clock may have been set ahead since.
+    var jobsWithUnconfirmedEnd: Set<String>
     let createdAt: Double
     private var tickedAt: Double
 
@@ -107,10 +109,12 @@ package struct Planner: Sendable {
         tickedAt = now
         listingNeededAt = now
         graceUntil = now + Thresholds.firstRequestGraceSeconds
+        jobsWithUnconfirmedEnd = Set(memory.jobs.filter { $0.run != nil }.map(\.name))
         for (index, job) in memory.jobs.enumerated() {
             self.memory.jobs[index].run?.isReporting = false
             self.memory.jobs[index].run?.isAnswering = false
             self.memory.jobs[index].run?.silentSeconds = 0
+            self.memory.jobs[index].run?.clock.skipDowntime(charged: job.charge?.seconds ?? 0, now: now)
             // The command that was submitting it may have outlived the node.
             if job.phase == .submitting { self.memory.jobs[index].visibleAt = now + Thresholds.submissionSettleSeconds }
         }

@@ -10,6 +10,8 @@ package enum Thresholds {
     static let idleListingIntervalSeconds = 600.0
     /// A job is submitted only after a listing of at most this age, which shows that the scheduler answers.
     static let maxListingAgeSeconds = 5.0
+    /// The age of a listing that the planner has asked for and acts on in its next tick.
+    static let freshListingSeconds = 2.0
     /// How long a submission whose outcome is unknown may take to show in a listing.
     package static let submissionSettleSeconds = 30.0
     /// A job counts as ended once listings have lacked it for this long, and it has not reported either.

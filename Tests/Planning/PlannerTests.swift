@@ -66,6 +66,26 @@ struct PlannerTests {
         #expect(cluster.live.isEmpty)
     }
 
+    @Test(arguments: [3300.0, 10_000]) func aClockStepAndEmptyListingsCostNoJob(step: Double) {
+        var cluster = warm(requests: 5, VirtualCluster(min: 1))
+        cluster.restart(clockStep: step)
+        cluster.areListingsEmpty = true
+        cluster.run(100)
+        #expect(cluster.serving == 1)
+        #expect(cluster.entries.count == 1)
+        #expect(cluster.planner.memory.jobs[0].hours.nodes * 3600 <= 300 + Thresholds.maxCounterLagSeconds)
+    }
+
+    @Test func aJobThatEndedWhileTheNodeWasDownIsReplacedWithoutAFailure() {
+        var cluster = warm(requests: 5, VirtualCluster(min: 1))
+        cluster.now += 4000
+        cluster.restart()
+        cluster.areListingsEmpty = true
+        cluster.run(30)
+        #expect(cluster.planner.memory.jobs[0].state == .ended)
+        #expect(cluster.entries.count > 1)
+    }
+
     @Test func threefoldLoadGetsThreeServersAndThenOneAgain() {
         var cluster = warm(requests: 10)
         cluster.requests = 30

@@ -19,6 +19,7 @@ struct VirtualCluster {
     var requests = 0
     var requester = Requester.own
     var isSchedulerUp = true
+    var areListingsEmpty = false
     var crashes = false
     var federation: FederationState?
     var maintenanceAt: Double?
@@ -40,7 +41,12 @@ struct VirtualCluster {
     private var answering: Set<String> { Set(live.filter { now >= $0.startsAt + loadSeconds }.map(\.name)) }
     var serving: Int { planner.memory.jobs.count { $0.acceptsRequests && answering.contains($0.name) } }
 
-    mutating func restart() { planner = Planner(planner.settings, planner.memory, now: now) }
+    /// - Parameter clockStep: how far the machine's clock is set ahead while the node is down.
+    mutating func restart(clockStep: Double = 0) {
+        now += clockStep
+        for index in entries.indices { entries[index].startsAt += clockStep }
+        planner = Planner(planner.settings, planner.memory, now: now)
+    }
 
     mutating func run(_ seconds: Int) { for _ in 0..<seconds { step() } }
 
@@ -74,7 +80,7 @@ struct VirtualCluster {
 
     private mutating func list() {
         guard isSchedulerUp else { return planner.onListingFailed("down", beganAt: now, now: now) }
-        let reports = entries.map { entry in
+        let reports = (areListingsEmpty ? [] : entries).map { entry in
             let elapsed = now - entry.startsAt
             var report = JobReport(id: entry.id, name: entry.name, state: .running)
             report.gpus = 4

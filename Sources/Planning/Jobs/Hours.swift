@@ -37,6 +37,15 @@ struct RunClock: Codable, Sendable, Equatable {
         listedAt = now
     }
 
+    /// Counts only a short part of the time for which the node was down, since the machine's clock may have been set ahead. The next listing has
+    /// the rest.
+    ///
+    /// - Parameter charged: how long the run was known to have lasted when the node went down.
+    mutating func skipDowntime(charged: Double, now: Double) {
+        let knownSinceListing = max(charged - seconds, 0)
+        listedAt = max(listedAt, now - knownSinceListing - Thresholds.maxCounterLagSeconds)
+    }
+
     /// Keeps the estimate within this many seconds of the counter.
     mutating func limitLead(to lead: Double) { seconds = min(seconds, counter + lead) }
 }

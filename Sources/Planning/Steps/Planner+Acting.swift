@@ -125,6 +125,7 @@ extension Planner {
         guard job.isPlanned, let run = job.run, run.readyAt != nil else { return false }
         guard job.recipe == settings.recipe else { return true }
         guard job.sharedJob == nil else { return outlook.moving.contains(job.name) }
+        guard !jobsWithUnconfirmedEnd.contains(job.name) else { return false }
         guard let endsAt = run.endsAt, endsAt - now <= successorLead(walltimeSeconds: endsAt - run.startedAt) else {
             return false
         }
@@ -197,11 +198,17 @@ extension Planner {
     mutating func submitMissing(now: Double) -> [Directive] {
         let missing = missingJobs(now: now)
         guard missing > 0, maySubmit(now: now) else { return [] }
-        guard settings.tenancy != nil || now - listing.endedAt <= Thresholds.maxListingAgeSeconds else {
+        guard settings.tenancy != nil || now - listing.endedAt <= maxListingAge else {
             requireListing(since: now - 1)
             return []
         }
         return (0..<missing).map { _ in submit(now: now) }
+    }
+
+    /// A job that is being ended may be queued again at any moment, and then needs no successor.
+    private var maxListingAge: Double {
+        let mayBeRequeued = memory.jobs.contains { $0.isLive && $0.isEnding }
+        return mayBeRequeued ? Thresholds.freshListingSeconds : Thresholds.maxListingAgeSeconds
     }
 
     private func missingJobs(now: Double) -> Int {

@@ -181,6 +181,7 @@ extension Planner {
         if activity == .running {
             let counterLag = run.clock.seconds - listed.usedSeconds
             run.setEnd(listed.secondsLeft.map { listedAt + $0 - counterLag })
+            jobsWithUnconfirmedEnd.remove(memory.jobs[index].name)
         }
         memory.jobs[index].run = run
         charge(index, run: run.number, seconds: run.clock.seconds)
@@ -222,7 +223,9 @@ extension Planner {
         if job.id == nil || job.release?.isConfirmed == true { return true }
         if job.absence?.silentSeconds ?? 0 >= Thresholds.unlistedTimeoutSeconds { return true }
         guard let run = job.run, !run.isReporting else { return false }
-        return run.isEnding || run.activity == .running && now >= run.endsAt ?? .infinity
+        if run.isEnding { return true }
+        let mayAttachAgain = jobsWithUnconfirmedEnd.contains(job.name) && now - createdAt < Thresholds.reattachSeconds
+        return run.activity == .running && now >= run.endsAt ?? .infinity && !mayAttachAgain
     }
 
     // MARK: Strays
