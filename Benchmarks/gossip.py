@@ -285,6 +285,13 @@ class Real:
         return int(re.search(r"VmRSS:\s+(\d+)", text)[1]) * 1024
 
 
+async def warm_up(real: Real, seconds: float) -> None:
+    """A scrape makes the node ask others for their health. The first ones open the connections for that."""
+    for _ in range(WARM_SCRAPES):
+        real.metrics()
+        await asyncio.sleep(seconds / WARM_SCRAPES)
+
+
 async def measure(driver: Driver, real: Real, seconds: float, repeats: int, what: str) -> dict:
     """Figures of some stretches of time; the median of each, but the worst of processor time as well."""
     rows = []
@@ -350,13 +357,10 @@ async def run(options: argparse.Namespace) -> list[dict]:
                 await asyncio.sleep(0.05)
             joined = time.monotonic() - began
             print(f"all {every} nodes know each other after {joined:.1f} s", file=sys.stderr)
-            # A scrape asks other nodes for their health, and the first ones open the connections for that.
-            for _ in range(WARM_SCRAPES):
-                real.metrics()
-                await asyncio.sleep(options.warm / WARM_SCRAPES)
+            await warm_up(real, options.warm)
             results = [await measure(driver, real, options.seconds, options.repeats, "idle: no record changes")]
             tasks.append(asyncio.create_task(driver.loads(LOAD_SECONDS)))
-            await asyncio.sleep(options.warm)
+            await warm_up(real, options.warm)
             results.append(await measure(
                 driver, real, options.seconds, options.repeats, f"every load signed anew each {LOAD_SECONDS} s"))
             for task in tasks:
