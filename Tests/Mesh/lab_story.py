@@ -47,7 +47,8 @@ def chat_and_copy_script(lab: Lab, link: str, root: pathlib.Path, model: str) ->
         page.click(model)
         page.type("textarea", "Name a colour.")
         page.click("Send")
-        page.sees("Ran at gpu1")
+        # Until the answer is complete, it pushes the buttons below it away from the mouse.
+        page.sees("Ran at gpu1. First token after")
         page.click("Create a key")
         page.sees("contain your new key")
         (lab.laptop.home / "ask.py").write_text(page.copy(1))
