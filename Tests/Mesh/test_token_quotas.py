@@ -133,7 +133,10 @@ def test_nodes_share_a_month(tmp_path, server, clock):
         sites.b.start()
         sites.b.await_state("running")
         await_remaining(sites.a, 1800)
-        spend(sites.c, 15)
+        spend(sites.c, 12)
+        # The rest is the share of the restarted node. It lends that once the others have noticed its return.
+        wait_for("the third share is lent", lambda: sites.c.ask().status_code == 200, SECONDS)
+        spend(sites.c, 2)
 
         clock.go_to_day(25)
         await_remaining(sites.b, 300)
