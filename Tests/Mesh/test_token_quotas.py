@@ -135,7 +135,9 @@ def test_nodes_share_a_month(tmp_path, server, clock):
         await_remaining(sites.a, 1800)
         spend(sites.c, 12)
         # The rest is the share of the restarted node. It lends that once the others have noticed its return.
-        wait_for("the third share is lent", lambda: sites.c.ask().status_code == 200, SECONDS)
+        statuses = []
+        wait_for("it lends", lambda: statuses.append(sites.c.ask().status_code) or statuses[-1] != 429, SECONDS)
+        assert statuses[-1] == 200
         spend(sites.c, 2)
 
         clock.go_to_day(25)
