@@ -48,9 +48,9 @@ class PBS(contextlib.ExitStack):
         for name in ("etc", "work"):
             (self.folder / name).mkdir()
         layers = f"lowerdir=/etc,upperdir={self.folder}/etc,workdir={self.folder}/work"
-        self.run("mount", "-t", "overlay", "overlay", "-o", layers, "/etc")
+        self.mount("overlay", layers, "/etc")
         for private in ("/var/spool", "/run", "/dev/shm", "/var/tmp"):
-            self.run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", private)
+            self.mount("tmpfs", "mode=755", private)
         # A job gets the home directory of its user's account.
         accounts = pathlib.Path("/etc/passwd")
         accounts.write_text(accounts.read_text().replace(":/root:", f":{pathlib.Path.home()}:"))
@@ -65,6 +65,11 @@ class PBS(contextlib.ExitStack):
         daemons = "".join(f"PBS_START_{daemon}=1\n" for daemon in ("SERVER", "SCHED", "COMM", "MOM"))
         pathlib.Path("/etc/pbs.conf").write_text(
             f"PBS_EXEC={self.programs}\nPBS_HOME={HOME}\nPBS_SERVER={HOST}\n{daemons}")
+
+    def mount(self, kind: str, options: str, place: str) -> None:
+        """The mount ends with this cluster, because the next one starts in the same namespace."""
+        self.run("mount", "-t", kind, "-o", options, kind, place)
+        self.callback(self.run, "umount", "--lazy", place)
 
     def start(self) -> None:
         self.callback(self.kill_daemons)
