@@ -178,7 +178,9 @@ def test_tools_go_to_the_site_that_has_a_parser(start: Callable, vllm: Vllm, pla
     for entry in "ccaa":
         answer = mesh.ask(path, request(path, 1, tools=TOOLS[path]), at=entry)
         assert (answer.status_code, answer.headers.get("x-mesh-site")) == (200, "b"), answer.text
-    assert mesh.ask(path, request(path, 1), at="c").headers["x-mesh-site"] == "c"
+    # The same prompt again could follow its cache to b.
+    without_tools = mesh.ask(path, request(path, 1, "Name a colour."), at="c")
+    assert without_tools.headers["x-mesh-site"] == "c", without_tools.headers["x-mesh-route"]
 
 
 @pytest.mark.further
