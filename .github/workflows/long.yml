@@ -26,6 +26,13 @@ jobs:
           # The storms build the last release from the history.
           fetch-depth: 0
           persist-credentials: false
+      - name: Fetch the source of OpenPBS
+        uses: actions/checkout@v4
+        with:
+          repository: openpbs/openpbs
+          ref: cd7ab5edaf03dcac2f1cb9e2f42d75eb117d468a
+          path: .build-openpbs-source
+          persist-credentials: false
       - name: Trust the checkout, which belongs to another user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
@@ -33,6 +40,8 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: scripts/test --long
+        env:
+          OPENPBS: .build-openpbs-source
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
