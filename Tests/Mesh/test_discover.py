@@ -137,6 +137,9 @@ def test_five_thousand_models(tmp_path):
         assert f"cannot offer {5000 - MAX_MODELS} models" in node.run("status", "--wide")
         # A new one at the top pushes none out.
         lists(node.server, "new", *names[1:])
+        # The node first asks the server about each model. Reading the catalog meanwhile would starve the server,
+        # which runs in this process.
+        await_polls(node.server, 1)
         await_offer(node, *names[1 : MAX_MODELS + 1])
         wait_for("an answer", lambda: node.chat(USER, names[MAX_MODELS]).is_success, SECONDS)
 
