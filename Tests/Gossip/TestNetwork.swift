@@ -37,7 +37,7 @@ final class TestNetwork {
     var settings = Settings()
     let names: [String]
     let seed: UInt64
-    let latencySeconds = 0.005
+    var latencySeconds = 0.005
 
     private var epochs: [NodeID: Int] = [:]
     private var queue: [Event] = []

@@ -58,6 +58,8 @@ public enum Notice: Sendable, Equatable {
     case equivocated(NodeID, RecordKind)
     /// This process was paused, so timeouts during the pause are not evidence of failure.
     case paused(seconds: Double)
+    /// The latest replies of several peers all took at least this long. The node sends less until they are quicker.
+    case lagging(seconds: Double)
 }
 
 /// Totals since the machine was created.
@@ -75,7 +77,7 @@ public struct Counters: Sendable, Equatable {
     /// Bytes of all requests and replies, including their HTTP headers.
     public var bytesSent: UInt64 = 0
     public var bytesReceived: UInt64 = 0
-    /// Exchanges not started because the budget or the per-tick limit was exhausted.
+    /// Exchanges not started because the budget or the per-tick limit was exhausted, or because this node lags.
     public var exchangesDeferred: UInt64 = 0
     /// Replies reduced to an acknowledgement, or dropped, because the budget was exhausted.
     public var repliesTruncated: UInt64 = 0

@@ -35,8 +35,10 @@ extension GossipMachine {
         pendingClaims.append(claim)
     }
 
-    /// The earliest time for the next announcement, given the minimum interval and the per-tick peer limit.
+    /// The earliest time for the next announcement, given the minimum interval and the per-tick peer limit. A node that lags collects its
+    /// announcements until a reply makes room.
     var announceDueAt: Instant {
+        guard !isAwaitingReplies else { return .distantFuture }
         let earliest = announcedAt?.adding(seconds: settings.announceIntervalSeconds) ?? now
         // Leave room for probing accused nodes, and for urgent changes after many catalog changes. One announcement per round is always allowed.
         let maximum = pendingUpdates.contains(where: \.isUrgent) ? settings.peersPerTick * 5 / 8 : settings.peersPerTick / 2
@@ -68,7 +70,7 @@ extension GossipMachine {
         for hash in targets { exchange(with: hash, .announce(entries), .announce, claims: claims) }
     }
 
-    private mutating func pickTargets(excluding source: UInt64?) -> [UInt64] {
+    mutating func pickTargets(excluding source: UInt64?) -> [UInt64] {
         // The active view may be a round old, so skip peers that are no longer alive.
         let neighbours = usesActiveView && !active.isEmpty ? active.neighbours : nodes.neighbours(of: myHash)
         let aliveNeighbours = neighbours.filter { $0 != source && nodes.state(of: $0) == .alive }

@@ -1,11 +1,21 @@
 // Claims: what nodes report about other nodes. A claim triggers a probe and is never a verdict by itself.
 
 extension GossipMachine {
+    /// Whether we tell others that a node is in this state. A node that lags keeps its suspicions to itself: most are wrong, and each would cost
+    /// the whole mesh a refutation.
+    func mayClaim(_ state: NodeState) -> Bool {
+        switch state {
+        case .alive: false
+        case .suspect: !isLagging
+        case .unreachable, .dead, .left: true
+        }
+    }
+
     /// Our claims against a node, to be sent to that node itself.
     func claims(about id: NodeID) -> [Claim] {
         if id != me, let slot = nodes.slot(of: id.digestHash) {
             // Also claim `left`: a node that contacts us after leaving must rejoin with a new generation.
-            guard nodes.entries[slot].state != .alive else { return [] }
+            guard mayClaim(nodes.entries[slot].state) else { return [] }
             let entry = nodes.entries[slot]
             return [Claim(node: id, version: entry.wireVersion, state: entry.state)]
         }
@@ -43,7 +53,9 @@ extension GossipMachine {
     }
 
     private func failureClaim(with hash: UInt64) -> Claim? {
-        guard let entry = nodes[hash], entry.state == .suspect || entry.state == .unreachable else { return nil }
+        guard let entry = nodes[hash], entry.state == .suspect || entry.state == .unreachable, mayClaim(entry.state) else {
+            return nil
+        }
         // Do not repeat a suspicion that came from others; they spread it themselves.
         if let suspicion = entry.suspicion, !suspicion.isOwn { return nil }
         return entry.claim(entry.state)
@@ -108,9 +120,11 @@ extension GossipMachine {
         let isNew = hasVerdict && !(unconfirmed?.hasVerdict ?? false)
         if unconfirmed == nil {
             guard unconfirmedSuspicions.count < GossipMachine.maximumUnconfirmedSuspicions else { return }
-            let delay = hasVerdict ? random.unit() * Double(nodes.count) / settings.triesPerSecond : 0
+            let spreadSeconds = Double(nodes.count) / settings.triesPerSecond * patience(with: hash)
+            let delay = hasVerdict ? random.unit() * spreadSeconds : 0
             unconfirmed = UnconfirmedSuspicion(
-                accusers: [], firstReporter: peer, since: now, expiresAt: now.adding(seconds: settings.troubleSeconds),
+                accusers: [], firstReporter: peer, since: now,
+                expiresAt: now.adding(seconds: delay + settings.troubleSeconds),
                 probeAt: now.adding(seconds: delay), hasVerdict: hasVerdict)
             urgentProbes.append(hash)
         }

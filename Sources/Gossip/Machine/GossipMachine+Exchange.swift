@@ -173,9 +173,11 @@ extension GossipMachine {
     }
 
     private mutating func recordRoundTrip(_ exchange: PendingExchange, with peer: NodeID) {
+        let seconds = now.seconds(since: exchange.sentAt)
+        if exchange.purpose != .transfer, !exchange.spansPause { recordLag(seconds, with: peer) }
         switch exchange.purpose {
         case .probe, .announce:
-            nodes.touch(peer.digestHash) { $0.roundTripSeconds = now.seconds(since: exchange.sentAt) }
+            if !exchange.spansPause { nodes.touch(peer.digestHash) { $0.roundTripSeconds = seconds } }
             healthPenalty = max(0, healthPenalty - 1)
             losses.updateAverages(failed: false)
             losses.recordLatest(peer.digestHash, failed: false)

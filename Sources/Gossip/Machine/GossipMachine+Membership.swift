@@ -31,11 +31,12 @@ extension GossipMachine {
         // A node that was unreachable for long was probably gone.
         let wasOnlySlow =
             entry.state == .suspect
-            || entry.state == .unreachable && now.seconds(since: entry.stateSince) < settings.troubleSeconds / 3
+            || entry.state == .unreachable && now.seconds(since: entry.stateSince) < settings.troubleSeconds
+        let weight = entry.state == .unreachable ? GossipMachine.falseVerdictWeight : 1
         nodes.update(hash) {
             $0.state = state
             $0.stateSince = now
-            if state == .alive, wasOnlySlow { $0.recordFalseSuspicion(settings, now: now) }
+            if state == .alive, wasOnlySlow { $0.recordFalseSuspicions(weight, settings, now: now) }
             if state != .suspect { $0.suspicion = nil }
             if state == .suspect { $0.accusedVersion = max($0.accusedVersion, $0.identityVersion) }
             if state == .unreachable { $0.unexplainedFailures = 0 }
@@ -53,6 +54,9 @@ extension GossipMachine {
         directives.append(.changed(.nodeState(entry.id, from: entry.state, to: state)))
     }
 
+    /// How many false suspicions a false verdict counts as. It has made every node probe a slow one, which needs time to work that off.
+    private static let falseVerdictWeight = 4.0
+
     // MARK: - Verdicts
 
     /// Marks a node as suspect after our direct and indirect probes failed.
@@ -62,7 +66,7 @@ extension GossipMachine {
         guard let entry = nodes[hash], entry.state == .alive, hash != myHash else { return }
         let count = nodes.live.count + 1
         let decades = max(1, binaryLogarithm(Double(count)) / binaryLogarithm(10))
-        let minimum = settings.suspicionMultiplier * decades * settings.periodSeconds
+        let minimum = settings.suspicionMultiplier * decades * settings.periodSeconds * patience(with: hash)
         // With too few other nodes to confirm a suspicion, waiting for confirmations is pointless (memberlist's rule).
         let confirmationsNeeded = count - 2 < settings.suspicionConfirmations ? 0 : settings.suspicionConfirmations
         let unconfirmed = unconfirmedSuspicions.removeValue(forKey: hash)
@@ -77,6 +81,7 @@ extension GossipMachine {
         for accuser in unconfirmed?.accusers ?? [] { suspicion.confirm(by: accuser) }
         setState(hash, .suspect)
         nodes.touch(hash) { $0.suspicion = suspicion }
+        guard mayClaim(.suspect) else { return }
         let claim = entry.claim(.suspect)
         guard let unconfirmed else { return enqueueAnnouncement(claim) }
         // Send our confirmation to the accusers, who need it to reach a verdict.

@@ -162,8 +162,9 @@ extension GossipMachine {
     /// Handles a failed direct probe: asks other peers to probe the node before suspecting it.
     private mutating func handleFailedProbe(_ hash: UInt64, _ purpose: PendingExchange.Purpose) {
         guard let entry = nodes[hash] else { return }
+        let isRoutine = purpose == .probe || purpose == .announce
         // Routine probes are a fair sample of network loss. Probes of accused nodes are not.
-        let isSample = entry.isLive && (purpose == .probe || purpose == .announce)
+        let isSample = entry.isLive && isRoutine
         nodes.touch(hash) {
             $0.failedAt = now
             if isSample { $0.unexplainedFailures += 1 }
@@ -184,6 +185,8 @@ extension GossipMachine {
             suspect(hash)
             return
         }
+        // The suspicion that caused this probe has been cleared since. Starting a new one would keep a slow node under a storm of probes.
+        guard isRoutine else { return }
         let helpers = helpers(for: entry)
         guard !helpers.isEmpty else {
             raiseHealthPenalty()
@@ -248,7 +251,7 @@ extension GossipMachine {
             relays < settings.maximumPendingExchanges / 4
         else { return .ack }
         // The target has responded to us since the requester's probe began. Another ping would only lengthen its queue.
-        if nodes[target]?.hasResponded(within: settings.probeTimeoutSeconds * settings.hasteShare, of: now) == true {
+        if nodes[target]?.hasResponded(within: shortTimeoutSeconds, of: now) == true {
             return .probeResult(target, reachable: true)
         }
         // If we have no capacity to probe, the requester gets no result, which is not evidence against the target.

@@ -55,10 +55,9 @@ extension GossipMachine {
         setState(myHash, .left)
         pendingUpdates = []
         pendingClaims = []
-        let last = Delta(items: items(of: myHash) { kind, _ in kind == .identity }, isAnnounced: true)
         // Leaving has top priority, so reset the per-tick peer limit.
         startedInRound = 0
-        for hash in random.pick(settings.leaveFanout, of: partners()) { exchange(with: hash, .delta(last), .transfer) }
+        sendOwnIdentity(to: random.pick(settings.leaveFanout, of: partners()))
         hasLeft = true
         return finish()
     }
@@ -177,12 +176,27 @@ extension GossipMachine {
                 if kind == .load { $0.loadReceivedAt = now }
             }
             directives.append(.changed(.record(me, kind)))
-            if kind != .load {
-                enqueueAnnouncement(PendingAnnouncement(origin: myHash, from: nil, isUrgent: kind == .identity))
-            }
+            announceOwn(body)
         } catch {
             directives.append(.log(.notPublished(kind, reason: error.reason)))
         }
+    }
+
+    private mutating func announceOwn(_ body: RecordBody) {
+        switch body {
+        case .load: break
+        case .identity(let identity) where isLagging && !identity.left:
+            // A peer's request for the record might wait too long in our queue, and a refutation is what relieves that queue.
+            sendOwnIdentity(to: pickTargets(excluding: nil))
+        case .identity, .catalog:
+            enqueueAnnouncement(PendingAnnouncement(origin: myHash, from: nil, isUrgent: body.kind == .identity))
+        }
+    }
+
+    /// Sends the record itself, without announcing it first. The peers announce it in turn.
+    private mutating func sendOwnIdentity(to peers: [UInt64]) {
+        let delta = Delta(items: items(of: myHash) { kind, _ in kind == .identity }, isAnnounced: true)
+        for hash in peers { exchange(with: hash, .delta(delta), .transfer) }
     }
 }
 

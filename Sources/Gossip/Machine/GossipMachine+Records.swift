@@ -199,6 +199,8 @@ extension GossipMachine {
                 acceptRefutation(hash, from: peer)
             }
         }
+        // A node that has restarted was really down.
+        if isNewGeneration { nodes.touch(hash) { $0.forgetFalseSuspicions() } }
         announceIfNeeded(record, hash, from: peer, isAnnounced: isAnnounced)
     }
 

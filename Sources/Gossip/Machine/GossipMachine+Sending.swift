@@ -18,13 +18,13 @@ extension GossipMachine {
         depth: Int = 0
     ) -> Bool {
         guard pending.count < settings.maximumPendingExchanges, contact.node != me else { return false }
-        // 1. A new conversation counts against the per-tick peer limit.
+        // 1. A new conversation counts against the per-tick peer limit. A node that lags sends less.
         let isForOthers = purpose.isForOthers
         let isFull =
             isForOthers
             ? startedForOthers >= settings.peersPerTick / 4
             : startedInRound >= settings.peersPerTick - settings.peersPerTick / 4
-        guard depth > 0 || !isFull else {
+        guard depth > 0 || !isFull, !isHeldBackByLag(purpose) else {
             counters.exchangesDeferred += 1
             return false
         }
@@ -44,7 +44,7 @@ extension GossipMachine {
         }
         counters.bytesSent += UInt64(bytes)
         // 3. Send.
-        let timeout = timeout(of: purpose) * (contact.node.map(timeoutMultiplier) ?? 1)
+        let timeout = timeoutSeconds(of: purpose, with: contact.node)
         lastExchangeID += 1
         let id = ExchangeID(value: lastExchangeID)
         pending[id] = PendingExchange(
@@ -81,41 +81,6 @@ extension GossipMachine {
         }
         return max(settings.lowestVersion, min(record.gossipVersion, settings.highestVersion))
     }
-
-    /// The timeout multiplier for a node that is known to be slow. Not applied on a lossy network, where the nodes are not at fault.
-    private func timeoutMultiplier(with id: NodeID) -> Double {
-        guard !isLossy, let slot = nodes.slot(of: id.digestHash), nodes.entries[slot].falselySuspectedAt != nil
-        else {
-            return 1
-        }
-        return min(1 + nodes.entries[slot].recentFalseSuspicions(settings, now: now), settings.mostPatience)
-    }
-
-    private func timeout(of purpose: PendingExchange.Purpose) -> Double {
-        switch purpose {
-        case .transfer: settings.transferTimeoutSeconds
-        // Short, because a first failure only triggers indirect probes and a retry with a longer timeout.
-        case .probe, .announce, .relay: settings.probeTimeoutSeconds * settings.hasteShare * timeoutStretch
-        // The full timeout, because a failure here counts as evidence.
-        case .probeAccused, .requestProbe, .report, .warn: settings.probeTimeoutSeconds * timeoutStretch
-        // Give a slow node time to respond.
-        case .probeSuspect: settings.probeTimeoutSeconds * (isLossy ? 1 : 2) * timeoutStretch
-        }
-    }
-
-    mutating func raiseHealthPenalty() { healthPenalty = min(healthPenalty + 1, settings.maximumHealthPenalty) }
-
-    /// Timeouts are longer while our own health is poor (Lifeguard): up to five times.
-    var timeoutStretch: Double {
-        let stretch = 1 + Double(healthPenalty) / 2
-        return isLossy ? min(stretch, 1.5) : stretch
-    }
-
-    /// Whether so many exchanges with live peers fail that the network is at fault. Longer timeouts do not help then.
-    var isLossy: Bool { losses.mean > settings.lossyShare }
-
-    /// Rounds are also longer while our own health is poor: up to three times.
-    var roundStretch: Double { isLossy ? 1 : 1 + Double(healthPenalty) / 4 }
 
     /// Counts a request and returns whether it is within the peer's rate limit.
     mutating func admitRequest(_ peer: NodeID) -> Bool {

@@ -60,6 +60,7 @@ public struct GossipMachine: Sendable {
     /// Lifeguard's local health multiplier. 0 is healthy; higher values lengthen timeouts and rounds.
     var healthPenalty = 0
     var losses = LossEstimator()
+    var lag = LagEstimator()
     var verdictsSuspendedSince: Instant?
     /// When any peer last replied to us or contacted us.
     var anyContactAt: Instant?

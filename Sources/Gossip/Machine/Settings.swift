@@ -109,7 +109,7 @@ public struct Settings: Equatable, Sendable {
     @Limited(0.1...4) public var suspectTryPeriods = 0.5
     /// Bits of our own evidence required when another node has already reached a verdict.
     @Limited(1...100) public var ownEvidenceBits = 4.0
-    /// Maximum timeout multiplier for a node that was falsely suspected. Each false suspicion adds one.
+    /// Maximum multiplier of all waits for a node that was falsely suspected. Each false suspicion adds one, and each false verdict four.
     @Limited(1...32) public var mostPatience = 8.0
     /// Seconds after which one false suspicion is forgotten.
     @Limited(1...86_400) public var patienceSeconds = 60.0

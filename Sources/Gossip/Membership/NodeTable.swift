@@ -271,8 +271,8 @@ struct NodeEntry: Sendable {
     /// before it is marked unreachable.
     var unexplainedFailures = 0
     /// Number of recent false suspicions. The node may be slow, so each one lengthens its timeouts.
-    private(set) var falseSuspicions = 0.0
-    private(set) var falselySuspectedAt: Instant?
+    private var falseSuspicions = 0.0
+    private var falselySuspectedAt: Instant?
     /// The newest identity version that is known not to refute the claims against the node.
     var accusedVersion = Version(generation: 0, sequence: 0)
     var suspicion: Suspicion?
@@ -314,10 +314,12 @@ struct NodeEntry: Sendable {
         }
     }
 
-    mutating func recordFalseSuspicion(_ settings: Settings, now: Instant) {
-        falseSuspicions = min(recentFalseSuspicions(settings, now: now) + 1, settings.mostPatience)
+    mutating func recordFalseSuspicions(_ count: Double, _ settings: Settings, now: Instant) {
+        falseSuspicions = min(recentFalseSuspicions(settings, now: now) + count, settings.mostPatience)
         falselySuspectedAt = now
     }
+
+    mutating func forgetFalseSuspicions() { falselySuspectedAt = nil }
 
     /// The number of false suspicions after decay.
     func recentFalseSuspicions(_ settings: Settings, now: Instant) -> Double {

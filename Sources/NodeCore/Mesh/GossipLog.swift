@@ -45,6 +45,11 @@ struct GossipLog: Sendable {
                     ? "more than half of the mesh looks dead: suspecting this node's own network first"
                     : "no longer suspecting this node's own network")
         case .paused(let seconds): log.warning("this process was stalled for \(Int(seconds)) s")
+        case .lagging(let seconds):
+            log.warnThrottled(
+                "lagging",
+                "replies from all peers take \(Int(seconds * 1000)) ms or more, so this node gossips less: "
+                    + "check the load of its machine and its network")
         }
     }
 
@@ -91,7 +96,8 @@ package struct GossipMetrics: Sendable {
             ("meshnode_gossip_exchanges_answered_total", "Inbound gossip exchanges answered.", counters.exchangesAnswered),
             (
                 "meshnode_gossip_exchanges_put_off_total",
-                "Gossip exchanges deferred because the budget or the round was exhausted.", counters.exchangesDeferred
+                "Gossip exchanges deferred because the budget or the round was exhausted, or the node lags.",
+                counters.exchangesDeferred
             ),
             (
                 "meshnode_gossip_requests_refused_total", "Inbound gossip exchanges rejected by the rate limit.",
