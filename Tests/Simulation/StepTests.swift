@@ -70,6 +70,14 @@ import Testing
         #expect(running.observations[0, 1].isAlive)
     }
 
+    @Test func aSlowNodeTimesOutRepliesThatWait() {
+        let running = world(Scenario.idle(12, seconds: 300).naming(1).doing(Step(at: 10, .slow("n1", seconds: 4...4))))
+        let deadlines = running.flights.slots.filter { $0.from == 1 && $0.isAwaited }.map(\.deadline)
+        #expect(!deadlines.isEmpty)
+        // A timeout waits only for the message that is being handled.
+        #expect(deadlines.allSatisfy { $0 + VirtualTime.nanoseconds(4) >= running.now })
+    }
+
     @Test func certificatesAreRenewedInTime() {
         var scenario = Scenario.idle(4, seconds: 3600).expecting(
             .converged(after: nil, withinSeconds: 30), .falseDeaths(atMost: 0, outside: nil, from: nil, to: nil))

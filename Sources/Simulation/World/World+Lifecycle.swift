@@ -271,19 +271,21 @@ extension World {
             nodes[node].inbox.append(event)
             return false
         }
-        if event.isProcessed {
-            serveNext(node)
-            return true
-        }
-        guard nodes[node].handlingSeconds != nil else { return true }
+        guard !event.isProcessed, nodes[node].handlingSeconds != nil else { return true }
         nodes[node].waiting.append(event)
-        // The queueing delay is not known yet, so arm the sender's timeout.
-        if event.kind == .request { armTimeout(Int(event.flight)) }
+        // The queueing delay is not known yet, so arm the sender's timeout. As in a real node, it also applies to a reply that waits.
+        armTimeout(Int(event.flight))
         if nodes[node].busyUntil <= now { serveNext(node) }
         return false
     }
 
-    /// Starts processing the next message, skipping those whose sender has given up.
+    /// Goes on to the next message when a slow node has finished one, even if that one's exchange has timed out meanwhile.
+    mutating func serveNext(after event: Event) {
+        let node = Int(event.subject)
+        if event.isProcessed, !nodes[node].isPaused { serveNext(node) }
+    }
+
+    /// Starts processing the next message, skipping those of exchanges that have timed out.
     private mutating func serveNext(_ node: Int) {
         guard let range = nodes[node].handlingSeconds else { return }
         while let event = nodes[node].waiting.first {

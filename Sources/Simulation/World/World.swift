@@ -100,8 +100,12 @@ struct World {
         let subject = Int(event.subject)
         switch event.kind {
         case .tick: tick(event)
-        case .request: handleRequest(event)
-        case .reply: handleReply(event)
+        case .request:
+            serveNext(after: event)
+            handleRequest(event)
+        case .reply:
+            serveNext(after: event)
+            handleReply(event)
         case .reset, .timeout: handleFailure(event)
         case .step: perform(subject)
         case .boot: boot(subject)
