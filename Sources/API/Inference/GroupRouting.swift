@@ -45,6 +45,12 @@ extension NodeAPI {
             parsed.route.fallsBack
             ? group : ModelGroup(name: group.name, memberNames: [group.memberNames[0]], site: group.site)
         let usable = try usableMembers(of: eligible, &needs, call.caller)
+        if let member = parsed.facts.scan.endpoint {
+            // The tie holds for all members, so that the next one cannot take the task to another site.
+            let endpoint = JSONScanner.text(parsed.bytes(of: call), in: member.name)
+            let able = usable.filter { $0.candidates.endpointNames.contains(endpoint) }
+            if let site = try combined(able, as: group.name).tiedSite(for: needs, router) { needs.sites = [site] }
+        }
         let tokens = parsed.facts.longestPromptTokens + (parsed.facts.scan.maxTokens ?? 0)
         let earlier = parsed.draft.previousModel ?? usable.map(\.id).first { conversation.isWith($0, in: router.affinities) }
         let rated = usable.compactMap { routes -> Member? in

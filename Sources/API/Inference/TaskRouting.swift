@@ -21,9 +21,15 @@ extension ModelRoutes {
                 "\(id) has no endpoint \(endpoint); it has \(listed.isEmpty ? "none" : listed.joined(separator: ", "))")
         }
         needs.endpoint = endpoint
-        guard needs.sites?.count != 1, permitted.contains(where: { $0.variant.endpoints?.isTiedToSite == true }) else {
-            return
-        }
+        if let site = try tiedSite(for: needs, router) { needs.sites = [site] }
+    }
+
+    /// The site that a task may not leave, because it names that site's files; nil if it may run anywhere, or nowhere.
+    ///
+    /// - Throws: 400 if several sites have the model, or members of the group, and the request does not say which.
+    package func tiedSite(for needs: RequestNeeds, _ router: Router) throws(APIError) -> String? {
+        let permitted = candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+        guard permitted.contains(where: { $0.variant.endpoints?.isTiedToSite == true }) else { return nil }
         let sites = Set(permitted.map(\.node.siteName)).filter { needs.sites?.contains($0) ?? true }.sorted()
         guard sites.count <= 1 else {
             throw APIError(
@@ -31,7 +37,7 @@ extension ModelRoutes {
                 "\(id) works on a site's own files, and \(sites.joined(separator: ", ")) have it: name the site, as in \(id)@\(sites[0])"
             )
         }
-        if !sites.isEmpty { needs.sites = sites }
+        return sites.first
     }
 }
 
