@@ -51,9 +51,7 @@ extension NodeAPI {
             for key in ["limit", "order", "after"] {
                 arguments[key] = call.exchange.query(key).map { String($0.prefix(200)) }
             }
-        case (.post, "cancel"):
-            guard StoredObjectID(name) != nil else { throw Self.notInBackground }
-            verb = .cancel
+        case (.post, "cancel"): verb = .cancel
         case (_, nil), (_, "input_items"), (_, "cancel"):
             throw APIError(
                 405, code: "method_not_allowed",
