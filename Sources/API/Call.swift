@@ -16,6 +16,10 @@ package class Call {
     /// Arrival time, in monotonic nanoseconds.
     package let startedAt: UInt64
     package var caller: Caller?
+    /// Set for work that has outlasted its request. Its headers then say nothing about its terms.
+    package var storedTerms: RequestTerms? {
+        didSet { caller = storedTerms?.caller }
+    }
     package var kind = RouteKind()
     /// The inference route under which it is counted, if it came by another path.
     package var canonicalRoute: InferenceRoute?
@@ -25,10 +29,9 @@ package class Call {
     var isRouted = false
     /// Whether this is the single run of a request that several clients may be waiting for.
     package var isShared = false
-    /// Set for a line of a batch; nil for an interactive request.
-    package var batch: BatchAdmission?
-    /// What is left of that batch.
+    /// For a line of a batch: what is left of that batch. Nil for an interactive request.
     package var backlog: Backlog?
+    var isBatchLine: Bool { backlog != nil }
     package var lineAttempt: BatchLineAttempt?
     /// Set for the run of a background response. It is a batch's line with the priority of an ordinary request.
     package var background: BackgroundLine?
@@ -64,6 +67,12 @@ package class Call {
     }
 
     fileprivate func makeInFlight() -> InFlightRequest { InFlightRequest(client, to: sink, cancellation, on: worker) }
+
+    /// - Throws: 401 on a route that has not asked for a token.
+    package func requireCaller() throws(APIError) -> Caller {
+        guard let caller else { throw APIError(401, code: "missing_token", "this route needs a token") }
+        return caller
+    }
 
     /// Some of the client's bytes, which stay in place once the body has been read.
     package func bytes(_ range: Range<Int>) -> UnsafeRawBufferPointer {
@@ -159,14 +168,6 @@ package final class HTTPCall: Call {
             self.fields($0)
         }
     }
-}
-
-/// What a batch line does when no slot is free.
-package enum BatchAdmission {
-    /// The line is rejected and retried later.
-    case rejectWhenFull
-    /// The line is queued behind all interactive requests.
-    case queuesWhenFull
 }
 
 /// Generates request IDs: 32 hexadecimal digits, also used as the trace ID. The first 12 are Unix time in milliseconds, so that records written

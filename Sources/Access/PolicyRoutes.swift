@@ -46,7 +46,7 @@ extension AccessCapability {
         var needs = RequestNeeds(model: model)
         needs.user = described.map { RequestUser($0) } ?? call.caller?.user
         needs.nowSeconds = wallSeconds()
-        needs.data = try api.demands(of: needs.user?.identity, try api.dataClasses(requestedBy: call.exchange))
+        needs.data = try api.demands(of: needs.user?.identity, try api.label(requestedBy: call.exchange))
         let routes = try api.resolve(model, &needs, call.caller)
         needs.model = routes.id
         return (routes, needs)

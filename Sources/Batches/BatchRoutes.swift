@@ -1,6 +1,5 @@
 import API
 import Base
-import FoundationEssentials
 import Gossip
 import Host
 import NodeCore
@@ -75,11 +74,16 @@ extension BatchesCapability {
         }
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)
+        let input = try fileID(request.file)
+        var terms = try api.terms(of: call)
+        let metadata = try await fetchMetadata(of: input, call)
+        terms.narrow(by: DataLabel(ofFile: metadata))
+        try api.checkMove(of: "the input file", terms.conditions.label, from: input.storingNode.site, to: router.me.site)
         if let table = request.table {
-            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, call).write))
+            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, terms, call).write))
         }
-        let job = try await createBatch(try manifest(of: request, call), manager) { (manifest) throws(APIError) in
-            try await self.storeBatch(manifest, of: request, call, manager)
+        let job = try await createBatch(try manifest(of: request, terms, call), manager) { (manifest) throws(APIError) in
+            try await self.storeBatch(manifest, of: input, metadata, call, manager)
         }
         await call.json(JSONWriter.text(job.write))
     }
@@ -114,49 +118,33 @@ extension BatchesCapability {
         return manager
     }
 
-    /// The header fields of the creating request that apply to every line.
-    static let forwardedFields: [(String, HTTPFieldName)] = [
-        ("OpenAI-Project", .openAIProject), ("Mesh-Site", .meshSite), ("Mesh-Require", .meshRequire),
-        ("Mesh-Data-Class", .meshDataClass),
-    ]
-
-    func manifest(of request: CreateBatchRequest, _ call: HTTPCall) throws(APIError) -> BatchManifest {
+    func manifest(of request: CreateBatchRequest, _ terms: RequestTerms, _ call: HTTPCall) throws(APIError) -> BatchManifest
+    {
         var manifest = try manifest(
             StoredObjectID(.batch, at: router.me), route: request.route, inputFile: request.file,
-            window: (request.window, request.windowSeconds), call)
+            window: (request.window, request.windowSeconds), terms, call)
         manifest.metadata = request.metadata
         manifest.outputSeconds = request.outputSeconds
         return manifest
     }
 
     func manifest(
-        _ id: StoredObjectID, route: InferenceRoute, inputFile: String, window: (text: String, seconds: UInt64), _ call: Call
+        _ id: StoredObjectID, route: InferenceRoute, inputFile: String, window: (text: String, seconds: UInt64),
+        _ terms: RequestTerms, _ call: Call
     )
         throws(APIError) -> BatchManifest
     {
-        guard let caller = call.caller, let identity = try? JSONEncoder().encode(caller.user.identity) else {
-            throw APIError(401, code: "missing_token", "this route needs a token")
-        }
         // Reject now what would otherwise fail every line.
-        _ = try api.project(of: call)
-        _ = try api.demands(of: caller.user.identity, try api.dataClasses(call.client))
+        _ = try api.project(under: terms)
+        var stored = terms
+        stored.narrow(by: try api.label(under: terms))
         let output = StoredObjectID(.file, at: router.me)
         let errors = StoredObjectID(.file, at: router.me)
-        let owner = ResourceOwner(
-            subject: caller.user.identity.subject, username: caller.user.identity.username, proof: api.proof(call, id))
-        var manifest = BatchManifest(
-            id: "\(id)", owner: owner, identity: String(decoding: identity, as: UTF8.self),
-            endpoint: "\(route.path)",
+        return BatchManifest(
+            id: "\(id)", owner: try api.owner(of: id, call), terms: StoredTerms(stored), endpoint: "\(route.path)",
             inputFile: inputFile, window: window.text, windowSeconds: window.seconds, createdAt: wallSeconds(),
             output: BatchManifest.ResultFile(id: "\(output)", proof: api.proof(call, output)),
             errors: BatchManifest.ResultFile(id: "\(errors)", proof: api.proof(call, errors)))
-        manifest.key = caller.key?.id
-        manifest.token = caller.token?.hex
-        for (name, field) in Self.forwardedFields {
-            let values = call.client.texts(field)
-            if !values.isEmpty { manifest.fields[name] = values.joined(separator: ", ") }
-        }
-        return manifest
     }
 
     // MARK: Single batch
@@ -196,11 +184,16 @@ extension BatchesCapability {
             }
             return .refusal(404, "batch_not_found", "you have no batch \(query.id): it does not exist or has expired")
         }
+        if query.verb != .delete,
+            let refusal = refusal(toRelease: "this batch", job.manifest.terms.label, job.manifest.owner, requester)
+        {
+            return refusal
+        }
         switch query.verb {
         case .read: break
         case .table: return await tablePage(of: job, query)
         case .cancel:
-            guard await manager?.cancel(job) == true else {
+            guard await manager?.cancel(job, api) == true else {
                 return .refusal(
                     400, "batch_has_ended", "cannot cancel a batch with the status '\(job.state.status.rawValue)'")
             }
@@ -222,10 +215,12 @@ extension BatchesCapability {
     private static let copyLifetimeSeconds: UInt64 = 86_400
 
     /// Creates a batch on disk from its input file.
-    func storeBatch(
-        _ manifest: BatchManifest, of request: CreateBatchRequest, _ call: HTTPCall, _ manager: BatchManager
+    ///
+    /// - Parameter metadata: the file's object.
+    private func storeBatch(
+        _ manifest: BatchManifest, of file: StoredObjectID, _ metadata: WireValue, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) {
-        let (input, isCopy) = try await input(of: request, for: manifest.owner, call, manager)
+        let (input, isCopy) = try await input(of: file, metadata, for: manifest.owner, call, manager)
         do throws(StorageError) { try await manager.store.create(manifest, of: input) } catch {
             if isCopy { await manager.files.delete(input) }
             throw APIError(error)
@@ -238,10 +233,8 @@ extension BatchesCapability {
     ///
     /// - Parameter owner: the user whose storage a copy counts against.
     private func input(
-        of request: CreateBatchRequest, for owner: ResourceOwner, _ call: HTTPCall, _ manager: BatchManager
+        of id: StoredObjectID, _ metadata: WireValue, for owner: ResourceOwner, _ call: HTTPCall, _ manager: BatchManager
     ) async throws(APIError) -> (id: String, isCopy: Bool) {
-        let id = try fileID(request.file)
-        let metadata = try await fetchMetadata(of: id, call)
         guard metadata["purpose"]?.text == "batch", case .integer(let bytes)? = metadata["bytes"] else {
             throw .invalidParameter(
                 "input_file_id", "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")

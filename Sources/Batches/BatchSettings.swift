@@ -58,8 +58,9 @@ extension BatchConfiguration {
     }
 
     /// - Parameter bodyBytes: the maximum size of a request's body.
-    func settings(bodyBytes: Int) -> BatchManager.Settings {
+    func settings(bodyBytes: Int, responsesPerUser: Int) -> BatchManager.Settings {
         BatchManager.Settings(
-            lines: lines, lineBytes: lineBytes ?? bodyBytes + 4096, perUser: batchesPerUser, keptDays: keptDays)
+            lines: lines, lineBytes: lineBytes ?? bodyBytes + 4096, keptDays: keptDays,
+            unfinished: BatchList.Limits(batchesPerUser: batchesPerUser, responsesPerUser: responsesPerUser))
     }
 }

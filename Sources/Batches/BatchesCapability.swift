@@ -30,10 +30,13 @@ package struct BatchesCapability: Capability {
         registry.backgroundRunner = self
         // Batches first: their results are files too.
         registry.personalData += [manager, manager.files]
-        registry.userRemovals.append(manager.cancelAll)
+        registry.userRemovals.append { [api] in await manager.cancelAll(of: $0, api) }
     }
 
     package func start() { manager?.start(api) }
+
+    /// A reload may raise a quota or bring a token that batches wait for.
+    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { manager?.waitingRoom.makeDue() } }
 
     /// Stops sending lines: they would only have to run again. The batches resume at the next start.
     package func beginShutdown() { manager?.end() }
@@ -73,8 +76,8 @@ package struct BatchesCapability: Capability {
             try thread.start()
             let files = try FileStore(directory: "\(directory)/files", thread: thread, limits: settings.files)
             let batches = try BatchStore(directory: "\(directory)/batches", files: files)
-            var limits = settings.settings(bodyBytes: configuration.limits.bodyBytes)
-            limits.responsesPerUser = configuration.responses.backgroundPerUser
+            let limits = settings.settings(
+                bodyBytes: configuration.limits.bodyBytes, responsesPerUser: configuration.responses.backgroundPerUser)
             return BatchManager(limits, batches, files: files, workers: workers)
         } catch {
             log.warning("files and batches are unavailable: \(error.message)")

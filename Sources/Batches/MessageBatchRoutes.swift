@@ -69,12 +69,14 @@ extension BatchesCapability {
         let (bytes, limits) = (call.bytes(body), manager.settings.input)
         let lines = try await offLoop(.parsing(body.count)) { () throws(APIError) in try MessageBatch.Lines(bytes, limits) }
         let file = StoredObjectID(.file, at: router.me)
-        var manifest = try manifest(of: CreateBatchRequest(.messages, in: file), call)
+        var manifest = try manifest(of: CreateBatchRequest(.messages, in: file), try api.terms(of: call), call)
         manifest.requests = lines.count
         // This API has no state for a batch that failed as a whole.
         let planned = BatchJob(manifest, BatchState(), api.keys)
-        if let fault = lines.models.compactMap({ api.fault(of: $0, for: planned) }).first {
-            throw APIError(400, code: fault.code, parameter: "model", fault.message)
+        for model in lines.models {
+            do throws(BatchFault) { _ = try planned.validate(model: model, at: api) } catch {
+                throw APIError(400, code: error.code, parameter: "model", error.message)
+            }
         }
         let job = try await createBatch(manifest, manager) { (manifest) throws(APIError) in
             try await self.storeBatch(manifest, of: lines, in: file, call, manager)

@@ -88,12 +88,9 @@ extension FirstCapability {
                     404, code: "model_not_found",
                     "the model \(model.prefix(200)) has no deployment \(name.prefix(200)); a deployment is named SITE/MODEL")
             }
-            guard draft.needs.sites?.contains(deployment.site) ?? true else {
-                throw APIError(
-                    400, code: "contradictory_sites",
-                    "the URL names the site \(deployment.site), which Mesh-Site does not allow")
+            try draft.narrow(at: api) { (terms) throws(APIError) in
+                try terms.tie(to: deployment.site, because: "the URL names the site \(deployment.site)")
             }
-            draft.needs.sites = [deployment.site]
         }
     }
 

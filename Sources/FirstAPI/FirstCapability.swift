@@ -85,7 +85,7 @@ package struct FirstCapability: Capability {
         case .unsupported(let route, let place):
             _ = try firstSite(place)
             throw APIError(unsupported: route, at: place.cluster)
-        case .newBatch(let place): try await beginBatch(call, at: place, needs)
+        case .newBatch(let place): try await beginBatch(call, at: place)
         case .batches: try await listBatches(call)
         case .batch(let id): await call.json("\"\(try await siteBatch(.read, id, call).state.rawValue)\"")
         case .batchResult(let id): await call.json(try (try await siteBatch(.read, id, call)).resultForFirst())

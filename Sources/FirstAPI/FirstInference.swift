@@ -110,7 +110,7 @@ extension FirstCapability {
                 }
                 // Anthropic's clients only understand their own stream events.
                 if route.dialect == .anthropic { draft.dialect = .anthropic }
-                if let place { try pin(&draft.needs, to: place, route, model: model, call.caller) }
+                if let place { try pin(&draft, to: place, route, model: model, call.caller) }
             }
         } catch {
             guard error.status == 503, let place, let site = try? firstSite(place.cluster),
@@ -125,15 +125,13 @@ extension FirstCapability {
 
     /// Restricts a request to the cluster in its URL.
     private func pin(
-        _ needs: inout RequestNeeds, to place: FirstPlace, _ route: InferenceRoute, model: String?, _ caller: Caller?
+        _ draft: inout InferenceDraft, to place: FirstPlace, _ route: InferenceRoute, model: String?, _ caller: Caller?
     ) throws(APIError) {
         let site = try firstSite(place)
-        if let allowed = needs.sites, !allowed.contains(site) {
-            throw APIError(
-                400, code: "contradictory_sites",
-                "the URL names the cluster \(place.cluster), which Mesh-Site does not allow")
+        try draft.narrow(at: api) { (terms) throws(APIError) in
+            try terms.tie(to: site, because: "the URL names the cluster \(place.cluster)")
         }
-        needs.sites = [site]
+        var needs = draft.needs
         // A form's model is read later; routing then detects if the cluster lacks it.
         guard let model else { return }
         var found: [Candidate] = []

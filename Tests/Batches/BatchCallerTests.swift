@@ -31,9 +31,10 @@ private let token = SHA256Digest.of("the token ci")
         let identity = String(decoding: try JSONEncoder().encode(user), as: UTF8.self)
         var manifest = BatchManifest(
             id: "\(StoredObjectID(.batch, at: node))", owner: ResourceOwner(subject: user.subject, username: user.username),
-            identity: identity, endpoint: "/v1/chat/completions", inputFile: "f", window: "30d", windowSeconds: 30 * day,
+            terms: StoredTerms(identity: identity), endpoint: "/v1/chat/completions", inputFile: "f", window: "30d",
+            windowSeconds: 30 * day,
             createdAt: now, output: .init(id: "o"), errors: .init(id: "e"))
-        manifest.token = token?.hex
+        manifest.terms.token = token?.hex
         return manifest
     }
 
@@ -107,7 +108,8 @@ private let token = SHA256Digest.of("the token ci")
             directory: folder + "/files", thread: thread,
             limits: FileStore.Limits(fileBytes: 1, bytesPerUser: 1, countPerUser: 1))
         let manager = BatchManager(
-            BatchManager.Settings(lines: 1, lineBytes: 1, perUser: 3, keptDays: 1),
+            BatchManager.Settings(
+                lines: 1, lineBytes: 1, keptDays: 1, unfinished: BatchList.Limits(batchesPerUser: 3, responsesPerUser: 0)),
             try BatchStore(directory: folder + "/batches", files: files), files: files, workers: [])
         let alice = UserIdentity(subject: "9c8f", username: "alice@anl.gov")
         let manifests = try (0..<20).map { _ in try manifest(of: alice) }

@@ -6,7 +6,8 @@ import Testing
 
 private func manifest(_ id: String) -> BatchManifest {
     BatchManifest(
-        id: id, owner: ResourceOwner(subject: "u", username: "u@x.org"), identity: "{}", endpoint: "/v1/chat/completions",
+        id: id, owner: ResourceOwner(subject: "u", username: "u@x.org"), terms: StoredTerms(identity: "{}"),
+        endpoint: "/v1/chat/completions",
         inputFile: "file-1", window: "24h", windowSeconds: 86_400, createdAt: 1_000_000,
         output: BatchManifest.ResultFile(id: "file-2"), errors: BatchManifest.ResultFile(id: "file-3"))
 }

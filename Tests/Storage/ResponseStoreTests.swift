@@ -7,7 +7,7 @@ import Testing
 private func response(_ id: String, of user: String = "u") -> StoredResponse {
     StoredResponse(
         id: id, owner: ResourceOwner(subject: user, username: "\(user)@x.org", proof: [1, 2]), createdAt: 1_000_000,
-        dataClasses: ["phi", "cui"])
+        label: DataLabel(classes: ["phi", "cui"], sites: ["alpha", "beta"]))
 }
 
 extension ResponseStore {

@@ -180,15 +180,13 @@ extension NodeAPI {
         return peer
     }
 
-    /// Adds the caller and the data requirements to `needs`, and checks this node's federation-wide access rules. Call it for everything that
-    /// leads to a model: requests, listings, batches.
-    ///
-    /// - Parameter dataClasses: the request's data labels.
-    package func admit(_ caller: Caller?, _ needs: inout RequestNeeds, dataClasses: [String] = []) throws(APIError) {
+    /// Adds the caller and the data requirements to `needs`, and checks this node's federation-wide access rules. Listings call it directly,
+    /// and work reaches it through `needs(under:)`.
+    package func admit(_ caller: Caller?, _ needs: inout RequestNeeds, label: DataLabel = DataLabel()) throws(APIError) {
         needs.user = caller?.user
         needs.nowSeconds = wallSeconds()
         needs.blocks = router.blocks.current
-        if !dataClasses.isEmpty || hasDataPolicy { needs.data = try demands(of: caller?.user.identity, dataClasses) }
+        if !label.isEmpty || hasDataPolicy { needs.data = try demands(of: caller?.user.identity, label) }
         guard !rules.isEmpty, let refusal = self.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
         else { return }
         router.counters.forbidden.add(1, ordering: .relaxed)
@@ -219,35 +217,6 @@ extension NodeAPI {
         throw APIError(
             403, type: "permission_error", code: "key_model_not_allowed", parameter: "model",
             "this key may not be used for \(id)")
-    }
-
-    /// The labels of all `Mesh-Data-Class` headers.
-    package func dataClasses(_ client: RequestBytes) throws(APIError) -> [String] {
-        guard client.head.first(.meshDataClass) != nil else { return [] }
-        return try checked(client.texts(.meshDataClass).flatMap(dataClassNames), "Mesh-Data-Class")
-    }
-
-    /// Validates the number and length of a caller's data class labels.
-    package func checked(_ names: [String], _ parameter: String) throws(APIError) -> [String] {
-        guard (1...DataClass.perRequest).contains(names.count),
-            names.allSatisfy({ $0.utf8.count <= DataClass.maxNameBytes })
-        else {
-            throw APIError(
-                400, code: "invalid_data_class", parameter: parameter,
-                "\(parameter) takes 1 to \(DataClass.perRequest) data classes separated by commas")
-        }
-        return names
-    }
-
-    /// The requirements that a request's data places on the site that runs it.
-    ///
-    /// - Throws: 400 for an unknown class, listing the known ones: its requirements could not be enforced.
-    package func demands(of user: UserIdentity?, _ requested: [String]) throws(APIError) -> DataRestrictions {
-        do throws(UnknownDataClass) {
-            return try settings.data.demands(of: user, requested: requested, nowSeconds: wallSeconds())
-        } catch {
-            throw APIError(400, code: "unknown_data_class", parameter: "Mesh-Data-Class", "\(error)")
-        }
     }
 }
 

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Storage
 import Transport
 
 /// Where policy allows one user's requests for one model to run, and why not elsewhere, regardless of the sites' current state.
@@ -107,11 +108,12 @@ package struct DescribedUser {
 }
 
 extension NodeAPI {
-    /// The data classes from the repeatable `data_class` or `class` parameters, or else from the request header.
-    package func dataClasses(requestedBy exchange: HTTPExchange) throws(APIError) -> [String] {
+    /// The label from the repeatable `data_class` or `class` parameters, or else from the request header.
+    package func label(requestedBy exchange: HTTPExchange) throws(APIError) -> DataLabel {
         let limit = DataClass.perRequest + 1
         let values = exchange.queries("data_class", atMost: limit) + exchange.queries("class", atMost: limit)
-        guard !values.isEmpty else { return try dataClasses(exchange.request) }
-        return try checked(values.flatMap { dataClassNames($0 ?? "") }, "data_class")
+        guard !values.isEmpty else { return DataLabel(classes: try RequestConditions.dataClasses(of: exchange.request)) }
+        let names = values.flatMap { dataClassNames($0 ?? "") }
+        return DataLabel(classes: try RequestConditions.checked(dataClasses: names, from: "data_class"))
     }
 }

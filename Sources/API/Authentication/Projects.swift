@@ -46,13 +46,11 @@ extension NodeAPI {
     /// The request's project: its key's, the one that it names, or its user's default.
     ///
     /// - Throws: 403 if the user is not a member (listing their projects), or if the key is for another project.
-    package func project(of call: Call) throws(APIError) -> String? {
-        guard let projects = self.projects, let caller = call.caller else { return nil }
-        let membership = projects.membership(of: caller.user.identity)
-        // The SDKs send an empty header if their environment variable is empty.
-        let requested = call.client.text(.openAIProject).flatMap { $0.isEmpty ? nil : $0 }
-        let keyProject = caller.key?.limits.project
-        guard let name = requested ?? keyProject else { return membership.defaultProject }
+    package func project(under terms: borrowing RequestTerms) throws(APIError) -> String? {
+        guard let projects = self.projects else { return nil }
+        let membership = projects.membership(of: terms.caller.user.identity)
+        let keyProject = terms.caller.key?.limits.project
+        guard let name = terms.conditions.project ?? keyProject else { return membership.defaultProject }
         try check(name, membership)
         if let keyProject, keyProject != name {
             throw APIError(

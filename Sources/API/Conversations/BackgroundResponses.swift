@@ -15,6 +15,8 @@ package protocol BackgroundRunner: Sendable {
     /// Whether it has read what it had before the node's start.
     var isLoaded: Bool { get }
     func cancel(_ id: StoredObjectID) async
+    /// Waits a moment for a response that its user sees as cancelled to be stored. Returns at once for any other.
+    func awaitStored(_ id: StoredObjectID) async
     func remove(_ id: StoredObjectID) async
 }
 
@@ -32,8 +34,8 @@ package struct BackgroundRequest {
     /// The request with its whole conversation. It is valid until `start` returns.
     package let body: UnsafeRawBufferPointer
     package let object: BackgroundObject
-    package let sites: [String]?
-    package let dataClasses: [String]
+    /// They include the site that its path names, and the labels of its earlier turns.
+    package let terms: RequestTerms
     /// Seconds since 1970.
     package let createdAt: UInt64
     /// How long it may take, in seconds.
@@ -97,8 +99,7 @@ extension NodeAPI {
         }
         let deadline = call.client.text(.meshDeadline).flatMap(Double.init).map { UInt64($0.rounded(.up)) }
         let request = BackgroundRequest(
-            id: id, line: line, body: body, object: object, sites: parsed.draft.needs.sites,
-            dataClasses: parsed.draft.needs.data.classes,
+            id: id, line: line, body: body, object: object, terms: parsed.draft.terms,
             createdAt: now, windowSeconds: deadline ?? Self.backgroundSeconds)
         try await runner.start(request, call)
         await call.sink.respond(status: 200, contentType: "application/json", body: object.object(.queued)) {

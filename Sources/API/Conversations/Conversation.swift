@@ -46,7 +46,7 @@ extension NodeAPI {
             return nil
         }
         // The lines of a batch would displace all of their user's conversations.
-        let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && call.batch == nil)
+        let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && !call.isBatchLine)
         let id = isStored ? StoredObjectID(.response, at: router.me) : nil
         if let expanded = try await expand(body, size: size, call, &draft) { draft.body = expanded }
         var input: InputToStore?
@@ -55,8 +55,8 @@ extension NodeAPI {
                 throw APIError(error)
             }
         }
-        let classes = draft.needs.data.classes
-        let save = id.flatMap { id in input.flatMap { makeSaver(id, call, $0, classes) } }
+        let label = DataLabel(draft.needs.data)
+        let save = id.flatMap { id in input.flatMap { makeSaver(id, call, $0, label) } }
         draft.rewriters.append(
             ResponseRecorder(id: id.map { "\($0)" }, previous: body.previous, save: save ?? { _ in false }))
         return input
@@ -108,13 +108,9 @@ extension NodeAPI {
         let (referenced, replies) = try await items(body.references.map(\.id), call)
         let stored = replies + [earlier].compactMap(\.self)
         defer { withExtendedLifetime(stored) {} }
-        // The earlier data classes still apply to the conversation.
-        let classes = stored.flatMap(\.dataClasses)
-        if !classes.isEmpty {
-            var seen: Set<String> = []
-            draft.needs.data = try demands(
-                of: call.caller?.user.identity, (classes + draft.needs.data.classes).filter { seen.insert($0).inserted })
-        }
+        // The labels of the earlier turns still apply to the conversation.
+        let label = stored.reduce(DataLabel()) { $0.combined(with: $1.label) }
+        if !label.isEmpty { try draft.narrow(at: self) { $0.narrow(by: label) } }
         let (limit, memory) = (settings.bodyLimit, call.client.memory)
         let total = referenced.reduce(size + (earlier?.list.count ?? 0)) { $0 + $1.count }
         return try await offLoop(.scanning(total)) { () throws(APIError) in
@@ -166,14 +162,13 @@ extension NodeAPI {
     }
 
     /// Returns a closure that stores the completed response.
-    private func makeSaver(_ id: StoredObjectID, _ call: Call, _ input: InputToStore, _ dataClasses: [String])
+    private func makeSaver(_ id: StoredObjectID, _ call: Call, _ input: InputToStore, _ label: DataLabel)
         -> ((ArraySlice<UInt8>) async -> Bool)?
     {
-        guard let store = self.responses, let user = call.caller?.user.identity else { return nil }
-        let owner = ResourceOwner(subject: user.subject, username: user.username, proof: proof(call, id))
+        guard let store = self.responses, let owner = try? owner(of: id, call) else { return nil }
         let log = log
         return { response in
-            let stored = StoredResponse(id: "\(id)", owner: owner, createdAt: wallSeconds(), dataClasses: dataClasses)
+            let stored = StoredResponse(id: "\(id)", owner: owner, createdAt: wallSeconds(), label: label)
             do {
                 return try await input.save(with: stored, response, in: store, now: stored.createdAt)
             } catch {
@@ -186,32 +181,33 @@ extension NodeAPI {
     }
 }
 
-/// A storing node's reply with items: `{"items":[…],"dataClasses":[…],"model":…}`.
+/// A storing node's reply with items: `{"items":[…],"dataClasses":[…],"sites":[…],"model":…}`.
 private struct StoredItems {
     /// The items, separated by commas.
     let list: ArraySlice<UInt8>
-    let dataClasses: [String]
+    let label: DataLabel
     /// The model that gave the response; nil for single items, and from earlier releases.
     let model: String?
     private let reply: MeshResponse
     private let array: Range<Int>
 
-    private static let maxDataClassesBytes = 16_384
+    private static let maxMemberBytes = 16_384
 
     /// - Parameter parameter: the request's field that asked for them.
     /// - Throws: the node's error.
     init(_ reply: MeshResponse, parameter: String) async throws(APIError) {
         let found = await offLoop(.scanning(reply.body.count)) {
             reply.body.withUnsafeBytes {
-                bytes -> (array: Range<Int>?, classes: WireValue?, error: WireValue?, model: String?) in
-                let members = JSONMembers(bytes, ["items", "dataClasses", "error", "model"])
+                bytes -> (array: Range<Int>?, classes: WireValue?, sites: WireValue?, error: WireValue?, model: String?) in
+                let members = JSONMembers(bytes, ["items", "dataClasses", "sites", "error", "model"])
                 func parse(_ name: StaticString) -> WireValue? {
                     members?.json(name).flatMap {
-                        try? WireJSON.parse($0, limits: ParseLimits(bytes: Self.maxDataClassesBytes))
+                        try? WireJSON.parse($0, limits: ParseLimits(bytes: Self.maxMemberBytes))
                     }
                 }
                 return (
-                    members?["items"].flatMap { $0.kind == .array ? $0.value : nil }, parse("dataClasses"), parse("error"),
+                    members?["items"].flatMap { $0.kind == .array ? $0.value : nil }, parse("dataClasses"), parse("sites"),
+                    parse("error"),
                     parse("model")?.text
                 )
             }
@@ -228,7 +224,7 @@ private struct StoredItems {
         }
         (self.reply, self.array) = (reply, array)
         list = reply.body[array].dropFirst().dropLast().drop(while: WireJSON.isSpace)
-        dataClasses = classes.compactMap(\.text)
+        label = DataLabel(classes: classes.compactMap(\.text), sites: found.sites?.items?.compactMap(\.text))
         model = found.model
     }
 

@@ -15,6 +15,7 @@ extension NodeAPI {
         let isLoaded = backgroundRunner?.isLoaded != false
         do throws(APIError) {
             if query.verb == .items { return try await items(query.arguments, requester) }
+            if query.verb == .inputItems || query.verb == .context { await backgroundRunner?.awaitStored(id) }
             if let pending = backgroundRunner?.pending(id) {
                 return try await handle(query.verb, of: id, pending, requester)
             }
@@ -55,13 +56,11 @@ extension NodeAPI {
         let isBackground = await offLoop(.scanning(response.body.count)) {
             response.body.withUnsafeBytes { JSONMembers($0, ["background"])?.truth("background") == true }
         }
-        guard isBackground else { throw Self.notInBackground }
+        guard isBackground else {
+            throw APIError(400, code: "not_in_background", "only background responses can be cancelled")
+        }
         return response
     }
-
-    static let notInBackground = APIError(
-        400, code: "not_in_background",
-        "only background responses can be cancelled; close the connection of one that is in flight")
 
     private func withStore<Value>(_ body: (ResponseStore) async throws(StorageError) -> Value?) async throws(APIError)
         -> Value?
@@ -89,13 +88,7 @@ extension NodeAPI {
 
     func checkAccess(to found: StoredResponse, for requester: StoredObjectRequester, isRead: Bool) throws(APIError) {
         guard requester.owns(found.owner) else { throw Self.notFound(found.id) }
-        let siteBound = found.dataClasses.first { settings.data.demands(forwarded: [$0]).paths?.contains(.peer) == false }
-        if isRead, !requester.isOurs, let siteBound {
-            throw APIError(
-                403, code: "data_policy_refused",
-                "this response has the data class \(siteBound), which keeps it at \(router.me.site): ask a node of that site"
-            )
-        }
+        if isRead { try checkRelease(of: "this response", found.label, found.owner, to: requester) }
     }
 
     private func read(_ part: ResponseStore.Part, of found: StoredResponse) async throws(APIError) -> [UInt8] {
@@ -139,7 +132,7 @@ extension NodeAPI {
             }
             let lists = [input[...], output?.kind == .array ? response[output?.value ?? 0..<0] : []]
             let items = lists.map { $0.dropFirst().dropLast().drop(while: WireJSON.isSpace) }.filter { !$0.isEmpty }
-            return Self.reply(items, dataClasses: found.dataClasses, model: model, reservation)
+            return Self.reply(items, label: found.label, model: model, reservation)
         }
     }
 
@@ -147,7 +140,9 @@ extension NodeAPI {
     private func items(_ wanted: [String: String], _ requester: StoredObjectRequester) async throws(APIError) -> MeshResponse
     {
         let reservation = Reservation(requester.memory)
-        var (items, classes, size): ([ArraySlice<UInt8>], Set<String>, Int) = ([], [], 0)
+        var items: [ArraySlice<UInt8>] = []
+        var label = DataLabel()
+        var size = 0
         for (name, proof) in wanted.sorted(by: <) {
             let missing = APIError(
                 404, code: "item_not_found", "Item with id '\(name)' not found: its response was deleted, or has expired")
@@ -171,11 +166,9 @@ extension NodeAPI {
                     "with the items that it refers to, the request exceeds \(settings.bodyLimit) bytes")
             }
             items.append(item[...])
-            classes.formUnion(found.dataClasses)
+            label = label.combined(with: found.label)
         }
-        return await offLoop(.scanning(size)) { [items, classes] in
-            Self.reply(items, dataClasses: classes.sorted(), reservation)
-        }
+        return await offLoop(.scanning(size)) { [items, label] in Self.reply(items, label: label, reservation) }
     }
 
     /// - Parameter json: the input or the response, whichever has the item.
@@ -193,13 +186,14 @@ extension NodeAPI {
 
     /// - Parameter reservation: has room for the reply twice.
     private static func reply(
-        _ items: [ArraySlice<UInt8>], dataClasses: [String], model: String? = nil, _ reservation: Reservation
+        _ items: [ArraySlice<UInt8>], label: DataLabel, model: String? = nil, _ reservation: Reservation
     )
         -> MeshResponse
     {
-        var body =
-            Array(#"{"model":\#(jsonQuoted(model)),"dataClasses":"#.utf8)
-            + WireValue.list(dataClasses.map(WireValue.string)).json + #","items":["#.utf8
+        var body = Array(#"{"model":\#(jsonQuoted(model)),"dataClasses":"#.utf8)
+        body += WireValue.list(label.classes.map(WireValue.string)).json
+        if let sites = label.sites { body += #","sites":"#.utf8 + WireValue.list(sites.map(WireValue.string)).json }
+        body += #","items":["#.utf8
         body.reserveCapacity(items.reduce(body.count + 2) { $0 + $1.count + 1 })
         for (index, item) in items.enumerated() {
             if index > 0 { body.append(UInt8(ascii: ",")) }

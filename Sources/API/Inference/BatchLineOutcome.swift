@@ -47,6 +47,8 @@ package enum BatchLineOutcome: Equatable, Sendable {
 
 /// One attempt of a batch's line: what its batch allows it, and how the router has ended it. Confined to its worker.
 package final class BatchLineAttempt {
+    /// Whether the line is queued if no slot is free. Otherwise it is rejected, and sent again later.
+    package var mayQueue = false
     /// What the router begins with.
     private(set) var history = AttemptHistory.initial
     private let attemptsLeft: Int

@@ -184,10 +184,11 @@ extension NodeAPI {
         let deadline = try deadline(client, now: now)
         let startDeadline = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
         let resumes = try resumes(client)
-        var needs = try siteFields(client)
-        try admit(call.caller, &needs, dataClasses: try dataClasses(client))
+        let terms = try terms(of: call)
+        let needs = try needs(under: terms)
+        let project = try project(under: terms)
         return InferenceDraft(
-            needs: needs, deadline: deadline, startDeadline: startDeadline, resumes: resumes, project: try project(of: call))
+            terms: terms, needs: needs, deadline: deadline, startDeadline: startDeadline, resumes: resumes, project: project)
     }
 
     /// Resolves the name of the request's model, and makes the request for that.
@@ -275,9 +276,9 @@ extension NodeAPI {
         if let dialect = parsed.draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
         request.project = parsed.draft.project
-        if scan.isFlexible || call.batch != nil { request.priority = .batch }
-        request.mayWait = call.batch != .rejectWhenFull
+        if scan.isFlexible || call.isBatchLine { request.priority = .batch }
         if let attempt = call.lineAttempt {
+            request.mayWait = attempt.mayQueue
             request.backlog = call.backlog
             request.history = attempt.history
             request.isRetried = attempt.record
@@ -362,36 +363,6 @@ extension NodeAPI {
         }
         return true
     }
-
-    /// Parses `Mesh-Site` and `Mesh-Require`.
-    private func siteFields(_ client: RequestBytes) throws(APIError) -> RequestNeeds {
-        var needs = RequestNeeds(model: "")
-        if let text = client.text(.meshSite) {
-            let sites = text.split(separator: ",").map { site(called: String($0.trimmed)) }
-            guard !sites.isEmpty, sites.count <= 64, sites.allSatisfy({ !$0.isEmpty }) else {
-                throw APIError(
-                    400, code: "invalid_header", parameter: "Mesh-Site",
-                    "Mesh-Site must be a list of site names separated by commas")
-            }
-            needs.sites = sites
-        }
-        if let text = client.text(.meshRequire) {
-            // Reject an empty value too: a revision that a script left empty must not mean any revision.
-            for part in text.isEmpty ? [""] : text.split(separator: ",") {
-                let pair = part.split(separator: "=", maxSplits: 1).map { String($0.trimmed) }
-                switch (pair.first, pair.count) {
-                case ("revision", 2): needs.revision = pair[1]
-                case ("dtype", 2): needs.dtype = pair[1]
-                case ("variant", 2) where pair[1] == "any": needs.mayChangeVariant = true
-                default:
-                    throw APIError(
-                        400, code: "invalid_header", parameter: "Mesh-Require",
-                        "Mesh-Require accepts revision=…, dtype=… and variant=any, separated by commas")
-                }
-            }
-        }
-        return needs
-    }
 }
 
 /// A request whose body is valid, before its model is looked up.
@@ -410,7 +381,9 @@ struct ParsedRequest {
 
 /// A request under preparation, which special routes may modify before normal routing.
 package struct InferenceDraft {
-    package var needs: RequestNeeds
+    fileprivate(set) var terms: RequestTerms
+    /// What the terms demand of a site.
+    package fileprivate(set) var needs: RequestNeeds
     /// When the client stops waiting for the response, in monotonic nanoseconds. `startDeadline` is the same for a model start.
     fileprivate(set) var deadline: UInt64
     fileprivate(set) var startDeadline: UInt64
@@ -426,6 +399,12 @@ package struct InferenceDraft {
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.
     package var dialect: Dialect?
+
+    /// Changes the terms, which can only narrow them, and checks them again.
+    package mutating func narrow(at api: NodeAPI, _ change: (inout RequestTerms) throws(APIError) -> Void) throws(APIError) {
+        try change(&terms)
+        needs = try api.needs(under: terms)
+    }
 }
 
 extension Call {

@@ -52,6 +52,14 @@ extension NodeAPI {
     package func usableModel(_ name: String, for call: HTTPCall) throws(APIError) -> (ModelRoutes, RequestNeeds) {
         var needs = RequestNeeds(model: name)
         try admit(call.caller, &needs)
+        return try usableModel(name, for: call, needs)
+    }
+
+    /// The same for work with these needs.
+    package func usableModel(_ name: String, for call: HTTPCall, _ known: RequestNeeds) throws(APIError)
+        -> (ModelRoutes, RequestNeeds)
+    {
+        var needs = known
         if let group = group(called: name) {
             return (combined(try usableMembers(of: group, &needs, call.caller), as: group.name), needs)
         }

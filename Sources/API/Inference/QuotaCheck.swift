@@ -27,7 +27,7 @@ extension NodeAPI {
             project: project, model: model, parent: parent)
         do throws(QuotaRefusal) {
             let reservation = try await quotas.take(
-                request, tokens, leavesHeadroom: call.batch != nil, now: mesh_realtime_ns() / 1_000_000,
+                request, tokens, leavesHeadroom: call.isBatchLine, now: mesh_realtime_ns() / 1_000_000,
                 deadline: call.worker.loop.now &+ QuotaRules.peerTimeoutNanoseconds)
             call.quotas = reservation?.appliedQuotas
             return reservation

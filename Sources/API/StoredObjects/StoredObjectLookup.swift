@@ -19,7 +19,7 @@ extension NodeAPI {
         async throws(APIError)
         -> MeshResponse
     {
-        guard let caller = call.caller else { throw APIError(401, code: "missing_token", "this route needs a token") }
+        let caller = try call.requireCaller()
         let (proof, memory) = (proof(call, id), call.client.memory)
         let query = StoredObjectQuery(
             verb: verb, id: "\(id)", arguments: arguments, proof: proof.map { Digest.hex($0) })

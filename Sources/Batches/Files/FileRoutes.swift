@@ -87,6 +87,11 @@ extension BatchesCapability {
         guard let files = manager?.files, let file = await files.find(id, now: wallSeconds()),
             requester.owns(file.owner)
         else { return .refusal(404, "file_not_found", "you have no file \(id): it was deleted, or has expired") }
+        if query.verb != .delete,
+            let refusal = refusal(toRelease: "this file", file.label ?? DataLabel(), file.owner, requester)
+        {
+            return refusal
+        }
         switch query.verb {
         case .read:
             return MeshResponse(200, "application/json", Array(JSONWriter.text(file.write).utf8))
@@ -105,6 +110,16 @@ extension BatchesCapability {
             }
         default: return .refusal(400, "bad_question", "a file can be read and deleted")
         }
+    }
+
+    /// The answer to a node of a site where stored data may not go; nil for any other.
+    func refusal(toRelease name: String, _ label: DataLabel, _ owner: ResourceOwner, _ requester: StoredObjectRequester)
+        -> MeshResponse?
+    {
+        do throws(APIError) {
+            try api.checkRelease(of: name, label, owner, to: requester)
+            return nil
+        } catch { return .refusal(error.status, error.code ?? "", error.message) }
     }
 
     /// The file object, from the node that stores the file.
@@ -200,7 +215,22 @@ extension StoredFile {
             $0.field("status", "processed")
             $0.field("status_details", nil as String?)
             if let endpoint { $0.field("endpoint", endpoint) }
+            guard let label, !label.isEmpty else { return }
+            $0.object("mesh") {
+                $0.field("data_classes", label.classes)
+                $0.field("sites", orNull: label.sites)
+            }
         }
+    }
+}
+
+extension DataLabel {
+    /// The label in a file object that `StoredFile.write` has written.
+    init(ofFile object: WireValue) {
+        let mesh = object["mesh"]
+        self.init(
+            classes: mesh?["data_classes"]?.items?.compactMap(\.text) ?? [], sites: mesh?["sites"]?.items?.compactMap(\.text)
+        )
     }
 }
 
@@ -219,17 +249,16 @@ extension BatchesCapability {
         guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
             throw APIError(400, code: "invalid_form", "upload the file as multipart/form-data with a boundary")
         }
-        guard let identity = call.caller?.user.identity else {
-            throw APIError(401, code: "missing_token", "this route needs a token")
-        }
+        let label = try api.label(under: try api.terms(of: call))
         let limit = manager.files.limits.fileBytes
         // Reject early, before the client uploads the whole file.
         if let length = exchange.announcedLength, length > limit + Self.maxFormBytes { throw Self.tooLarge(limit) }
         // Read the token now: the body overwrites the head in the buffer.
         let id = StoredObjectID(.file, at: router.me)
-        let owner = ResourceOwner(subject: identity.subject, username: identity.username, proof: api.proof(call, id))
+        let owner = try api.owner(of: id, call)
         var file = StoredFile(
-            id: "\(id)", owner: owner, name: "", purpose: "", createdAt: id.createdAt ?? wallSeconds(), bytes: 0)
+            id: "\(id)", owner: owner, name: "", purpose: "", createdAt: id.createdAt ?? wallSeconds(), bytes: 0,
+            label: label)
         do throws(StorageError) { try await manager.files.begin(file.id, of: owner) } catch { throw APIError(error) }
         do throws(APIError) {
             let form = try await read(boundary, file, limit: limit, manager, call)
@@ -310,6 +339,7 @@ extension Schema {
     fileprivate static let file: Schema = [
         "id": .text, "object": .text, "bytes": .integer, "created_at": .integer, "expires_at": .maybe(.integer),
         "filename": .text, "purpose": .text, "status": .text, "endpoint": .optional(.text),
+        "mesh": .optional(["data_classes": [.text], "sites": .maybe([.text])]),
     ]
 }
 

@@ -141,8 +141,8 @@ package actor FileStore {
 }
 
 extension ResourceOwner {
-    /// Whether `user` is this owner's subject or user name.
-    func matches(_ user: String) -> Bool { subject == user || username == user }
+    /// Whether `user` is this owner's subject or user name, or the account of its end user.
+    func matches(_ user: String) -> Bool { subject == user || username == user || endUserAccount == user }
 }
 
 /// The upload life cycle: begin, append, then finish or abort.
@@ -223,6 +223,8 @@ struct StoredFile: Codable, Sendable, Equatable {
     var bytes: Int
     /// For a batch's input: the route of its lines.
     var endpoint: String?
+    /// Nil for the files of earlier releases, which had none.
+    var label: DataLabel?
 
     /// The purpose of a file that the node has made for a batch, such as a temporary copy of another node's file. Hidden from users.
     static let copyPurpose = "batch_input_copy"

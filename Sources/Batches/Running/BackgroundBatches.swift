@@ -12,6 +12,7 @@ import Transport
 struct BackgroundResponse: Codable, Sendable, Equatable {
     let line: BackgroundLine
     let object: BackgroundObject
+    /// Earlier releases read the label from here when they take the batch over.
     let dataClasses: [String]
 }
 
@@ -21,13 +22,11 @@ extension BatchesCapability: BackgroundRunner {
         let input = StoredObjectID(.file, at: router.me)
         var manifest = try manifest(
             StoredObjectID(.batch, of: request.id), route: .responses, inputFile: "\(input)",
-            window: ("\(request.windowSeconds)s", request.windowSeconds), call)
+            window: ("\(request.windowSeconds)s", request.windowSeconds), request.terms, call)
         manifest.createdAt = request.createdAt
         manifest.owner.proof = api.proof(call, request.id)
-        manifest.response = BackgroundResponse(line: request.line, object: request.object, dataClasses: request.dataClasses)
-        // The path may have named a site, and the earlier turns may have had labels.
-        manifest.fields["Mesh-Site"] = request.sites?.joined(separator: ", ")
-        manifest.fields["Mesh-Data-Class"] = request.dataClasses.isEmpty ? nil : request.dataClasses.joined(separator: ", ")
+        manifest.response = BackgroundResponse(
+            line: request.line, object: request.object, dataClasses: manifest.terms.label.classes)
         let reservation = try APIError.ifShort { () throws(MemoryShortage) in
             try call.client.memory.reserve(request.body.count)
         }
@@ -67,7 +66,18 @@ extension BatchesCapability: BackgroundRunner {
         return PendingResponse(job.record(of: response), object: response.object.object(status, waiting: job.wait?.message))
     }
 
-    package func cancel(_ id: StoredObjectID) async { if let job = job(of: id) { _ = await manager?.cancel(job) } }
+    package func cancel(_ id: StoredObjectID) async { if let job = job(of: id) { _ = await manager?.cancel(job, api) } }
+
+    /// How long `awaitStored` waits at most, and how often it looks.
+    private static let storingTimeout = Duration.seconds(5)
+    private static let storingInterval = Duration.milliseconds(20)
+
+    package func awaitStored(_ id: StoredObjectID) async {
+        let deadline = ContinuousClock.now + Self.storingTimeout
+        while let status = job(of: id)?.state.status, status == .cancelling || status == .cancelled, .now < deadline {
+            guard (try? await Task.sleep(for: Self.storingInterval)) != nil else { return }
+        }
+    }
 
     package func remove(_ id: StoredObjectID) async { if let job = job(of: id) { await manager?.remove(job) } }
 }
@@ -75,7 +85,7 @@ extension BatchesCapability: BackgroundRunner {
 extension BatchJob {
     fileprivate func record(of response: BackgroundResponse) -> StoredResponse {
         StoredResponse(
-            id: response.line.id, owner: manifest.owner, createdAt: manifest.createdAt, dataClasses: response.dataClasses)
+            id: response.line.id, owner: manifest.owner, createdAt: manifest.createdAt, label: manifest.terms.label)
     }
 
     /// The response object of a batch that has ended.

@@ -5,7 +5,7 @@ import Routing
 import Storage
 import Transport
 
-/// Drives one batch from its current state to completion on the loop that started it. Its lines run on all loops.
+/// Drives one batch until it ends, or has to wait. Its lines run on all loops.
 struct BatchDriver: Sendable {
     let job: BatchJob
     let manager: BatchManager
@@ -20,47 +20,90 @@ struct BatchDriver: Sendable {
     /// Bytes of input per read.
     private static let chunkBytes = 1 << 18
 
-    func run(_ context: WorkerContext) async {
+    /// Takes a batch over and reads its input. Then it goes on as `resume` does.
+    ///
+    /// - Parameter onPrepared: called once, when the disk's part of that is done.
+    func start(_ context: WorkerContext, onPrepared: () -> Void) async {
         do throws(StorageError) {
-            let progress = try await retrying(context) { () async throws(StorageError) in
-                try await manager.store.takeOwnership(job.id)
+            let positions = try await prepare(context, then: onPrepared)
+            guard job.state.status == .inProgress else {
+                try await finalize(positions, context)
+                return await end()
             }
-            job.change { state in
-                // The user may have cancelled the batch while it was being loaded.
-                let isCancelled = state.status == .cancelling
-                state = progress.state
-                if isCancelled { state.apply(.cancelled, now: wallSeconds()) }
-            }
-            job.set(progress.tally)
-            try await process(progress.done, context)
-        } catch {
-            if !job.isDetached {
-                if error.code == .taken { manager.handOver(job) }
-                let what = error.code == .taken ? "is no longer owned by this node" : "is suspended until the node restarts"
-                api.log.error("\(job.id) \(what): \(error.message)")
-            }
+            // Use a monotonic deadline, so that a clock jump cannot end the batch.
+            let remainingSeconds = job.manifest.expiresAt - min(job.manifest.expiresAt, wallSeconds())
+            let run = BatchRun(positions, job.tally, slots: slots, now: context.loop.now)
+            job.begin(run, until: context.loop.now &+ remainingSeconds * 1_000_000_000)
+            try await runLines(context)
+        } catch { await end(after: error) }
+    }
+
+    /// Continues a batch that has waited.
+    func resume(_ context: WorkerContext) async {
+        do throws(StorageError) {
+            try await retrying(context) { () async throws(StorageError) in try await manager.store.checkOwnership(job.id) }
+            try await runLines(context)
+        } catch { await end(after: error) }
+    }
+
+    /// - Returns: the lines that have no result yet.
+    private func prepare(_ context: WorkerContext, then onPrepared: () -> Void) async throws(StorageError) -> [BatchInput
+        .Position]
+    {
+        defer { onPrepared() }
+        let progress = try await retrying(context) { () async throws(StorageError) in
+            try await manager.store.takeOwnership(job.id)
         }
+        job.change { state in
+            // The user may have cancelled the batch while it was being loaded.
+            let isCancelled = state.status == .cancelling
+            state = progress.state
+            if isCancelled { state.apply(.cancelled, now: wallSeconds()) }
+        }
+        job.set(progress.tally)
+        let positions = try await read(context).filter { !progress.done.contains($0.line) }
+        manager.recount(job)
+        return positions
+    }
+
+    private func runLines(_ context: WorkerContext) async throws(StorageError) {
+        guard let (run, deadline) = job.current else { return }
+        let destination = WaitList.Destination(of: job, at: api)
+        if let pause = await send(run, to: destination, until: deadline, context) {
+            run.suspend()
+            job.resetSpeed()
+            report(outage ?? pause.wait)
+            // Another loop may resume the batch from here on.
+            return manager.park(job, at: destination, pause, deadline: deadline, api)
+        }
+        job.endRun()
+        if run.isTakenOver { throw StorageError(.taken, "another node has taken it over") }
+        guard !job.isDetached else { return await end() }
+        let unanswered = run.unanswered
+        job.change { state in
+            state.unanswered = unanswered.count
+            state.apply(.ended, now: wallSeconds())
+        }
+        try await write(context)
+        try await finalize(unanswered, context)
+        await end()
+    }
+
+    private func end(after error: StorageError? = nil) async {
+        if let error, !job.isDetached {
+            if error.code == .taken { manager.handOver(job) }
+            let what = error.code == .taken ? "is no longer owned by this node" : "is suspended until the node restarts"
+            api.log.error("\(job.id) \(what): \(error.message)")
+        }
+        job.endRun()
+        manager.waitingRoom.remove(job.id)
+        manager.recount(job)
         await manager.store.releaseOwnership(job.id, dropsInput: job.state.status.isFinal && !job.isResponse)
         await manager.concludeIfResponse(job, api)
     }
 
-    private func process(_ done: LineSet, _ context: WorkerContext) async throws(StorageError) {
-        var positions = try await read(context).filter { !done.contains($0.line) }
-        if job.state.status == .inProgress {
-            let run = BatchRun(positions, job.tally, slots: slots, now: context.loop.now)
-            job.set(run)
-            await send(run, context)
-            job.set(nil)
-            if run.isTakenOver { throw StorageError(.taken, "another node has taken it over") }
-            if job.isDetached { return }
-            positions.removeAll { run.isDone($0) }
-            let unanswered = positions.count
-            job.change { state in
-                state.unanswered = unanswered
-                state.apply(.ended, now: wallSeconds())
-            }
-            try await write(context)
-        }
+    /// Gives each of the unanswered lines its error, and publishes the results.
+    private func finalize(_ positions: [BatchInput.Position], _ context: WorkerContext) async throws(StorageError) {
         switch job.state.status {
         case .finalizing:
             try await failUnanswered(
@@ -138,8 +181,12 @@ struct BatchDriver: Sendable {
         }
         guard job.state.status == .validating else { return [] }
         var faults = input.faults
-        if faults.isEmpty { faults = input.models.compactMap { api.fault(of: $0, for: job) } }
+        var tiedSite: String?
+        for model in faults.isEmpty ? input.models : [] {
+            do throws(BatchFault) { tiedSite = try job.validate(model: model, at: api) } catch { faults.append(error) }
+        }
         job.change { state in
+            state.tiedSite = tiedSite
             state.faults = faults
             state.model = input.models.first
             state.lines = input.count
@@ -151,22 +198,33 @@ struct BatchDriver: Sendable {
 
     // MARK: Lines
 
-    /// Runs the lines until all are done, the window expires or the batch is stopped.
-    private func send(_ run: BatchRun, _ context: WorkerContext) async {
-        let lane = BatchLane(job: job, run: run, manager: manager, api: api, caller: BatchCaller(job, api))
+    /// Runs the lines until all are done, the window expires, the batch is stopped or it has to wait.
+    ///
+    /// - Returns: nil unless it has to wait.
+    private func send(
+        _ run: BatchRun, to destination: WaitList.Destination, until deadline: UInt64, _ context: WorkerContext
+    )
+        async -> BatchRun.Pause?
+    {
+        let lane = BatchLane(job: job, run: run, manager: manager, api: api, destination: destination)
         let alarm = Alarm(loop: context.loop)
-        // Use a monotonic deadline, so that a clock jump cannot end the batch.
-        let (now, end) = (wallSeconds(), job.manifest.expiresAt)
-        let deadline = context.loop.now &+ (end > now ? end - now : 0) * 1_000_000_000
+        let hasEnded = run.isStopped || run.isComplete || context.loop.now >= deadline
+        guard hasEnded || manager.waitingRoom.admit(job, to: destination, api) else {
+            let wait = BatchWait(.noFreeSlot, "earlier work is waiting for a slot of \(destination.model)")
+            return BatchRun.Pause(wait: wait, retryAt: context.loop.now &+ WaitList.retryNanoseconds)
+        }
+        // A batch finds its pace by rejections, so a short time without a result is normal for it.
+        let pauseDelay = job.isResponse ? 0 : BatchRun.waitingAfterNanoseconds
         var reported = (at: context.loop.now, done: run.tally.done)
         var reviewedAt = context.loop.now
+        run.setSlots(slots)
         while !(run.isComplete && run.isIdle) {
             if context.loop.now > reviewedAt &+ Self.reviewIntervalNanoseconds {
                 reviewedAt = context.loop.now
                 run.setSlots(slots)
-                let hasNewCause = job.setWait(run.wait(outage: outage, now: reviewedAt))
+                report(run.wait(outage: outage, now: reviewedAt))
                 let done = run.tally.done
-                if hasNewCause || done != reported.done && reviewedAt > reported.at &+ Self.eventIntervalNanoseconds {
+                if done != reported.done, reviewedAt > reported.at &+ Self.eventIntervalNanoseconds {
                     reported = (reviewedAt, done)
                     publishProgress()
                 }
@@ -175,12 +233,22 @@ struct BatchDriver: Sendable {
             if job.refreshCreator() { try? await write(context) }
             if run.isStopped {
                 if job.state.status != job.writtenStatus { try? await write(context) }
-                if run.isIdle { return }
+                if run.isIdle { return nil }
+            } else if let pause = run.pause(after: pauseDelay, now: context.loop.now) {
+                return pause
             }
             while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await lane.run($0) } }
             job.sampleSpeed(now: context.loop.now)
             await alarm.sleep(nanoseconds: Self.tickNanoseconds)
         }
+        return nil
+    }
+
+    /// Records why the batch makes no progress, and publishes a change of the cause.
+    private func report(_ wait: BatchWait?) {
+        guard job.setWait(wait) else { return }
+        if let wait, wait.cause == .creator { api.log.warning("\(job.id) waits: \(wait.message)") }
+        publishProgress()
     }
 
     /// Maximum number of unanswered lines, and of bytes, read and reported at once.

@@ -18,6 +18,8 @@ final class BatchJob: Sendable {
     private struct Content {
         var state: BatchState
         var run: BatchRun?
+        /// When the run's window ends, in monotonic nanoseconds.
+        var deadline: UInt64 = 0
         /// The tally as loaded, or as of the end of the last run.
         var tally = BatchTally()
         var speed = BatchSpeed()
@@ -32,13 +34,13 @@ final class BatchJob: Sendable {
     /// - Parameter keys: the store that records when each user was last seen.
     init(_ manifest: BatchManifest, _ state: BatchState, _ keys: KeyStore?) {
         self.manifest = manifest
-        let text = state.maker?.identity ?? manifest.identity
+        let text = state.maker?.identity ?? manifest.terms.identity
         let seenAt = state.maker?.seenAt ?? manifest.createdAt
         let identity = JSONCoding.decode(UserIdentity.self, text.utf8)
         creator = identity.map { keys?.follow($0, seenAt: seenAt) ?? KeyOwner($0, seenAt: seenAt) }
         // If no token is stored, use the one currently configured under that name.
         token =
-            (state.maker?.token ?? manifest.token).map { SHA256Digest(hex: $0) }
+            (state.maker?.token ?? manifest.terms.token).map { SHA256Digest(hex: $0) }
             ?? identity.flatMap { $0.isStatic ? keys?.currentToken(of: $0) : nil }
         content = Locked(Content(state: state, tally: state.tally ?? BatchTally(), writtenStatus: state.status))
     }
@@ -46,6 +48,11 @@ final class BatchJob: Sendable {
     var id: String { manifest.id }
     /// Whether it is a background response, which users do not see as a batch.
     var isResponse: Bool { manifest.response != nil }
+    /// Tells apart the batches to which different quotas apply.
+    var account: String {
+        let terms = manifest.terms
+        return [manifest.owner.subject, terms.endUser?.id, terms.key, terms.project].map { $0 ?? "" }.joined(separator: "\n")
+    }
     /// The part that the IDs of all its lines share.
     var tag: String { String(manifest.id.suffix(12)) }
 
@@ -76,10 +83,11 @@ final class BatchJob: Sendable {
     ///
     /// - Returns: whether the state changed and must be persisted.
     func refreshCreator() -> Bool {
-        guard let creator = creator?.current, manifest.key == nil else { return false }
+        guard let creator = creator?.current, manifest.terms.key == nil else { return false }
         return content.withLock {
             let known = $0.state.maker
-            guard creator.seenAt != known?.seenAt ?? manifest.createdAt || known?.token ?? manifest.token != token?.hex,
+            guard
+                creator.seenAt != known?.seenAt ?? manifest.createdAt || known?.token ?? manifest.terms.token != token?.hex,
                 let identity = try? JSONEncoder().encode(creator.user.identity)
             else { return false }
             $0.state.maker = BatchCreator(
@@ -96,15 +104,31 @@ final class BatchJob: Sendable {
 
     func set(_ tally: BatchTally) { content.withLock { $0.tally = tally } }
 
-    func set(_ run: BatchRun?) {
+    /// The run of its lines, also while that waits, and when its window ends.
+    var current: (run: BatchRun, deadline: UInt64)? {
+        content.withLock { content in content.run.map { ($0, content.deadline) } }
+    }
+
+    /// - Parameter deadline: monotonic nanoseconds.
+    func begin(_ run: BatchRun, until deadline: UInt64) {
         content.withLock {
-            if run == nil, let ended = $0.run { $0.tally = ended.tally }
             $0.run = run
-            $0.speed = BatchSpeed()
-            $0.wait = nil
-            if $0.isDetached || $0.state.status == .cancelling { run?.stop() }
+            $0.deadline = deadline
+            if $0.isDetached || $0.state.status == .cancelling { run.stop() }
         }
     }
+
+    func endRun() {
+        content.withLock {
+            if let ended = $0.run { $0.tally = ended.tally }
+            $0.run = nil
+            $0.speed = BatchSpeed()
+            $0.wait = nil
+        }
+    }
+
+    /// Forgets the throughput of a batch that waits.
+    func resetSpeed() { content.withLock { $0.speed = BatchSpeed() } }
 
     /// Cancels the batch at the user's request. It ends shortly after.
     ///
@@ -161,23 +185,6 @@ struct BatchSpeed: Sendable {
     func perSecond(_ count: (BatchTally) -> Int) -> Double? {
         guard let first = samples.first, let last = samples.last, last.at > first.at else { return nil }
         return Double(count(last.tally) - count(first.tally)) / (Double(last.at - first.at) / 1e9)
-    }
-}
-
-extension NodeAPI {
-    /// Why the batch cannot run with this model; nil if it can.
-    func fault(of model: String, for job: BatchJob) -> BatchFault? {
-        do throws(APIError) {
-            let caller = try job.caller(keys, at: router.me, nowSeconds: wallSeconds())
-            var needs = RequestNeeds(model: "")
-            try admit(caller, &needs)
-            try checkKey(caller, model: try resolve(model, &needs, caller).id)
-            return nil
-        } catch {
-            // Not a failure: the lines will wait for the creator too.
-            if error.code == BatchLineOutcome.waitingForCreatorCode { return nil }
-            return BatchFault(error.code ?? "invalid_model", parameter: "model", error.message)
-        }
     }
 }
 

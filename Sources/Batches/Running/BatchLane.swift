@@ -4,7 +4,6 @@ import Gossip
 import Host
 import Routing
 import Storage
-import Synchronization
 import Transport
 
 /// Sends a batch's lines one at a time while sites accept them. As many lanes run concurrently as capacity allows.
@@ -13,7 +12,7 @@ struct BatchLane: Sendable {
     let run: BatchRun
     let manager: BatchManager
     let api: NodeAPI
-    let caller: BatchCaller
+    let destination: WaitList.Destination
 
     /// How long results accumulate before they are written to disk together.
     private static let writeDelayNanoseconds: UInt64 = 20_000_000
@@ -54,30 +53,35 @@ struct BatchLane: Sendable {
 
     /// - Returns: whether the line has got its result.
     private func send(_ work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async -> Bool {
+        // A background response queues like an ordinary request. Few lines do at once, so that they leave the queue to other users.
+        let mayQueue = (queuesWhenFull || job.isResponse) && manager.waitingRoom.enterModelQueue(at: destination, api)
         let ending: BatchRun.Ending
         do throws(BatchFault) {
             let line = try await offLoop(.parsing(work.text.count)) { () throws(BatchFault) in try BatchLine(work.text) }
-            ending = await send(line, of: work, queuesWhenFull: queuesWhenFull, context)
+            ending = await send(line, of: work, mayQueue: mayQueue, context)
         } catch {
             // The line was valid earlier, so the file has been modified since.
             let result = LineResponse.result(
                 line: work.position.line, customID: Array("null".utf8), tag: job.tag, code: error.code, error.message)
             ending = BatchRun.Ending(outcome: .failed, result: result)
         }
+        if mayQueue { manager.waitingRoom.leaveModelQueue(at: destination) }
+        if ending.result != nil { manager.recordResult(of: job, api) }
         if run.finishAttempt(work, ending, wasQueued: queuesWhenFull, now: context.loop.now) {
             manager.nextWorker().spawn { await write($0) }
         }
         return ending.result != nil
     }
 
-    private func send(_ line: BatchLine, of work: BatchRun.Work, queuesWhenFull: Bool, _ context: WorkerContext) async
+    private func send(_ line: BatchLine, of work: BatchRun.Work, mayQueue: Bool, _ context: WorkerContext) async
         -> BatchRun.Ending
     {
         let customID = work.text[line.customID]
         let attempt = run.attempt(of: work)
+        attempt.mayQueue = mayQueue
         do throws(TransportError) {
-            let response = try await caller.send(
-                line, work.text, as: attempt, queuesWhenFull: queuesWhenFull, neededSlots: neededSlots, on: context
+            let response = try await BatchCaller(job: job, api: api).send(
+                line, work.text, as: attempt, neededSlots: neededSlots, on: context
             ) { [run] in run.isWanted(work) }
             var outcome = attempt.outcome ?? response.verdict
             if outcome == .broken, attempt.isExhausted { outcome = .failed }
@@ -144,18 +148,12 @@ struct BatchLane: Sendable {
 }
 
 /// Runs the lines of one batch, each as a request of the user who created the batch.
-final class BatchCaller: Sendable {
-    private let api: NodeAPI
-    private let job: BatchJob
-    private let hasLogged = Atomic<Bool>(false)
+private struct BatchCaller {
+    let job: BatchJob
+    let api: NodeAPI
 
     /// Interval between checks that the batch is still running, in nanoseconds.
     private static let pollIntervalNanoseconds: UInt64 = 250_000_000
-
-    init(_ job: BatchJob, _ api: NodeAPI) {
-        self.api = api
-        self.job = job
-    }
 
     /// - Parameters:
     ///   - text: the text that contains `line`.
@@ -163,7 +161,7 @@ final class BatchCaller: Sendable {
     ///   - isWanted: called four times a second. When it returns false, the request is cancelled.
     /// - Throws: the error that kept the request from a complete response.
     func send(
-        _ line: BatchLine, _ text: [UInt8], as attempt: BatchLineAttempt, queuesWhenFull: Bool, neededSlots: Double = 0,
+        _ line: BatchLine, _ text: [UInt8], as attempt: BatchLineAttempt, neededSlots: Double,
         on worker: WorkerContext,
         isWanted: @escaping () -> Bool
     ) async throws(TransportError) -> LineResponse {
@@ -180,7 +178,6 @@ final class BatchCaller: Sendable {
         if let response = job.manifest.response {
             call.background = response.line
         } else {
-            call.batch = queuesWhenFull ? .queuesWhenFull : .rejectWhenFull
             call.backlog = Backlog(batch: job.id, slots: neededSlots)
         }
         let ticker = Ticker(loop: worker.loop, every: Self.pollIntervalNanoseconds) {
@@ -190,13 +187,8 @@ final class BatchCaller: Sendable {
         }
         defer { ticker.stop() }
         do throws(APIError) {
-            let caller = try job.caller(api.keys, at: api.router.me, nowSeconds: wallSeconds())
-            try api.checkBlocks(caller)
-            call.caller = caller
+            call.storedTerms = try job.terms(at: api)
         } catch {
-            if error.code == BatchLineOutcome.waitingForCreatorCode, !hasLogged.exchange(true, ordering: .relaxed) {
-                api.log.warning("\(job.id) waits: \(error.message)")
-            }
             await error.send(sink, .openAI) { call.fields($0) }
             return try sink.response()
         }
@@ -210,7 +202,6 @@ final class BatchCaller: Sendable {
             UnsafeBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount),
             charging: api.memory.account(of: job.manifest.owner.username))
         request.field("Content-Type".utf8, "application/json".utf8)
-        for (name, value) in job.manifest.fields { request.field(name.utf8, value.utf8) }
         let copied = text.withUnsafeBytes { text in
             Result { () throws(MemoryShortage) in try request.end(body: UnsafeRawBufferPointer(rebasing: text[line.body])) }
         }
@@ -276,46 +267,4 @@ private final class LineSink: ResponseSink {
     func finishResponse() async throws(TransportError) { isComplete = true }
     func abort(_ error: TransportError) { cancellation.receiverLeft() }
     func startKeepAlives(every interval: UInt64) {}
-}
-
-extension BatchJob {
-    /// The caller that the batch's lines run as. Checked before every line, because the creator's API key, static token, group memberships or
-    /// role can be revoked at any time.
-    ///
-    /// - Parameter me: the node that runs the batch.
-    func caller(_ keys: KeyStore?, at me: NodeID, nowSeconds: UInt64) throws(APIError) -> Caller {
-        guard let creator else {
-            throw APIError(403, type: "permission_error", code: "access_denied", "the creator of the batch is unknown")
-        }
-        let identity = creator.current.user.identity
-        guard let keys else { return Caller(user: creator.current.user, role: .user) }
-        var token = token
-        if identity.isStatic, identity.localUserID == nil, manifest.key == nil, StoredObjectID(id)?.storingNode != me {
-            // The batch was taken over from another node, whose static tokens this node may not have yet.
-            guard let known = keys.staticToken(identity.staticName) else {
-                throw waitingError(
-                    "the static token \(identity.staticName) that created it is not in this node's configuration")
-            }
-            token = token ?? known
-        }
-        do throws(AccessRefusal) { try keys.checkRole(of: identity, nowSeconds: nowSeconds) } catch {
-            if error.part == .authenticationAge { throw waitingError(error.description) }
-        }
-        let found =
-            manifest.key.map { keys.identify(id: $0, nowSeconds: nowSeconds) }
-            ?? keys.identify(creator, token: token, nowSeconds: nowSeconds)
-        switch found {
-        case .caller(let caller): return caller
-        case .refused(let refusal):
-            if refusal.code == "key_sleeps" { throw waitingError(refusal.message) }
-            throw APIError(refusal.status, type: "permission_error", code: refusal.code, refusal.message)
-        default:
-            throw APIError(
-                403, type: "permission_error", code: "key_revoked", "the API key that created the batch is no longer valid")
-        }
-    }
-
-    private func waitingError(_ message: String) -> APIError {
-        APIError(503, type: "server_error", code: BatchLineOutcome.waitingForCreatorCode, message)
-    }
 }

@@ -39,6 +39,12 @@ final class BatchRun: Sendable {
         var isEmpty: Bool { records.isEmpty }
     }
 
+    /// Why a batch stops trying to run, and when it is worth trying again.
+    struct Pause {
+        let wait: BatchWait
+        let retryAt: UInt64
+    }
+
     private struct Retry {
         let position: BatchInput.Position
         let at: UInt64
@@ -79,6 +85,8 @@ final class BatchRun: Sendable {
         var progressAt: UInt64
         var obstacle: BatchWait?
         var diskObstacle: BatchWait?
+        /// Whether an attempt has met `obstacle` since the run began or was resumed.
+        var hasMetObstacle = false
         /// Whether the batch is reported as waiting.
         var isWaiting = false
         /// The number of lines without a result. `done` holds the others.
@@ -274,6 +282,7 @@ final class BatchRun: Sendable {
 
     private static func retry(_ work: Work, after ending: Ending, sentAt: UInt64, _ state: inout State, now: UInt64) {
         state.obstacle = ending.wait ?? state.obstacle
+        state.hasMetObstacle = true
         switch ending.outcome {
         case .noCapacity:
             state.limiter.recordRejection(now: now)
@@ -326,6 +335,32 @@ final class BatchRun: Sendable {
         }
     }
 
+    /// Whether the batch should wait with others instead of trying on by itself: nothing of it runs, and its last attempt has failed for a
+    /// reason that is not the line's own.
+    ///
+    /// - Parameter delay: how long it must have been without a result, in nanoseconds.
+    func pause(after delay: UInt64, now: UInt64) -> Pause? {
+        state.withLock { state in
+            guard state.limiter.running == 0, !state.isWriting, state.hasMetObstacle, let obstacle = state.obstacle,
+                now >= state.progressAt &+ delay, obstacle.cause != .serverErrors || state.failures.isOutage
+            else { return nil }
+            return Pause(wait: obstacle, retryAt: max(state.limiter.pausedUntil, now &+ WaitList.retryNanoseconds))
+        }
+    }
+
+    /// Frees the lines that have been read. No lane may be running.
+    func suspend() {
+        state.withLock { state in
+            state.retries += state.ready.reversed().map { Retry(position: $0.position, at: 0) }
+            state.ready = []
+            state.inFlight = [:]
+            state.textBytes = 0
+            state.isWaiting = true
+            state.hasMetObstacle = false
+            state.limiter.resume()
+        }
+    }
+
     /// - Parameter reason: why results cannot be written; nil once they can.
     func setDiskObstacle(_ reason: String?) { state.withLock { $0.diskObstacle = reason.map { BatchWait(.disk, $0) } } }
 
@@ -373,55 +408,8 @@ final class BatchRun: Sendable {
     /// Whether every line has a result.
     var isComplete: Bool { state.withLock { $0.remaining == 0 } }
 
-    func isDone(_ position: BatchInput.Position) -> Bool { state.withLock { $0.done.contains(position.line) } }
-}
-
-/// The order in which a batch's requests run. Requests with a common prompt prefix are adjacent, so that servers process the prefix once;
-/// otherwise file order applies.
-struct BatchPlan {
-    /// A prompt's prefix groups: the index of the first request with the same short prefix, and with the same long prefix.
-    private struct PrefixGroup {
-        let short, long: Int32
-    }
-
-    static let shortBytes = 256
-    static let longBytes = 2048
-
-    /// Only positions are stored, because there may be millions of requests.
-    private var positions: [BatchInput.Position] = []
-    /// One entry per request. Empty until some prompt is long enough to share a prefix.
-    private var prefixGroups: [PrefixGroup] = []
-    /// Maps a prefix hash to the first request with that prefix.
-    private var firstByPrefix: [Int: Int32] = [:]
-
-    /// - Parameter line: the bytes that `request` was parsed from.
-    mutating func add(_ position: BatchInput.Position, _ line: UnsafeRawBufferPointer, _ request: BatchLine) {
-        let body = UnsafeRawBufferPointer(rebasing: line[request.body])
-        let prompt = request.scan.prompt.map { UnsafeRawBufferPointer(rebasing: body[$0]) }
-        let index = Int32(positions.count)
-        positions.append(position)
-        guard !prefixGroups.isEmpty || prompt.map({ $0.count >= Self.shortBytes }) ?? false else { return }
-        if prefixGroups.isEmpty { prefixGroups = (0..<index).map { PrefixGroup(short: $0, long: $0) } }
-        func prefixGroup(_ count: Int) -> Int32 {
-            guard let prompt, prompt.count >= count else { return index }
-            var hasher = Hasher()
-            hasher.combine(count)
-            hasher.combine(bytes: UnsafeRawBufferPointer(rebasing: prompt[..<count]))
-            let hash = hasher.finalize()
-            if let known = firstByPrefix[hash] { return known }
-            firstByPrefix[hash] = index
-            return index
-        }
-        prefixGroups.append(PrefixGroup(short: prefixGroup(Self.shortBytes), long: prefixGroup(Self.longBytes)))
-    }
-
-    /// All requests in execution order.
-    consuming func ordered() -> [BatchInput.Position] {
-        guard !prefixGroups.isEmpty else { return positions }
-        // The indices follow file order, which breaks ties.
-        return (0..<Int32(positions.count)).sorted { one, other in
-            let (a, b) = (prefixGroups[Int(one)], prefixGroups[Int(other)])
-            return (a.short, a.long, one) < (b.short, b.long, other)
-        }.map { positions[Int($0)] }
+    /// The lines that have no result.
+    var unanswered: [BatchInput.Position] {
+        state.withLock { state in state.positions.filter { !state.done.contains($0.line) } }
     }
 }

@@ -27,7 +27,7 @@ struct LaneLimiter {
     private var changedAt: UInt64
     private var respondedAt: UInt64
     private var backoff = initialBackoff
-    private var pausedUntil: UInt64 = 0
+    private(set) var pausedUntil: UInt64 = 0
     private(set) var hasQueuedLine = false
     /// A concurrency known to be safe until the first rejection.
     private var expected: Double
@@ -125,6 +125,9 @@ struct LaneLimiter {
         pausedUntil = now &+ backoff
         backoff = min(backoff * 2, Self.maxBackoff)
     }
+
+    /// Ends a backoff or a pause, because the batch has waited elsewhere.
+    mutating func resume() { pausedUntil = 0 }
 
     /// Pauses sending because a quota is exhausted.
     mutating func pause(until: UInt64) { pausedUntil = max(pausedUntil, until) }

@@ -34,7 +34,13 @@ struct BatchDirectory: Sendable, Equatable {
 
     // MARK: Immutable files
 
-    func manifest() throws(StorageError) -> BatchManifest { try Self.read("\(path)/\(Self.manifestName)") }
+    func manifest() throws(StorageError) -> BatchManifest {
+        let manifest: BatchManifest = try Self.read("\(path)/\(Self.manifestName)")
+        guard !manifest.terms.isFromLaterRelease else {
+            throw StorageError(.damaged, "\(path) has terms of a later release: upgrade this node to run it")
+        }
+        return manifest
+    }
 
     /// Creates the directory atomically.
     ///
@@ -133,56 +139,14 @@ struct BatchDirectory: Sendable, Equatable {
     }
 }
 
-/// The parameters of a batch: `manifest.json`, written once.
-struct BatchManifest: Codable, Sendable, Equatable {
-    var id: String
-    var owner: ResourceOwner
-    /// The user's identity when the batch was created, as JSON in a format defined by the batch runner.
-    var identity: String
-    /// ID of the API key that created the batch; nil for other tokens.
-    var key: String?
-    /// Hex SHA-256 of the static token that created the batch; nil for other tokens or if an earlier version wrote the manifest.
-    var token: String?
-    /// Header fields of the creating request that apply to every line, by name.
-    var fields: [String: String] = [:]
-    /// The endpoint of every line, such as `/v1/chat/completions`.
-    var endpoint: String
-    var inputFile: String
-    /// Number of requests in the input; if nil, they are counted when the batch starts.
-    var requests: Int?
-    /// The completion window as requested (`24h`), and in seconds.
-    var window: String
-    var windowSeconds: UInt64
-    var metadata: [String: String]?
-    /// Seconds since 1970.
-    var createdAt: UInt64
-    /// The result files, available once the batch has ended.
-    var output: ResultFile
-    var errors: ResultFile
-    /// How long the result files are retained after creation; if nil, as long as the batch.
-    var outputSeconds: UInt64?
-    /// Set if the requests were made from a table.
-    var table: BatchTable?
-    /// Set if the batch is a background response.
-    var response: BackgroundResponse?
-
-    /// A file that the batch will produce.
-    struct ResultFile: Codable, Sendable, Equatable {
-        var id: String
-        /// Like `ResourceOwner.proof`, but for this file.
-        var proof: [UInt8]?
-    }
-
-    /// When the completion window ends, in seconds since 1970.
-    var expiresAt: UInt64 { createdAt + windowSeconds }
-}
-
-/// The current owner's handle to a batch, used to write results. Use it from one thread at a time.
+/// The current owner's handle to a batch, used to write results. It holds no file open. Use it from one thread at a time.
 final class BatchOwnership {
     let directory: BatchDirectory
-    let epoch: Int
-    private let output: AppendFile
-    private let errors: AppendFile
+    /// What this owner has written so far.
+    private(set) var segment: BatchSegment
+    var epoch: Int { segment.epoch }
+    /// Whether this owner has written a final state.
+    private(set) var hasEnded = false
 
     /// The progress of a batch at the time of takeover.
     struct Progress: Sendable {
@@ -212,14 +176,12 @@ final class BatchOwnership {
             if segment.output + segment.errors > 0 { progress.state.sealed.append(segment) }
         }
         try directory.write(progress.state, epoch: epoch)
-        return (try BatchOwnership(directory, epoch: epoch), progress)
+        return (BatchOwnership(directory, epoch: epoch), progress)
     }
 
-    private init(_ directory: BatchDirectory, epoch: Int) throws(StorageError) {
+    private init(_ directory: BatchDirectory, epoch: Int) {
         self.directory = directory
-        self.epoch = epoch
-        output = try AppendFile(directory.outputPath(epoch))
-        errors = try AppendFile(directory.errorsPath(epoch))
+        segment = BatchSegment(epoch: epoch)
     }
 
     /// - Parameter limit: the length sealed by a later owner, if any.
@@ -244,24 +206,39 @@ final class BatchOwnership {
     ///   count.
     func commit(output: [UInt8], errors: [UInt8]) throws(StorageError) {
         try directory.checkOwnership(epoch)
-        let committed = segment
+        let outputFile = try Self.open(directory.outputPath(epoch), toAppend: output, at: segment.output)
+        let errorsFile = try Self.open(directory.errorsPath(epoch), toAppend: errors, at: segment.errors)
         do throws(StorageError) {
-            try self.output.append(output)
-            try self.errors.append(errors)
-            try self.output.sync()
-            try self.errors.sync()
+            try outputFile?.append(output)
+            try errorsFile?.append(errors)
+            try outputFile?.sync()
+            try errorsFile?.sync()
         } catch {
-            self.output.cut(to: committed.output)
-            self.errors.cut(to: committed.errors)
+            outputFile?.cut(to: segment.output)
+            errorsFile?.cut(to: segment.errors)
             throw error
         }
+        segment.output += output.count
+        segment.errors += errors.count
         try directory.checkOwnership(epoch)
     }
 
-    func write(_ state: BatchState) throws(StorageError) { try directory.write(state, epoch: epoch) }
+    /// Returns nil if there is nothing to append.
+    private static func open(_ path: String, toAppend bytes: [UInt8], at committed: Int) throws(StorageError) -> AppendFile?
+    {
+        guard !bytes.isEmpty else { return nil }
+        let file = try AppendFile(path)
+        file.cut(to: committed)
+        guard file.bytes == committed else {
+            throw StorageError(.file, "\(path) has \(file.bytes) bytes, and should have \(committed)")
+        }
+        return file
+    }
 
-    /// What this owner has written so far.
-    var segment: BatchSegment { BatchSegment(epoch: epoch, output: output.bytes, errors: errors.bytes) }
+    func write(_ state: BatchState) throws(StorageError) {
+        try directory.write(state, epoch: epoch)
+        hasEnded = state.status.isFinal
+    }
 }
 
 /// Runs `body`, and turns its failure to use a file into a storage error.

@@ -7,6 +7,8 @@ struct BatchState: Codable, Sendable, Equatable {
     var lines: Int?
     /// The model that the requests use; nil until it is known.
     var model: String?
+    /// The site whose files its tasks name. They never run at another.
+    var tiedSite: String?
     /// Number of requests without a result when the batch expired; nil if it has not expired.
     var unanswered: Int?
     /// Validation errors in the input.
@@ -40,11 +42,11 @@ struct BatchState: Codable, Sendable, Equatable {
 
 /// The most recently seen identity of a batch's creator.
 struct BatchCreator: Codable, Sendable, Equatable {
-    /// Same format as `BatchManifest.identity`.
+    /// Same format as `StoredTerms.identity`.
     var identity: String
     /// When the identity provider last confirmed this identity, in seconds since 1970.
     var seenAt: UInt64
-    /// Same format as `BatchManifest.token`.
+    /// Same format as `StoredTerms.token`.
     var token: String?
 }
 

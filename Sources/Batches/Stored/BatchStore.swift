@@ -110,7 +110,7 @@ actor BatchStore {
         let (rows, next) = try results.page(of: try wholeFile(batch.tablePath), from: position, table.task)
         return JSONCoding.encode(
             TablePage(
-                table: table, fields: manifest.fields, metadata: manifest.metadata, hasEnded: state.status.isFinal,
+                table: table, fields: manifest.terms.fields, metadata: manifest.metadata, hasEnded: state.status.isFinal,
                 rows: rows,
                 next: next))
     }
@@ -121,6 +121,19 @@ actor BatchStore {
     }
 
     func write(_ id: String, _ state: BatchState) throws(StorageError) { try owner(id).write(state) }
+
+    /// Writes a batch's state for anyone but its driver. The state is read here, so that it cannot replace a later one. Nor does it replace a
+    /// final state, which is on disk before it is in the job.
+    func write(_ job: BatchJob) throws(StorageError) {
+        let ownership = try owner(job.id)
+        if !ownership.hasEnded { try ownership.write(job.state) }
+    }
+
+    /// - Throws: `.taken` if the batch has a new owner.
+    func checkOwnership(_ id: String) throws(StorageError) {
+        let ownership = try owner(id)
+        try ownership.directory.checkOwnership(ownership.epoch)
+    }
 
     /// What this node has written since it took over the batch.
     func segment(_ id: String) throws(StorageError) -> BatchSegment { try owner(id).segment }
@@ -154,7 +167,7 @@ actor BatchStore {
             let file = StoredFile(
                 id: resultFile.id, owner: owner, name: "\(manifest.id)_\(kind).jsonl", purpose: "batch_output",
                 createdAt: state.time(of: .finalizing) ?? state.time(of: state.status) ?? manifest.createdAt,
-                expiresAt: expiresAt, bytes: parts.bytes)
+                expiresAt: expiresAt, bytes: parts.bytes, label: manifest.terms.label)
             await files.add(file, parts)
         }
         // A table's rows are hidden from users' lists, but take their space and expire with the results.
@@ -163,7 +176,7 @@ actor BatchStore {
         }
         let file = StoredFile(
             id: table.file, owner: manifest.owner, name: "", purpose: StoredFile.copyPurpose, createdAt: manifest.createdAt,
-            expiresAt: expiresAt, bytes: rows.bytes)
+            expiresAt: expiresAt, bytes: rows.bytes, label: manifest.terms.label)
         await files.add(file, [rows])
     }
 
@@ -175,7 +188,7 @@ actor BatchStore {
         if let table = manifest.table { await files.delete(table.file) }
         // Rename first, so that the next start completes an interrupted removal.
         let old = "\(path(manifest.id)).old"
-        rename(path(manifest.id), old)
+        if rename(path(manifest.id), old) == 0 { known.remove(manifest.id) }
         removeTree(old)
     }
 

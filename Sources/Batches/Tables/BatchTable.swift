@@ -44,7 +44,7 @@ struct TableRow: Codable, Sendable, Equatable {
 /// Consecutive rows of a batch with the answers that they have so far, as the node that stores it gives them to others.
 struct TablePage: Codable, Sendable {
     var table: BatchTable
-    /// `BatchManifest.fields` and `metadata`, which a second run keeps.
+    /// `StoredTerms.fields` and the batch's `metadata`, which a second run keeps.
     var fields: [String: String]
     var metadata: [String: String]?
     var hasEnded: Bool

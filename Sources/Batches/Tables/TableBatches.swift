@@ -1,5 +1,6 @@
 import API
 import Base
+import Gossip
 import Host
 import NodeCore
 import Routing
@@ -12,7 +13,8 @@ extension BatchesCapability {
     private typealias RowSource = () async throws(APIError) -> [TableRow]?
 
     /// - Parameter options: the request's member `table`.
-    func createBatch(ofTable options: WireValue, _ request: CreateBatchRequest, _ call: HTTPCall) async throws(APIError)
+    func createBatch(ofTable options: WireValue, _ request: CreateBatchRequest, _ terms: RequestTerms, _ call: HTTPCall)
+        async throws(APIError)
         -> BatchJob
     {
         let task = try TableTask(options)
@@ -21,7 +23,8 @@ extension BatchesCapability {
         let layout = upload.reader.layout
         var table = BatchTable(file: "", task: task, format: layout.format, header: layout.header)
         table.isFromWorkbook = options["from_workbook"]?.truth ?? false
-        return try await createBatch(of: table, try manifest(of: request, call), call) { () async throws(APIError) in
+        return try await createBatch(of: table, try manifest(of: request, terms, call), terms, call) {
+            () async throws(APIError) in
             guard remaining > 0, let rows = try await upload.next()?.prefix(remaining) else { return nil }
             remaining -= rows.count
             return rows.map { TableRow(cells: $0) }
@@ -31,18 +34,20 @@ extension BatchesCapability {
     /// `POST /v1/batches/{id}/retry`.
     func retryTable(_ call: HTTPCall) async throws(APIError) {
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
+        var terms = try api.terms(of: call)
         let first = try await tablePage(at: 0, call)
+        try terms.narrow(by: try RequestConditions(fields: first.fields))
+        let source = try batchID(inPathOf: call).storingNode
+        try api.checkMove(of: "the table", terms.conditions.label, from: source.site, to: router.me.site)
         guard first.hasEnded else {
             throw APIError(400, code: "batch_has_not_ended", "the batch is still running: wait for its end, or cancel it")
         }
         var table = first.table
         if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
-        var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: router.me)), call)
+        var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: router.me)), terms, call)
         manifest.metadata = first.metadata
-        // The data keeps its label and its sites, whatever this request says.
-        for (name, _) in Self.forwardedFields { manifest.fields[name] = first.fields[name] ?? manifest.fields[name] }
         var position: Int? = 0
-        let job = try await createBatch(of: table, manifest, call) { () async throws(APIError) in
+        let job = try await createBatch(of: table, manifest, terms, call) { () async throws(APIError) in
             guard let from = position else { return nil }
             let page = try await tablePage(at: from, call)
             position = page.next
@@ -51,7 +56,9 @@ extension BatchesCapability {
         await call.json(JSONWriter.text(job.write))
     }
 
-    private func createBatch(of table: BatchTable, _ manifest: BatchManifest, _ call: HTTPCall, source: RowSource)
+    private func createBatch(
+        of table: BatchTable, _ manifest: BatchManifest, _ terms: RequestTerms, _ call: HTTPCall, source: RowSource
+    )
         async throws(APIError) -> BatchJob
     {
         let manager = try requireManager()
@@ -59,7 +66,7 @@ extension BatchesCapability {
         do throws(TableError) { writer = try TableWriter(table, maxLineBytes: manager.settings.lineBytes) } catch {
             throw APIError(error)
         }
-        try checkModel(of: table.task, call)
+        try checkModel(of: table.task, terms, call)
         let rowsID = StoredObjectID(.file, at: router.me)
         let inputID = StoredObjectID(.file, at: router.me)
         let outcome: Result<BatchJob, APIError>
@@ -86,8 +93,8 @@ extension BatchesCapability {
     }
 
     /// Rejects now what would otherwise fail every row.
-    private func checkModel(of task: TableTask, _ call: HTTPCall) throws(APIError) {
-        let (routes, _) = try api.usableModel(task.model, for: call)
+    private func checkModel(of task: TableTask, _ terms: RequestTerms, _ call: HTTPCall) throws(APIError) {
+        let (routes, _) = try api.usableModel(task.model, for: call, try api.needs(under: terms))
         let needed: [(Capabilities, String)] =
             [(.chat, "chat: choose a model that has it")]
             + (task.isStructured

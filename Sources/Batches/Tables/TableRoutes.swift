@@ -89,12 +89,15 @@ extension BatchesCapability {
 
     /// The page at `position` of the batch that the path names, from the node that stores it.
     func tablePage(at position: Int, _ call: HTTPCall) async throws(APIError) -> TablePage {
-        let id = try batchID(call.route?.argument(in: call.path) ?? "")
-        let response = try await api.ask(.table, id, arguments: ["from": "\(position)"], call)
+        let response = try await api.ask(.table, try batchID(inPathOf: call), arguments: ["from": "\(position)"], call)
         guard response.status == 200 else { throw Self.remoteError(response, try? WireJSON.parse(response.body)) }
         let page = await offLoop(.parsing(4 * response.body.count)) { JSONCoding.decode(TablePage.self, response.body) }
         guard let page, page.isValid, page.next ?? .max > position else { throw Self.remoteError(response, nil) }
         return page
+    }
+
+    func batchID(inPathOf call: HTTPCall) throws(APIError) -> StoredObjectID {
+        try batchID(call.route?.argument(in: call.path) ?? "")
     }
 
     /// Answers the query of `tablePage`.

@@ -80,11 +80,12 @@ export async function call(path, { method = "GET", body, headers, signal, token 
 }
 
 /** Posts a form and returns the response's JSON. Unlike `fetch`, this reports the share that has been sent. */
-export const upload = (path, form, signal, onProgress) => new Promise((resolve, reject) => {
+export const upload = (path, form, headers, signal, onProgress) => new Promise((resolve, reject) => {
     const token = sessionStorage.getItem(KEY);
     const request = new XMLHttpRequest();
     request.open("POST", nodeURL(path));
     request.setRequestHeader("Authorization", `Bearer ${token}`);
+    for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
     request.upload.onprogress = event => onProgress(event.loaded / event.total);
     request.onload = () => request.status === 200 ? resolve(request.responseText)
         : reject(errorFrom(request.status, request.responseText, token));

@@ -10,6 +10,8 @@ package struct BackgroundObject: Codable, Sendable, Equatable {
 
     private let json: String
 
+    package var byteCount: Int { json.utf8.count }
+
     /// Larger settings, such as hundreds of tools, are echoed only by the finished response.
     private static let maxSettingsBytes = 128 << 10
 

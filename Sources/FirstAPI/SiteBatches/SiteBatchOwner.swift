@@ -47,30 +47,40 @@ extension FirstCapability {
         guard let input = arguments["input_file"], let model = arguments["model"] else {
             throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
         }
-        try checkAccess(of: model, requester)
+        let user = RequestUser(requester.user, project: arguments["project"], endUser: try Self.endUser(in: arguments))
+        let label = DataLabel(
+            classes: dataClassNames(arguments["data_classes"] ?? ""),
+            sites: arguments["data_sites"]?.split(separator: ",").map(String.init))
+        try checkAccess(of: model, for: user, dataClasses: label.classes, requester)
         let request = SiteBatchRequest(inputFile: input, model: model, outputFolder: arguments["output_folder_path"])
-        let identity = requester.user
-        let project = arguments["project"]
-        guard project.map(Project.isName) ?? true else {
+        guard user.project.map(Project.isName) ?? true else {
             throw APIError(400, code: "bad_question", "invalid project name")
         }
-        if !requester.isOurs { try await chargePeerQuotas(requester, "\(id)", model: model, project: project) }
+        if !requester.isOurs { try await chargePeerQuotas(of: user, from: requester.entry, "\(id)", model: model) }
+        let terms = SiteBatches.Terms(
+            user: user, proof: requester.proof, token: requester.token,
+            key: requester.entry == router.me ? arguments["key"] : nil, label: label, entry: requester.entry)
         let batch = try await batches.begin(
-            request, id, of: ResourceOwner(subject: identity.subject, username: identity.username, proof: requester.proof),
-            token: requester.token, from: requester.entry, project: project, cluster: arguments["cluster"] ?? router.me.site,
+            request, id, under: terms, cluster: arguments["cluster"] ?? router.me.site,
             framework: arguments["framework"] ?? "vllm")
         // The ID already belongs to another user's batch.
         guard requester.owns(batch.owner) else { throw APIError(noBatch: "\(id)") }
         return batch
     }
 
+    private static func endUser(in arguments: [String: String]) throws(APIError) -> EndUser? {
+        guard let id = arguments["end_user_id"], let name = arguments["end_user_name"] else { return nil }
+        guard EndUser.isValid(id), EndUser.isValid(name) else {
+            throw APIError(400, code: "bad_question", "invalid end user")
+        }
+        return EndUser(id: id, name: name)
+    }
+
     /// Charges this site's quotas for peers: one request now, and the tokens once they are known.
-    private func chargePeerQuotas(_ requester: StoredObjectRequester, _ id: String, model: String, project: String?)
+    private func chargePeerQuotas(of user: RequestUser, from entry: NodeID, _ id: String, model: String)
         async throws(APIError)
     {
-        let request = QuotaRequest(
-            user: RequestUser(requester.user, project: project), project: project, model: model,
-            peer: requester.entry.siteName)
+        let request = QuotaRequest(user: user, project: user.project, model: model, peer: entry.siteName)
         do throws(QuotaRefusal) {
             let now = mesh_realtime_ns() / 1_000_000
             let reservation = try await router.quotas?.take(
@@ -81,7 +91,9 @@ extension FirstCapability {
     }
 
     /// Applies this site's own rules, whatever the entry node allowed.
-    private func checkAccess(of model: String, _ requester: StoredObjectRequester) throws(APIError) {
+    private func checkAccess(
+        of model: String, for user: RequestUser, dataClasses: [String], _ requester: StoredObjectRequester
+    ) throws(APIError) {
         guard let local = router.view.routes[model]?.candidates.first(where: \.isLocal) else {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
@@ -91,6 +103,13 @@ extension FirstCapability {
         }
         if let refusal = variant.access.refusal(of: requester.user, nowSeconds: wallSeconds()) {
             throw APIError(403, code: "access_denied", "\(model) is not available to you: \(refusal)")
+        }
+        let restrictions = api.settings.data.demands(forwarded: dataClasses)
+        if let refusal = restrictions.refusal(by: variant, at: router.me.site, isRemote: !requester.isOurs) {
+            throw APIError(403, code: "data_policy_refused", "\(model) is not available for this data: \(refusal)")
+        }
+        if let block = router.blocks.current?.user(of: user, nowSeconds: wallSeconds()) {
+            throw APIError(403, code: "blocked", block.message(at: router.me))
         }
         if router.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
             throw APIError(403, code: "blocked", "\(model) is blocked by this node's operator")
@@ -103,7 +122,7 @@ extension FirstCapability {
         do throws(StorageError) {
             return try await batches.store.list(
                 subject: requester.user.subject, username: requester.user.username, proof: requester.proof
-            ).filter { requester.owns($0.owner) }
+            ).filter { requester.owns($0.owner) && (try? checkRelease(of: $0, to: requester)) != nil }
         } catch { throw batches.unavailable(error) }
     }
 
@@ -112,10 +131,17 @@ extension FirstCapability {
         async throws(APIError)
         -> SiteBatch
     {
-        do throws(StorageError) {
-            if let found = try await batches.store.find("\(id)"), requester.owns(found.owner) { return found }
-        } catch { throw batches.unavailable(error) }
-        throw APIError(noBatch: "\(id)")
+        let found: SiteBatch?
+        do throws(StorageError) { found = try await batches.store.find("\(id)") } catch { throw batches.unavailable(error) }
+        guard let found, requester.owns(found.owner) else { throw APIError(noBatch: "\(id)") }
+        try checkRelease(of: found, to: requester)
+        return found
+    }
+
+    /// The site at which a batch entered has seen its paths anyway.
+    private func checkRelease(of batch: SiteBatch, to requester: StoredObjectRequester) throws(APIError) {
+        guard NodeID(batch.entry)?.site != requester.entry.site else { return }
+        try api.checkMove(of: "this batch", batch.label, from: router.me.site, to: requester.entry.siteName)
     }
 
     // MARK: Progress reports
@@ -152,19 +178,30 @@ extension FirstCapability {
         }
     }
 
-    /// Why a batch must stop; nil if it may continue. A batch can run for days, during which its user, site, model or static token may be blocked
-    /// or removed.
+    /// Why a batch must stop; nil if it may continue. A batch can run for days, during which its user, site, model, key or static
+    /// token may be blocked or removed.
     private func refusal(of batch: SiteBatch) -> String? {
         let identity = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
         let (entry, now) = (NodeID(batch.entry) ?? router.me, wallSeconds())
-        if let blocks = router.blocks.current,
-            let block = blocks.user(identity, nowSeconds: now) ?? blocks.model(batch.model, nowSeconds: now)
-                ?? (entry == router.me
-                    ? blocks.key(nil, of: identity, nowSeconds: now) : blocks.peer(entry, nowSeconds: now))
-        {
-            return block.message(at: router.me)
+        if let blocks = router.blocks.current {
+            let onUser = blocks.user(of: RequestUser(identity, endUser: batch.endUser), nowSeconds: now)
+            let onSender =
+                entry == router.me
+                ? blocks.key(batch.key, of: identity, nowSeconds: now) : blocks.peer(entry, nowSeconds: now)
+            if let block = onUser ?? blocks.model(batch.model, nowSeconds: now) ?? onSender {
+                return block.message(at: router.me)
+            }
         }
-        guard identity.isStatic, entry == router.me, let keys = api.keys else { return nil }
+        guard entry == router.me, let keys = api.keys else { return nil }
+        if let key = batch.key {
+            switch keys.identify(id: key, nowSeconds: now) {
+            case .caller: return nil
+            // A function cannot wait for its user's next login.
+            case .refused(let refusal): return refusal.code == "key_sleeps" ? nil : refusal.message
+            case .unknown, .unavailable: return "the API key that created this batch is no longer valid"
+            }
+        }
+        guard identity.isStatic else { return nil }
         // If no token is stored, accept any token configured under that name.
         if let known = keys.currentToken(of: identity), known.bytes == batch.token ?? known.bytes { return nil }
         return "the token that created this batch is no longer valid"

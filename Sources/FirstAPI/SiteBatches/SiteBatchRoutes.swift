@@ -5,22 +5,32 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Storage
 import Transport
 
 /// FIRST's batch routes, on the entry node.
 extension FirstCapability {
     /// `POST /{cluster}/{framework}/v1/batches`.
-    func beginBatch(_ call: HTTPCall, at place: FirstPlace, _ needs: RequestNeeds) async throws(APIError) {
+    func beginBatch(_ call: HTTPCall, at place: FirstPlace) async throws(APIError) {
+        var terms = try api.terms(of: call)
         let body = try await call.body(limit: SiteBatchRequest.maxBytes)
         let request = try SiteBatchRequest(body)
-        let (storingNode, model) = try batchNode(of: request.model, at: place, needs, call.caller)
+        try terms.tie(to: try firstSite(place), because: "the URL names the cluster \(place.cluster)")
+        let needs = try api.needs(under: terms)
+        let (storingNode, model) = try batchNode(of: request.model, at: place, needs, terms.caller)
         let id = StoredObjectID(.siteBatch, at: storingNode)
         var arguments = [
             "input_file": request.inputFile, "model": model, "cluster": place.cluster, "framework": place.framework,
         ]
         arguments["output_folder_path"] = request.outputFolder
-        let project = try api.project(of: call)
+        let project = try api.project(under: terms)
         arguments["project"] = project
+        let label = try api.label(under: terms)
+        arguments["data_classes"] = label.classes.joined(separator: ",")
+        arguments["data_sites"] = label.sites?.joined(separator: ",")
+        arguments["end_user_id"] = terms.caller.user.endUser?.id
+        arguments["end_user_name"] = terms.caller.user.endUser?.name
+        if storingNode == router.me { arguments["key"] = terms.caller.key?.id }
         // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
         let quotas = try await api.takeQuotas(call, model: model, project: project, .any)
         let report: SiteBatchReport
@@ -163,7 +173,7 @@ extension Router {
     ) {
         guard let caller else { return }
         let labels = RequestLabels(
-            user: caller.name, subject: caller.user.identity.subject, key: caller.key?.id, project: project, model: model,
+            user: caller.name, subject: caller.user.accountSubject, key: caller.key?.id, project: project, model: model,
             route: .chat, entry: me, server: storingNode, outcome: .answered, status: 200)
         take(
             RequestRecord(

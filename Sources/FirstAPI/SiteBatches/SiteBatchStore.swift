@@ -1,3 +1,5 @@
+import Host
+import Routing
 import Storage
 
 /// Stores the active and recent batches that this node submitted to Globus Compute, in `site-batches.db`. Runs on the storage thread.
@@ -38,6 +40,13 @@ package actor SiteBatchStore {
         ALTER TABLE batches ADD COLUMN project TEXT;
         """,
         "ALTER TABLE batches ADD COLUMN token BLOB;",
+        """
+        ALTER TABLE batches ADD COLUMN key TEXT;
+        ALTER TABLE batches ADD COLUMN endUserID TEXT;
+        ALTER TABLE batches ADD COLUMN endUserName TEXT;
+        ALTER TABLE batches ADD COLUMN endUserAccount TEXT;
+        ALTER TABLE batches ADD COLUMN label TEXT;
+        """,
     ]
 
     /// The result of opening the store.
@@ -93,8 +102,8 @@ package actor SiteBatchStore {
         var insert = try database.prepare(
             """
             INSERT INTO batches(id, subject, username, proof, cluster, framework, model, inputFile, outputFolder, endpoint,
-                secretDigest, state, createdAt, entry, project, token)
-            VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9,?10,?11,?12,?13,?14,?15,?16)
+                secretDigest, state, createdAt, entry, project, token, key, endUserID, endUserName, endUserAccount, label)
+            VALUES(?1,?2,?3,?4,?5,?6,?7,?8,?9,?10,?11,?12,?13,?14,?15,?16,?17,?18,?19,?20,?21)
             """)
         try insert.bind(1, batch.id)
         try insert.bind(2, batch.owner.subject)
@@ -112,6 +121,11 @@ package actor SiteBatchStore {
         try insert.bind(14, batch.entry)
         try insert.bind(15, batch.project)
         if let token = batch.token { try insert.bind(16, token) }
+        try insert.bind(17, batch.key)
+        try insert.bind(18, batch.endUser?.id)
+        try insert.bind(19, batch.endUser?.name)
+        try insert.bind(20, batch.owner.endUserAccount)
+        try insert.bind(21, JSONCoding.encode(batch.label).map { String(decoding: $0, as: UTF8.self) })
         try insert.run()
     }
 
@@ -130,10 +144,10 @@ package actor SiteBatchStore {
 
     /// Deletes all batches of a user. Those still running at Globus Compute end when their next report finds no batch.
     ///
-    /// - Parameter user: the subject or the user name.
+    /// - Parameter user: the subject, the user name, or an end user's account.
     /// - Returns: the number of batches deleted.
     package func purge(user: String) async throws(StorageError) -> Int {
-        var delete = try database.prepare("DELETE FROM batches WHERE subject = ?1 OR username = ?1")
+        var delete = try database.prepare("DELETE FROM batches WHERE subject = ?1 OR username = ?1 OR endUserAccount = ?1")
         try delete.bind(1, user)
         try delete.run()
         let count = database.changes
@@ -145,7 +159,8 @@ package actor SiteBatchStore {
 
     private static let columns = """
         id, subject, username, proof, cluster, framework, model, inputFile, outputFolder, endpoint, task, secretDigest, state,
-        createdAt, startedAt, endedAt, progress, result, failure, entry, project, token
+        createdAt, startedAt, endedAt, progress, result, failure, entry, project, token, key, endUserID, endUserName,
+        endUserAccount, label
         """
 
     package func find(_ id: String) throws(StorageError) -> SiteBatch? {
@@ -184,12 +199,16 @@ package actor SiteBatchStore {
         var batch = SiteBatch(
             id: row.text(0) ?? "",
             owner: ResourceOwner(
-                subject: row.text(1) ?? "", username: row.text(2) ?? "", proof: row.isNull(3) ? nil : row.bytes(3)),
+                subject: row.text(1) ?? "", username: row.text(2) ?? "", proof: row.isNull(3) ? nil : row.bytes(3),
+                endUserAccount: row.text(25)),
             entry: row.text(19) ?? "", project: row.text(20), cluster: row.text(4) ?? "", framework: row.text(5) ?? "",
             model: row.text(6) ?? "", inputFile: row.text(7) ?? "",
             outputFolder: row.text(8), endpoint: row.text(9) ?? "", secretDigest: row.isNull(11) ? nil : row.bytes(11),
             createdAt: time(13) ?? 0)
         batch.token = row.isNull(21) ? nil : row.bytes(21)
+        batch.key = row.text(22)
+        if let id = row.text(23), let name = row.text(24) { batch.endUser = EndUser(id: id, name: name) }
+        if let text = row.text(26), let label = JSONCoding.decode(DataLabel.self, text.utf8) { batch.label = label }
         batch.task = row.text(10)
         batch.state = row.text(12).flatMap { SiteBatch.State(rawValue: $0) } ?? .failed
         batch.startedAt = time(14)
@@ -282,6 +301,12 @@ package struct SiteBatch: Sendable, Equatable {
     var secretDigest: [UInt8]?
     /// SHA-256 of the static token that started the batch at this node; nil for other tokens, other nodes, or rows from an earlier version.
     var token: [UInt8]?
+    /// ID of the API key that started the batch at this node, if any.
+    var key: String?
+    /// Whom the batch counts for, if its key may name others.
+    var endUser: EndUser?
+    /// Decides which sites may see the batch with its paths.
+    var label = DataLabel()
     var state = State.pending
     /// Seconds since 1970.
     var createdAt: UInt64

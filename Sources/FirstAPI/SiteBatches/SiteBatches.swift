@@ -52,15 +52,25 @@ package final class SiteBatches: Sendable {
         } catch { log(.error, "cannot resume active batches: \(error.message)") }
     }
 
+    /// The terms of a batch, as the node that runs it knows them.
+    struct Terms {
+        /// With the project and the end user.
+        let user: RequestUser
+        let proof: [UInt8]?
+        /// See `SiteBatch.token` and `SiteBatch.key`.
+        let token: SHA256Digest?
+        let key: String?
+        let label: DataLabel
+        let entry: NodeID
+    }
+
     /// Submits a file to the batch function.
     ///
-    /// - Parameters:
-    ///   - id: chosen by the caller. A second call with the same id starts no second batch.
-    ///   - token: see `SiteBatch.token`.
-    func begin(
-        _ request: SiteBatchRequest, _ id: StoredObjectID, of owner: ResourceOwner, token: SHA256Digest?, from entry: NodeID,
-        project: String?, cluster: String, framework: String
-    ) async throws(APIError) -> SiteBatch {
+    /// - Parameter id: chosen by the caller. A second call with the same id starts no second batch.
+    func begin(_ request: SiteBatchRequest, _ id: StoredObjectID, under terms: Terms, cluster: String, framework: String)
+        async throws(APIError) -> SiteBatch
+    {
+        let owner = ResourceOwner(terms.user, proof: terms.proof)
         // 1. Validate.
         guard let target = targets[request.model] else { throw APIError(noBatchesAt: cluster) }
         guard target.isolatesUsers else {
@@ -81,12 +91,16 @@ package final class SiteBatches: Sendable {
         // 2. Persist first, so that no batch runs untracked.
         let secret = target.style == .meshnode ? Random.token() : nil
         var batch = SiteBatch(
-            id: "\(id)", owner: owner, entry: "\(entry)", project: project, cluster: cluster, framework: framework,
+            id: "\(id)", owner: owner, entry: "\(terms.entry)", project: terms.user.project, cluster: cluster,
+            framework: framework,
             model: request.model,
             inputFile: request.inputFile,
             outputFolder: request.outputFolder, endpoint: target.endpoint,
             secretDigest: secret.map { Digest.sha256(Array($0.utf8)) }, createdAt: wallSeconds())
-        batch.token = token?.bytes
+        batch.token = terms.token?.bytes
+        batch.key = terms.key
+        batch.label = terms.label
+        batch.endUser = terms.user.endUser
         if let known = try await insert(batch, target) { return known }
         // 3. Submit.
         var compute = ComputeTaskRequest(
@@ -351,7 +365,8 @@ extension SiteBatches {
         if user.isOpenID { user.domain = user.username.split(separator: "@").last.map(String.init) }
         user.provesSubject = entry == storingNode
         return QuotaRequest(
-            user: RequestUser(user, project: batch.project), project: batch.project, model: batch.model,
+            user: RequestUser(user, project: batch.project, endUser: batch.endUser), key: batch.key, project: batch.project,
+            model: batch.model,
             peer: entry == storingNode ? nil : entry.siteName)
     }
 
@@ -375,8 +390,10 @@ extension SiteBatches {
                 tokens.input + tokens.output, for: id, otherwise: Self.quotaRequest(batch, from: entry, at: storingNode),
                 now: wallSeconds() * 1000)
         }
+        let user = RequestUser(
+            UserIdentity(subject: batch.owner.subject, username: batch.owner.username), endUser: batch.endUser)
         let labels = RequestLabels(
-            user: batch.owner.username, subject: batch.owner.subject, project: batch.project, model: batch.model,
+            user: user.accountName, subject: user.accountSubject, key: batch.key, project: batch.project, model: batch.model,
             route: .chat,
             entry: entry, server: storingNode, outcome: batch.state == .failed ? .failed : .answered,
             status: batch.state == .failed ? 502 : 200)

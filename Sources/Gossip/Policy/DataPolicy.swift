@@ -172,7 +172,7 @@ public struct DataRestrictions: Sendable, Hashable {
         paths = paths?.intersection(dataClass.paths) ?? dataClass.paths
     }
 
-    mutating func restrictSites(at allowed: [String]) {
+    public mutating func restrictSites(at allowed: [String]) {
         sites = sites?.intersection(allowed) ?? Set(allowed)
     }
 

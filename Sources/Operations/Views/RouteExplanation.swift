@@ -3,6 +3,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Storage
 import Transport
 
 extension OperationsCapability {
@@ -35,8 +36,8 @@ extension OperationsCapability {
         needs.nowSeconds = wallSeconds()
         needs.ignoresAccess = user == nil
         needs.blocks = router.blocks.current
-        let classes = try api.dataClasses(requestedBy: call.exchange)
-        if user != nil || !classes.isEmpty { needs.data = try api.demands(of: user, classes) }
+        let label = try api.label(requestedBy: call.exchange)
+        if user != nil || !label.isEmpty { needs.data = try api.demands(of: user, label) }
         let routes = try api.resolve(model, &needs, call.caller)
         needs.model = routes.id
         let (step, candidates) = router.explain(needs, routes, now: call.exchange.worker.loop.now)

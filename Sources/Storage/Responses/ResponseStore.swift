@@ -54,6 +54,10 @@ public actor ResponseStore {
         ALTER TABLE responses ADD COLUMN lastItem INTEGER;
         CREATE INDEX responsesByItem ON responses(lastItem);
         """,
+        """
+        ALTER TABLE responses ADD COLUMN sites TEXT;
+        ALTER TABLE responses ADD COLUMN endUserAccount TEXT;
+        """,
     ]
 
     /// - Parameter now: seconds since 1970.
@@ -111,17 +115,19 @@ public actor ResponseStore {
     private static func insert(
         _ response: StoredResponse, _ json: ArraySlice<UInt8>, lastItem: Int64?, _ database: borrowing Database
     ) throws(StorageError) {
-        var insert = try database.statement("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,'',?8,?9)")
+        var insert = try database.statement("INSERT INTO responses VALUES(?1,?2,?3,?4,?5,?6,?7,'',?8,?9,?10,?11)")
         try insert.bind(1, response.id)
         try insert.bind(2, response.owner.subject)
         try insert.bind(3, response.owner.username)
         if let proof = response.owner.proof { try insert.bind(4, proof) }
         try insert.bind(5, Int64(clamping: response.createdAt))
-        // Data class names contain no spaces.
-        try insert.bind(6, response.dataClasses.joined(separator: " "))
+        // The names of data classes and sites contain no spaces.
+        try insert.bind(6, response.label.classes.joined(separator: " "))
         try insert.bind(7, Int64(json.count))
         try insert.bind(8, String(decoding: json, as: UTF8.self))
         try insert.bind(9, lastItem)
+        try insert.bind(10, response.label.sites?.joined(separator: " "))
+        try insert.bind(11, response.owner.endUserAccount)
         try insert.run()
     }
 
@@ -136,18 +142,20 @@ public actor ResponseStore {
     public func find(_ id: String, now: UInt64) throws(StorageError) -> StoredResponse? {
         var row = try database.statement(
             """
-            SELECT r.subject, username, proof, createdAt, dataClasses, r.bytes, lastItem, chainBytes
+            SELECT r.subject, username, proof, createdAt, dataClasses, r.bytes, lastItem, chainBytes, sites, endUserAccount
             FROM responses r LEFT JOIN items ON items.id = lastItem WHERE r.id = ?1 AND createdAt >= ?2
             """)
         try row.bind(1, id)
         try row.bind(2, Self.oldest(limits, now))
         guard try row.step() else { return nil }
+        func names(_ list: String?) -> [String]? { list?.split(separator: " ").map(String.init) }
         var found = StoredResponse(
             id: id,
             owner: ResourceOwner(
-                subject: row.text(0) ?? "", username: row.text(1) ?? "", proof: row.isNull(2) ? nil : row.bytes(2)),
+                subject: row.text(0) ?? "", username: row.text(1) ?? "", proof: row.isNull(2) ? nil : row.bytes(2),
+                endUserAccount: row.text(9)),
             createdAt: UInt64(max(0, row.integer(3))),
-            dataClasses: (row.text(4) ?? "").split(separator: " ").map(String.init))
+            label: DataLabel(classes: names(row.text(4)) ?? [], sites: names(row.text(8))))
         found.responseBytes = Int(row.integer(5))
         found.inputBytes = Int(row.integer(row.isNull(6) ? 5 : 7))
         return found
@@ -180,10 +188,10 @@ public actor ResponseStore {
 
     /// Deletes all responses of a user.
     ///
-    /// - Parameter user: the subject or the user name.
+    /// - Parameter user: the subject, the user name, or an end user's account.
     /// - Returns: the number of responses deleted.
     public func purge(user: String) async throws(StorageError) -> Int {
-        let count = try delete(where: "subject = ?1 OR username = ?1", user)
+        let count = try delete(where: "subject = ?1 OR username = ?1 OR endUserAccount = ?1", user)
         try database.scrubDeletedData()
         return count
     }
@@ -275,30 +283,15 @@ public struct StoredResponse: Sendable, Equatable {
     public var owner: ResourceOwner
     /// Seconds since 1970.
     public var createdAt: UInt64
-    /// The data classification labels of the content.
-    public var dataClasses: [String]
+    public var label: DataLabel
     /// Upper bounds on the sizes of its parts, once it is stored.
     public internal(set) var responseBytes = 0
     public internal(set) var inputBytes = 0
 
-    public init(id: String, owner: ResourceOwner, createdAt: UInt64, dataClasses: [String] = []) {
+    public init(id: String, owner: ResourceOwner, createdAt: UInt64, label: DataLabel = DataLabel()) {
         self.id = id
         self.owner = owner
         self.createdAt = createdAt
-        self.dataClasses = dataClasses
-    }
-}
-
-/// The user who owns a stored resource.
-public struct ResourceOwner: Codable, Sendable, Equatable {
-    public var subject: String
-    public var username: String
-    /// Proves a static token holder's ownership at another site; nil for other users, whose identity is sufficient.
-    public var proof: [UInt8]?
-
-    public init(subject: String, username: String, proof: [UInt8]? = nil) {
-        self.subject = subject
-        self.username = username
-        self.proof = proof
+        self.label = label
     }
 }

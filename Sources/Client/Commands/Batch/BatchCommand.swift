@@ -22,7 +22,8 @@ package enum BatchCommand {
         let table = try TableRequest.forSubmit(invocation)
         let client = try NodeClient(invocation)
         let upload = try BatchUpload(invocation.positional(CommandSpecification.batchInput) ?? "-", isTable: table != nil)
-        let file = try decode(File.self, try client.upload(upload, to: "/v1/files"))
+        let uploaded = try client.upload(upload, to: "/v1/files", dataClasses: invocation.list(.dataClass) ?? [])
+        let file = try decode(File.self, uploaded)
         // A batch has its own copy of a table.
         defer { if table != nil { _ = try? client.fetch("/v1/files/\(percentEncoded(file.id))", method: "DELETE") } }
         let endpoint = invocation.text(.batchEndpoint) ?? file.endpoint ?? upload.url ?? "/v1/chat/completions"

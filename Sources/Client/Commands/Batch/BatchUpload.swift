@@ -163,8 +163,9 @@ extension NodeClient {
     /// Uploads a file as a multipart form.
     ///
     /// - Returns: the response body.
-    func upload(_ upload: BatchUpload, to path: String) throws(CommandFailure) -> [UInt8] {
+    func upload(_ upload: BatchUpload, to path: String, dataClasses: [String]) throws(CommandFailure) -> [UInt8] {
         var request = request("POST", path)
+        request.fields += dataClasses.map { (name: "Mesh-Data-Class", value: $0) }
         request.fields.append((name: "Content-Type", value: upload.contentType))
         request.source = upload
         request.timeoutSeconds = Self.transferTimeoutSeconds

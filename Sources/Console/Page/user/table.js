@@ -116,7 +116,7 @@ async function send(table, content, name) {
     form.append("expires_after[seconds]", String(UPLOAD_SECONDS));
     form.append("file", content, name);
     table.controller.signal.throwIfAborted();
-    table.fileId = (await upload("/v1/files", form, table.controller.signal, (/** @type {number} */ share) => {
+    table.fileId = (await upload("/v1/files", form, labelHeaders(), table.controller.signal, (/** @type {number} */ share) => {
         table.share = share;
         notifyWatchers();
     })).id;

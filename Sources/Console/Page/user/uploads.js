@@ -51,7 +51,7 @@ async function submit(file, submission) {
     let stored;
     try {
         submission.controller?.signal.throwIfAborted();
-        stored = await upload("/v1/files", form, submission.controller?.signal, (/** @type {number} */ share) => {
+        stored = await upload("/v1/files", form, labelHeaders(), submission.controller?.signal, (/** @type {number} */ share) => {
             submission.share = share;
             notifyWatchers();
         });
