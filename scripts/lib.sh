@@ -131,6 +131,7 @@ package_name() { # need packager
     slurm:apt) echo slurmctld slurmd slurm-client munge python3 ;;
     slurm:dnf) echo slurm slurm-slurmctld slurm-slurmd munge ;;
     slurm:zypper) echo slurm slurm-node munge ;;
+    xz:apt) echo xz-utils ;;
     tzdata:zypper) echo timezone ;;
     pgrep:apt | pgrep:zypper) echo procps ;;
     pgrep:*) echo procps-ng ;;
@@ -223,6 +224,10 @@ require() {
 
 # shellcheck disable=SC2034
 build_needs="openssl libcurl sqlite pkg-config"
+# Of the first level of scripts/test. Its tests cannot find what other scripts install beyond this (Tests/Mesh/levels.py).
+# shellcheck disable=SC2034
+test_needs="python node tsc curl ip nft openssl-command softhsm2-util chromium prometheus zsh fish groff mandoc git make
+    shellcheck nginx tzdata xz"
 
 # The tests' Python, with the packages that they need.
 venv=$root/.build-venv

@@ -40,6 +40,9 @@ class Checkout:
         (self.root / "scripts").mkdir(parents=True)
         for name in ("lib.sh", "released-program"):
             shutil.copy(ROOT / "scripts" / name, self.root / "scripts")
+        # The stand-in for the compiler needs no libraries.
+        with (self.root / "scripts/lib.sh").open("a") as library:
+            library.write("build_needs=\n")
         self.git("init")
         for origin in ("built", "later"):
             (self.root / "program").write_text(program_text(origin))

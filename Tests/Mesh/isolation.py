@@ -16,7 +16,10 @@ import tempfile
 from collections.abc import Iterator, Mapping
 
 import pytest
+from levels import without_programs
 from processes import release_ports
+
+pytest_plugins = ["levels"]
 
 KEPT_VARIABLES = [
     # Settings of the tests and their scripts.
@@ -53,24 +56,6 @@ libc = ctypes.CDLL(None, use_errno=True)
 has_namespaces = pytest.StashKey[bool]()
 
 
-def without_hidden_programs(path: str, folder: pathlib.Path) -> str:
-    """`path`, in which each directory with a hidden program is replaced by one with links to its other programs."""
-    directories = []
-    for directory in dict.fromkeys(map(os.path.realpath, filter(os.path.isabs, path.split(os.pathsep)))):
-        try:
-            names = set(os.listdir(directory))
-        except OSError:
-            continue
-        if names & HIDDEN_PROGRAMS:
-            links = folder / f"bin-{len(directories)}"
-            links.mkdir()
-            for name in names - HIDDEN_PROGRAMS:
-                (links / name).symlink_to(os.path.join(directory, name))
-            directory = str(links)
-        directories.append(directory)
-    return os.pathsep.join(directories)
-
-
 def isolated_environment(machine: Mapping[str, str], folder: pathlib.Path) -> dict[str, str]:
     for name in ("home", "python"):
         (folder / name).mkdir()
@@ -81,7 +66,7 @@ def isolated_environment(machine: Mapping[str, str], folder: pathlib.Path) -> di
         **{name: value for name, value in machine.items()
            if any(fnmatch.fnmatchcase(name, pattern) for pattern in KEPT_VARIABLES)},
         "HOME": str(folder / "home"), "LANG": "C.UTF-8", "PYTHONPATH": str(folder / "python"),
-        "PATH": without_hidden_programs(machine.get("PATH", os.defpath), folder)}
+        "PATH": without_programs(HIDDEN_PROGRAMS, machine.get("PATH", os.defpath), folder)}
 
 
 def check(result: int) -> None:

@@ -25,6 +25,8 @@ for place in .build/release .build-demo/release .build-test/release; do
     chmod +x $place/meshnode
 done
 """
+# Replaces the look at the machine. Everything is there but the needs that the file `missing` lists.
+HAVE_NEED = 'have_need() { ! grep -qxF -- "$1" "$STAND_INS/missing"; }\n'
 
 
 class Checkout:
@@ -34,6 +36,9 @@ class Checkout:
         self.stand_ins.mkdir()
         (self.stand_ins / "builds").touch()
         shutil.copytree(ROOT / "scripts", self.root / "scripts")
+        with (self.root / "scripts/lib.sh").open("a") as library:
+            library.write(HAVE_NEED)
+        self.set_missing_needs()
         shutil.copy(ROOT / "Makefile", self.root)
         self.write_program(self.stand_ins / "swift", SWIFT)
         self.write_program("scripts/check-hops", "#!/bin/sh\n")
@@ -48,6 +53,9 @@ class Checkout:
 
     def write_program(self, path: str | pathlib.Path, text: str) -> None:
         self.write(path, text).chmod(0o755)
+
+    def set_missing_needs(self, *needs: str) -> None:
+        (self.stand_ins / "missing").write_text("".join(f"{need}\n" for need in needs))
 
     def start(self, *command: str, **environment: str) -> subprocess.Popen:
         """In a process group of its own, as a terminal starts it."""

@@ -7,6 +7,14 @@ import shutil
 import pytest
 from checkout import ROOT, Checkout
 
+# It makes virtual environments of itself, in which pip fails.
+PYTHON_WITHOUT_A_NETWORK = """#!/bin/sh
+case $2 in
+venv) mkdir -p "$4/bin" && cp "$0" "$4/bin/python" ;;
+pip) echo "cannot reach the index" && exit 1 ;;
+esac
+"""
+
 
 @pytest.fixture
 def demo(checkout: Checkout) -> Checkout:
@@ -31,7 +39,9 @@ def test_help_needs_no_build(demo: Checkout):
 
 
 def test_without_a_network_the_demo_says_what_to_do_and_goes_on(checkout: Checkout):
-    output = checkout.run("scripts/demo", PIP_NO_INDEX="1", PIP_FIND_LINKS=str(checkout.stand_ins))
+    checkout.write_program(checkout.stand_ins / "python3", PYTHON_WITHOUT_A_NETWORK)
+    output = checkout.run("scripts/demo")
+    assert "cannot reach the index" in output
     assert "Check that pip reaches its package index" in output
     assert "simulated models only" in output
     assert output.endswith(" demo\n")
@@ -44,8 +54,9 @@ def test_ctrl_c_ends_the_build_and_the_download_and_a_second_run_works(demo: Che
 
 
 def test_a_missing_package_without_root_is_named_before_the_build(demo: Checkout):
-    with (demo.root / "scripts/lib.sh").open("a") as library:
-        library.write('have_header() { [ "$1" != sqlite3.h ]; }\nid() { echo 1000; }\nsudo() { false; }\n')
+    demo.set_missing_needs("sqlite")
+    demo.write_program(demo.stand_ins / "id", "#!/bin/sh\necho 1000\n")
+    demo.write_program(demo.stand_ins / "sudo", "#!/bin/sh\nexit 1\n")
     assert "apt-get install -y libsqlite3-dev" in demo.run("scripts/demo", status=1)
     assert demo.builds() == []
 

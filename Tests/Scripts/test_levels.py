@@ -2,6 +2,7 @@
 
 import pytest
 from checkout import Checkout
+from levels import higher_needs
 
 # It skips or fails if the variable SKIP or FAIL occurs in its command line.
 PART = """#!/bin/sh
@@ -37,6 +38,21 @@ def test_the_first_level_needs_no_release_and_ends_with_what_it_left_out(project
     assert "-m not slow" in calls(project)
     assert [line.split(":")[0].strip() for line in left_out] == [
         "[2] test_x.py", "scripts/test --all", "scripts/test --long"]
+
+
+def test_the_first_level_installs_nothing_of_a_higher_one(project: Checkout):
+    project.set_missing_needs("soffice", "r-httr", *higher_needs())
+    assert "Installing" not in project.run("scripts/test")
+    assert "--prepare" not in calls(project).replace("lint --prepare", "")
+
+
+def test_all_installs_what_is_missing(project: Checkout):
+    project.set_missing_needs("soffice", "r-httr")
+    project.write_program(project.stand_ins / "id", "#!/bin/sh\necho 0\n")
+    project.write_program(project.stand_ins / "apt-get", PART + ': >"$STAND_INS/missing"\n')
+    project.run("scripts/test", "--all")
+    [installation] = [call for call in calls(project).splitlines() if call.startswith("apt-get")]
+    assert installation.endswith(" libreoffice-calc r-cran-httr")
 
 
 @pytest.mark.parametrize("arguments", [["--all"], ["-k", "real_model"]])

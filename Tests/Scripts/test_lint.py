@@ -5,8 +5,10 @@ import shutil
 import pytest
 from checkout import ROOT, Checkout
 
-pytestmark = pytest.mark.skipif(
-    not any(ROOT.glob(".build-biome/*/bin/biome")), reason="Biome is not here: scripts/lint --prepare")
+pytestmark = [
+    pytest.mark.skipif(not any(ROOT.glob(".build-biome/*/bin/biome")),
+                       reason="Biome is not here: scripts/lint --prepare"),
+    pytest.mark.skipif(shutil.which("tsc") is None, reason="there is no TypeScript")]
 
 OLD = "Sources/Console/Page/format.js"
 NEW = "Sources/Console/Page/new file.js"
@@ -27,6 +29,7 @@ def project(checkout: Checkout) -> Checkout:
     checkout.write("Tests/Mesh/requirements.txt", "")
     checkout.write(".build-venv/installed", "")
     checkout.write_program(".build-venv/bin/mypy", "#!/bin/sh\n")
+    checkout.write_program(checkout.stand_ins / "shellcheck", "#!/bin/sh\n")
     (checkout.root / ".build-biome").symlink_to(ROOT / ".build-biome")
     return checkout
 
