@@ -16,6 +16,7 @@ PBS_COMMANDS = ("qsub", "qselect", "qstat", "qdel")
 ACTIONS = ("qsub", "qdel", "start-server")
 #: Runs the program on standard input, as `python3 -` does, but every key that it draws is the same.
 WITH_FIXED_KEYS = "import secrets, sys; secrets.token_urlsafe = lambda _: 'k' * 43; exec(sys.stdin.read())"
+SHARED_JOB = {"name": "gpus", "scheduler": "pbs", "gpus": 2}
 
 
 def job_model(name: str, *server_arguments: str, scheduler: str = "pbs", **start: object) -> dict:
@@ -23,6 +24,14 @@ def job_model(name: str, *server_arguments: str, scheduler: str = "pbs", **start
     backend = {"kind": "job", "scheduler": scheduler, "slots": 4,
                "command": ["job-server", "{socket}", "--name", name, *server_arguments]}
     return {"id": name, "backend": backend, "start": {"expectedSeconds": 600, **start}}
+
+
+def tenant_model(name: str, gpus: float, **settings: object) -> dict:
+    """A model's entry, whose servers run in `SHARED_JOB`."""
+    entry = job_model(name)
+    del entry["backend"]["scheduler"]
+    entry["backend"] |= {"sharedJob": SHARED_JOB["name"], "gpus": gpus}
+    return entry | settings
 
 
 class Cluster:

@@ -5,7 +5,7 @@ import json
 import httpx
 from federations import Member
 from harness import run
-from stub import CHAT_MODEL
+from stub import CHAT_MODEL, MEDIA_MODEL
 
 SECONDS = 120
 ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}
@@ -14,14 +14,17 @@ MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402"}
 ISSUER_PORT = 11403
 #: A model that a start command has loaded, and that its server still has when the state is opened.
 STARTED_MODEL = "started"
+#: A model that has no entry of its own. Its server is away when the state is opened.
+DISCOVERED_MODEL = MEDIA_MODEL
 
 
 class Node(Member):
     """A node with the tokens of `ROLES`. A user is a name of those, or a whole token."""
 
-    def call(self, user: str, method: str, path: str, **body: object) -> httpx.Response:
+    def call(self, user: str, method: str, path: str, headers: dict | None = None, **body: object) -> httpx.Response:
         token = f"heritage-token-of-{user}" if user in ROLES else user
-        return self.client.request(method, path, headers={"Authorization": f"Bearer {token}"}, **body)
+        headers = {"Authorization": f"Bearer {token}", **(headers or {})}
+        return self.client.request(method, path, headers=headers, **body)
 
     def ask(self, user: str, path: str, **body: object) -> dict:
         """GET, or POST if there is a body."""

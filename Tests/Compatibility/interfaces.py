@@ -39,8 +39,9 @@ UNKNOWN = "--unknown-on-purpose"
 EXAMPLES = {
     "A..B": "1..2", "ADDRESS": "127.0.0.1", "ADDRESS:PORT": "127.0.0.1:8101", "CIDR": "10.0.0.0/8", "COMMAND": "status",
     "GROUP": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", "HEX": "ab" * 32, "HOST:PORT": "127.0.0.1:8101", "ID": "1",
-    "KEY=VALUE": "name=value", "LEVEL": "debug", "N": "1", "PARTS": "user,model", "PATH": "/v1/chat/completions",
-    "SECONDS": "1", "SHARE": "0.5", "TIME": "24h", "URI": "pkcs11:object=root", "URL": "http://127.0.0.1:8101",
+    "KEY=VALUE": "name=value", "LEVEL": "debug", "N": "1", "P": "0.5", "PARTS": "user,model",
+    "PATH": "/v1/chat/completions", "SECONDS": "1", "SHARE": "0.5", "T": "1", "TIME": "24h",
+    "URI": "pkcs11:object=root", "URL": "http://127.0.0.1:8101",
     "UUID": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", "YYYY-MM": "2026-12",
 }
 

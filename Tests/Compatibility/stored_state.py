@@ -98,18 +98,23 @@ def shifted_clock(folder: pathlib.Path, shift_seconds: int) -> dict[str, str]:
 
 
 def unpack(release: str, folder: pathlib.Path, **addresses: str) -> tuple[pathlib.Path, dict]:
-    """The node's folder and its `made.json`. `addresses` replace those of the servers that the node knew."""
+    """The node's folder and its `made.json`. `addresses` replace those of the servers that the node knew.
+
+    A server without a replacement is away.
+    """
     with tarfile.open(HERE / release / "state.tar.gz") as archive:
         archive.extractall(folder, filter="data")
     directory = folder / f"state-{release}/node"
     made = (MADE_BY_CE80511 if release == "ce80511" else {}) | json.loads((directory / "made.json").read_text())
     configuration = directory / "node.json5"
     text = configuration.read_text()
-    replacements = {old: addresses[name] for name, old in made["addresses"].items()}
+    replacements = {old: addresses.get(name, addresses["nobody"]) for name, old in made["addresses"].items()}
     for old in re.findall(r'\b(?:api|mesh)"?: "([0-9.:]+)"', text):
         replacements[old] = f"127.0.0.1:{free_port()}"
-    text = re.sub(r"127\.0\.0\.1:\d+", lambda found: replacements.get(found[0], found[0]), text)
     configuration.write_text(re.sub(r'"port": \d+', f'"port": {addresses["nobody"].partition(":")[2]}', text))
+    for file in [configuration, *directory.glob("state/discovered.json")]:
+        file.write_text(
+            re.sub(r"127\.0\.0\.1:\d+", lambda found: replacements.get(found[0], found[0]), file.read_text()))
     return directory, made
 
 
@@ -164,6 +169,19 @@ def restored(release: str, folder: pathlib.Path) -> Iterator[Restored]:
                     folder=directory, client=client, made=made, shift_seconds=shift_seconds if environment else 0,
                     environment=environment, server=server, vllm=vllm, peer=peer, cluster=cluster, process=process,
                     log=log)
+
+
+@contextlib.contextmanager
+def joined(node: Restored, site: str, folder: pathlib.Path, **invited: object) -> Iterator[httpx.Client]:
+    """The operator's client of a new node of another site, which offers the models that the stub lists."""
+    api = f"127.0.0.1:{free_port()}"
+    invitation = node.post("/mesh/federation/invites", "olga", {"site": site, **invited}).raise_for_status().json()
+    node.run("federation", "join", invitation["token"], "--node", "new", "--directory", folder, "--listen-api", api,
+             "--listen-mesh", f"127.0.0.1:{free_port()}", "--server", f"http://127.0.0.1:{node.server.port}/v1")
+    headers = {"Authorization": f"Bearer {(folder / 'operator.token').read_text().strip()}"}
+    with (serving(folder / "node.json5", node.environment),
+          httpx.Client(base_url=f"http://{api}", headers=headers, timeout=SECONDS) as client):
+        yield client
 
 
 def one(items: list[dict], **fields: object) -> dict:

@@ -7,7 +7,7 @@ import subprocess
 
 import httpx
 import pytest
-from cluster import Cluster, job_model
+from cluster import SHARED_JOB, Cluster, job_model, tenant_model
 from federations import federation, know_each_other, start_together
 from harness import PROGRAM, run
 from job_sites import SECONDS, Sites, model
@@ -65,3 +65,23 @@ def test_a_running_job_keeps_serving_across_an_upgrade(released, tmp_path):
         wait_for("the other job is submitted", lambda: jobs("unused")[0][0], SECONDS)
         assert server_process() == process and jobs("m") == [job]
         assert len([action for action in cluster.actions() if "-unused-" not in action]) == 1, cluster.actions()
+
+
+@pytest.mark.parametrize("release", RELEASES[3:])
+def test_the_servers_of_a_shared_job_outlast_an_upgrade(released, tmp_path):
+    """The job keeps running the release's script, which then loads another model for this program."""
+    models = [tenant_model(name, gpus=1) for name in ("loaded", "later")]
+    with (contextlib.closing(Cluster(tmp_path / "cluster")) as cluster,
+          federation(tmp_path, {"gpu": {"models": models, "sharedJobs": [SHARED_JOB]}}) as (gpu,)):
+        def server_process(name):
+            answer = wait_for(f"{name} answers", lambda: gpu.chat(name).raise_for_status(), SECONDS)
+            return answer.json()["choices"][0]["message"]["content"].split()[0]
+
+        gpu.environment = cluster.environment
+        gpu.start(released)
+        process = server_process("loaded")
+        gpu.stop()
+        gpu.start(PROGRAM)
+        assert server_process("later") != process
+        assert server_process("loaded") == process
+        assert [action.split()[0] for action in cluster.actions()] == ["qsub"]

@@ -2,7 +2,7 @@
 
 One node is started on a copy of each. An archive holds some of everything that a node stores; `made.json` in it has the
 names and values to look for. `write_state.py` writes the archive of a new release. Jobs and model starts are in
-`test_stored_jobs.py`.
+`test_stored_jobs.py`, and tables, background responses and the terms of batches in `test_stored_batches.py`.
 """
 
 import contextlib
@@ -15,18 +15,20 @@ from collections.abc import Iterator
 import pytest
 from globus_emulation import emulation
 from harness import ROOT, run
-from heritage import question
+from heritage import DISCOVERED_MODEL, question
 from processes import wait_for
 from releases import RELEASES
 from stored_state import SECONDS, Restored, closed_port, one, restored, unpack
+from write_batches import TWIN
 
 DAY_SECONDS = 86400
 NODES = {"site-a": "site-a/a1", "site-b": "site-b/b1"}
 # An unfinished batch, running jobs and some tests add to the accounts of these models.
-MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job"}
+MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job", "clinic", TWIN, "rationed"}
 
 since_7408211 = pytest.mark.parametrize("release", RELEASES[1:])
 since_f4750146 = pytest.mark.parametrize("release", RELEASES[2:])
+since_28bc51b4 = pytest.mark.parametrize("release", RELEASES[3:])
 
 
 @pytest.fixture(scope="module")
@@ -338,6 +340,45 @@ def test_name_of_an_openid_user(node: Restored):
 def test_announced_maintenance(node: Restored):
     node.expect_until(node.made["madeAt"] + 2999 * DAY_SECONDS)
     wait_for("it is announced", lambda: node.offer("chat")["maintenance"] == node.made["maintenance"], SECONDS)
+
+
+@since_28bc51b4
+def test_person_with_a_key_and_a_browser(node: Restored):
+    node.expect_until(node.made["madeAt"] + 29 * DAY_SECONDS)
+    erin = node.made["people"]
+    for token in (erin["key"], erin["login"]):
+        assert node.get(f"/v1/files/{erin['file']}/content", token=token).text == "of erin"
+
+
+@since_28bc51b4
+def test_links_of_a_person(node: Restored):
+    node.expect_until(node.made["madeAt"] + 6 * DAY_SECONDS)
+    erin = node.made["people"]
+    assert node.client.post("/page/link", json={"secret": erin["usedLink"]}).is_client_error
+    login = node.client.post("/page/link", json={"secret": erin["link"]}).raise_for_status().json()["token"]
+    assert node.read("/v1/whoami", token=login)["username"] == "erin"
+
+
+@since_28bc51b4
+def test_removed_person(node: Restored):
+    assert [person["name"] for person in node.read("/mesh/users")["users"]] == ["erin"]
+    assert node.get("/v1/models", token=node.made["people"]["removedKey"]).status_code == 401
+
+
+@since_28bc51b4
+def test_spent_quota_of_the_month(node: Restored):
+    """Bob spent it days before the release stopped. `test_quota` has the counts, also of a shared monthly quota."""
+    node.expect_until((node.made["madeAt"] // DAY_SECONDS + 1) * DAY_SECONDS - 60)
+    node.await_state("rationed", "running")
+    refused = node.post("/v1/chat/completions", "bob", question("rationed"))
+    assert refused.status_code == 429 and "monthly" in refused.text, refused.text
+    assert node.post("/v1/chat/completions", "carol", question("rationed")).status_code == 200
+
+
+@since_28bc51b4
+def test_discovered_model(node: Restored):
+    """Its server is away, so only the stored list has it."""
+    wait_for("it is offered", lambda: node.offer(DISCOVERED_MODEL), SECONDS)
 
 
 def test_no_file_was_set_aside(node: Restored):

@@ -4,17 +4,15 @@ The jobs run the scripts that the release submitted. `write_jobs.py` has the mod
 cluster, and read neither file, so they hold when the files get another format.
 """
 
-import contextlib
 import datetime
 from collections.abc import Iterator
 
 import httpx
 import pytest
 from heritage import question
-from nodes import serving
-from processes import free_port, wait_for
+from processes import wait_for
 from releases import RELEASES
-from stored_state import DOWN_SECONDS, SECONDS, Restored, one, restored
+from stored_state import DOWN_SECONDS, SECONDS, Restored, joined, one, restored
 
 #: The stand-in for PBS gives every job this many nodes.
 JOB_NODES = 2
@@ -31,15 +29,8 @@ def node(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 @pytest.fixture(scope="module")
 def guest(node: Restored, tmp_path_factory: pytest.TempPathFactory) -> Iterator[httpx.Client]:
     """A client of another site, which has just joined."""
-    folder = tmp_path_factory.mktemp("guest") / "node"
-    api = f"127.0.0.1:{free_port()}"
-    invitation = node.post("/mesh/federation/invites", "olga", {"site": "site-e"}).raise_for_status().json()["token"]
-    node.run("federation", "join", invitation, "--node", "e1", "--directory", folder, "--listen-api", api,
-             "--listen-mesh", f"127.0.0.1:{free_port()}", "--server", f"http://127.0.0.1:{node.server.port}/v1")
-    headers = {"Authorization": f"Bearer {(folder / 'operator.token').read_text().strip()}"}
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(serving(folder / "node.json5", node.environment))
-        yield stack.enter_context(httpx.Client(base_url=f"http://{api}", headers=headers, timeout=SECONDS))
+    with joined(node, "site-e", tmp_path_factory.mktemp("guest") / "node") as client:
+        yield client
 
 
 def plan(node: Restored, model: str) -> dict:
@@ -78,6 +69,16 @@ def test_a_running_job_for_other_sites_is_adopted(node: Restored, guest: httpx.C
     wait_for("the guest sees it run", lambda: guest.get("/v1/models/guest-job").json()["state"] == "running", SECONDS)
     answer = guest.post("/v1/chat/completions", json=question("guest-job"))
     assert answer.status_code == 200, answer.text
+
+
+@pytest.mark.parametrize("node", RELEASES[3:], indirect=True)
+def test_a_shared_job_is_adopted_and_takes_another_model(node: Restored):
+    """Its script runs anew, so it has lost its server. In `test_jobs.py`, a server outlasts the upgrade."""
+    for model in ("unused-tenant", "pinned-tenant"):
+        wait_for(f"{model} answers", lambda model=model: chat(node, model).raise_for_status(), SECONDS)
+    [job] = one(node.read("/mesh/jobs")["sharedJobs"], name="gpus")["jobs"]
+    one([job], **{name: node.made["sharedJob"][name] for name in ("id", "name", "state", "submitted", "hosts")})
+    assert node.offer("pinned-tenant")["kept"] is True
 
 
 def test_a_queued_job_is_awaited(node: Restored):

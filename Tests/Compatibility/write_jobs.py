@@ -2,7 +2,7 @@
 
 import json
 
-from cluster import Cluster, job_model
+from cluster import Cluster, job_model, tenant_model
 from heritage import SECONDS, STARTED_MODEL, Node, backend
 from processes import wait_for
 from server_stand_in import StandIn
@@ -27,6 +27,8 @@ def models(addresses: dict[str, str]) -> list[dict]:
         job_model("unpinned-job"),
         job_model("unused-job"),
         job_model("by-hand", scheduler="none"),
+        tenant_model("pinned-tenant", gpus=0.5),
+        tenant_model("unused-tenant", gpus=1),
         start_model("pending-start", nobody),
         start_model("abandoned-start", nobody, expectedSeconds=1),
         start_model("finished-start", backend(addresses["vllm"], STARTED_MODEL), walltimeSeconds=7200),
@@ -51,7 +53,7 @@ def write_unpinned_models(node: Node) -> None:
     """From the node's next start on, only the operator's override prevents that these models are kept running."""
     entries = json.loads(node.configuration.read_text())["models"]
     for entry in entries:
-        if entry["id"] in UNPINNED_MODELS:
+        if entry.get("id") in UNPINNED_MODELS:
             node.command("olga", "pin", entry["id"], "--off")
             entry["start"]["keep"] = True
     node.configure(models=entries)
@@ -68,13 +70,14 @@ def write_starts(node: Node, peer: Node, vllm: StandIn) -> None:
 
 
 def write_jobs(node: Node, peer: Node, cluster: Cluster) -> None:
-    node.command("olga", "pin", "pinned-job")
+    for model in ("pinned-job", "pinned-tenant"):
+        node.command("olga", "pin", model)
     for model in ("guest-job", "ended-job"):
         request_start(peer, model)
     await_state(peer, "ended-job", "running")
     peer.request_id("carol", "ended-job")
     wait_for("the idle job has ended", lambda: plans(node)["ended-job"]["jobs"][0]["state"] == "ended", SECONDS)
-    for model in ("pinned-job", "guest-job"):
+    for model in ("pinned-job", "guest-job", "pinned-tenant"):
         await_state(node, model, "running")
     cluster.queue_new_jobs()
     request_start(node, "queued-job")
@@ -98,5 +101,7 @@ def read_back(node: Node, cluster: Cluster) -> dict:
     """What the release reports of its jobs, and what the cluster has of those that have not ended."""
     found = plans(node)
     live_ids = [found[model]["jobs"][0]["id"] for model in ("pinned-job", "guest-job", "queued-job")]
-    return {"plans": found, "clusterJobs": [cluster.export_job(job_id) for job_id in live_ids],
+    [shared] = node.ask("olga", "/mesh/jobs")["sharedJobs"][0]["jobs"]
+    return {"plans": found, "sharedJob": shared,
+            "clusterJobs": [cluster.export_job(job_id) for job_id in [*live_ids, shared["id"]]],
             "measuredStartSeconds": node.ask("olga", "/v1/models/ended-job")["start"]["eta_seconds"]}

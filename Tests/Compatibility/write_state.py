@@ -25,13 +25,15 @@ from unittest import mock
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
+import httpx
+import write_batches
 import write_jobs
-from cluster import Cluster
+from cluster import SHARED_JOB, Cluster
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import PROGRAM, ROOT
-from heritage import ISSUER_PORT, MESH_ADDRESSES, ROLES, SECONDS, Node, backend, command, question
+from heritage import DISCOVERED_MODEL, ISSUER_PORT, MESH_ADDRESSES, ROLES, SECONDS, Node, backend, command, question
 from issuer_stub import IssuerStub
 from processes import free_port, wait_for
 from server_stand_in import NAME, StandIn
@@ -42,6 +44,9 @@ TEN_YEARS_DAYS = 3650
 # Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.
 SITE_FILES = pathlib.Path("/tmp/heritage")
 SHARED_TOKENS = 200
+MONTH_TOKENS = 100
+#: How far the node's clock is behind during its first requests.
+DAYS_BEHIND = 3
 FOLDER = pathlib.Path("node")
 
 README = """\
@@ -56,7 +61,8 @@ All keys and tokens are for this test alone. The static token of NAME is `herita
 The certificates last ten years. Invitations, API keys, quotas, jobs and unfinished batches expire sooner, so the tests
 set the node's clock to `madeAt`.
 
-Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; jobs of Slurm or Globus Compute.
+Not in it: `audit-FIRST-LAST.db`, which begins after 100,000 entries; disputes; jobs of Slurm or Globus Compute;
+the API's own root certificate.
 """
 
 
@@ -80,11 +86,19 @@ def batch_lines(model: str, held: int = 0) -> str:
 
 @contextlib.contextmanager
 def holding_server() -> Iterator[str]:
-    """The address of an inference server that keeps requests with `held` waiting until their client goes."""
+    """The address of an inference server that keeps requests with `held` waiting until their client goes.
+
+    Tables and responses have no such field, so they ask for that, or for an error, by their prompt.
+    """
     with contextlib.closing(Stub()) as stub:
         class Holding(stub.server.RequestHandlerClass):
             def infer(self, body: dict) -> None:
-                super().infer(body | {"stub_pause_seconds": 3600} if body.get("held") else body)
+                prompt = json.dumps(body.get("messages"))
+                if body.get("held") or write_batches.HELD in prompt:
+                    body["stub_pause_seconds"] = 3600
+                if write_batches.REFUSED in prompt:
+                    body["stub_status"] = 400
+                super().infer(body)
 
         stub.server.RequestHandlerClass = Holding
         yield f"127.0.0.1:{stub.port}"
@@ -118,6 +132,9 @@ def configured(folder: pathlib.Path, site: str, name: str, **fields: object) -> 
                    for user, role in ROLES.items()],
         "quotas": [{"name": "daily", "each": "user", "tokensPerDay": 1_000_000},
                    {"name": "shared", "each": "user", "models": ["scarce"], "tokensPerDay": SHARED_TOKENS,
+                    "shared": True},
+                   {"name": "monthly", "each": "user", "models": ["rationed"], "tokensPerMonth": MONTH_TOKENS},
+                   {"name": "shared-monthly", "each": "user", "models": ["chat"], "tokensPerMonth": 1_000_000,
                     "shared": True}],
         "accounts": accounts(reconcile_seconds=0.5), "timeouts": {"drainSeconds": 1}, **fields}, indent=2))
     return Node(site, folder / "node.json5")
@@ -139,18 +156,22 @@ def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
              "server": {"url": f"http://{server}/v1"}, "batch": {"directories": [str(SITE_FILES)]}}
     return configured(
         FOLDER, "site-a", "a1",
-        models=[*({"id": model, "backend": backend(server)} for model in ("chat", "slow", "scarce")),
+        models=[*({"id": model, "backend": backend(server)} for model in ("chat", "slow", "scarce", "rationed")),
                 {"id": "tasks", "backend": tasks},
                 {"id": "late", "backend": backend(addresses["nobody"]),
                  "start": {"command": ["/bin/true"], "expectedSeconds": 5}},
                 {"id": "salted", "backend": backend(addresses["vllm"], upstream=NAME)},
-                *write_jobs.models(addresses)],
+                {"discover": DISCOVERED_MODEL,
+                 "backend": {"kind": "openai", "url": f"http://{addresses['discovered']}/v1"}},
+                *write_jobs.models(addresses), *write_batches.models(server)],
+        sharedJobs=[SHARED_JOB], **write_batches.SETTINGS,
         globusCompute={"clientId": CLIENT, "secretFile": "globus.secret",
                        "services": {"auth": globus, "compute": globus}},
         clusters={"sophia": "site-a"},
         authentication={"issuers": [issuer.configuration("north")]},
         audit={"syslog": {"host": "127.0.0.1", "port": int(addresses["nobody"].partition(":")[2])}},
-        projects={"climate": {"users": ["alice"], "default": True}},
+        projects={"climate": {"users": ["alice"], "default": True},
+                  **dict.fromkeys(write_batches.PROJECTS, {"users": ["carol"]})},
         keys={"maximumDays": 365, "reauthenticationDays": 365, "unseenDays": 365},
         responses={"store": True, "keptDays": TEN_YEARS_DAYS}, batches={"keptDays": TEN_YEARS_DAYS},
         receipts={"sampledShare": 1, "keptDays": TEN_YEARS_DAYS, "recordDays": TEN_YEARS_DAYS})
@@ -176,6 +197,12 @@ def start(node: Node, peer: Node) -> None:
 
 # What is stored. A function that returns a dictionary returns its part of made.json.
 
+def write_spent_month(node: Node) -> None:
+    """Takes a node whose clock is days behind, so that no count of the last day has these tokens."""
+    wait_for("the model runs", lambda: node.request_id("bob", "rationed"), SECONDS)
+    wait_for("the month's quota is spent", lambda: node.infer("bob", "rationed").status_code == 429, SECONDS)
+
+
 def write_daily_totals(node: Node) -> None:
     """Takes a node whose clock is days behind, and restarts it. Records older than `requestDays` become totals."""
     for user in ("alice", "alice", "bob"):
@@ -200,6 +227,21 @@ def write_keys(node: Node, issuer: IssuerStub) -> dict:
     return {"key": key, "revokedKey": revoked["key"], "openIDKey": of_login["key"], "openIDSubject": f"{issuer.url}#1"}
 
 
+def write_people(node: Node) -> dict:
+    """Erin has a key, a browser, a file and an unused link. Frank is removed."""
+    def link_secret() -> str:
+        return node.command("olga", "users", "link", "erin").partition("#link=")[2]
+
+    key, removed_key = (node.command("olga", "users", "add", name, "--key") for name in ("erin", "frank"))
+    node.command("olga", "users", "remove", "frank")
+    used_link = link_secret()
+    login = httpx.post(f"{node.client.base_url}/page/link", json={"secret": used_link}).raise_for_status()
+    file = node.ask(key, "/v1/files", files={"file": ("notes.txt", "of erin")}, data={"purpose": "user_data"})
+    node.request_id(key, "chat")
+    return {"people": {"key": key, "removedKey": removed_key, "usedLink": used_link, "link": link_secret(),
+                       "login": login.json()["token"], "file": file["id"]}}
+
+
 def write_requests(node: Node, peer: Node, first_tokens: int) -> list[dict]:
     """Local requests and hops in both directions. Each has its own token counts, so that none passes for another."""
     requests = []
@@ -214,12 +256,8 @@ def write_requests(node: Node, peer: Node, first_tokens: int) -> list[dict]:
 
 
 def submit(node: Node, user: str, lines: str, completed: int) -> str:
-    file = node.ask(user, "/v1/files", files={"file": ("input.jsonl", lines)}, data={"purpose": "batch"})
-    batch = node.ask(user, "/v1/batches", json={
-        "input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h",
-        "metadata": {"what": "heritage"}})["id"]
-    wait_for(f"{completed} lines are answered",
-             lambda: node.ask(user, f"/v1/batches/{batch}")["request_counts"]["completed"] == completed, SECONDS)
+    batch = write_batches.create(node, user, lines, {}, metadata={"what": "heritage"})
+    write_batches.await_counts(node, user, batch, completed=completed)
     return batch
 
 
@@ -313,23 +351,26 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     nobody.bind(("127.0.0.1", 0))  # Bound and not listening: every connection is refused.
     issuer, server = stack.enter_context(FixedIssuer("example.org")), stack.enter_context(holding_server())
     vllm = stack.enter_context(contextlib.closing(StandIn()))
+    discovered = stack.enter_context(contextlib.closing(Stub()))
     cluster = stack.enter_context(contextlib.closing(Cluster(pathlib.Path("cluster"))))
     cluster.fix_job_keys()
     addresses = {"server": server, "nobody": f"127.0.0.1:{nobody.getsockname()[1]}",
-                 "vllm": f"127.0.0.1:{vllm.server.server_port}",
+                 "vllm": f"127.0.0.1:{vllm.server.server_port}", "discovered": f"127.0.0.1:{discovered.port}",
                  "globus": stack.enter_context(emulation(pathlib.Path.cwd())).url.removeprefix("http://")}
-    with mock.patch.dict(os.environ, Clock(pathlib.Path.cwd(), -3 * DAY).environment):
+    with mock.patch.dict(os.environ, Clock(pathlib.Path.cwd(), -DAYS_BEHIND * DAY).environment):
         node = stack.enter_context(contextlib.closing(found(addresses, issuer)))
         node.environment = cluster.environment
         node.start(PROGRAM)
+    write_spent_month(node)
     write_daily_totals(node)
     peer = stack.enter_context(contextlib.closing(configured(
         join(node, "site-b", "b1", server, "--domain", "b.example.org"), "site-b", "b1",
-        seeds=[MESH_ADDRESSES["site-a"]], models=[{"id": "far", "backend": backend(server)}])))
+        seeds=[MESH_ADDRESSES["site-a"]],
+        models=[{"id": "far", "backend": backend(server)}, write_batches.twin(server)])))
     start(node, peer)
 
     made = {"commit": commit, "addresses": addresses, **write_keys(node, issuer), **write_objects(node, commit)}
-    made |= write_conversation(node) | write_cache_salt(node, vllm) | write_name(node, issuer)
+    made |= write_conversation(node) | write_cache_salt(node, vllm) | write_name(node, issuer) | write_people(node)
     requests = write_requests(node, peer, first_tokens=100)
     made["siteBatch"] = submit_at_site(node, "finished", batch_lines("tasks"), "completed")
     write_borrowed_quota(node)
@@ -355,6 +396,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     made |= write_purged_user(node) | write_decisions(node, server)
     made["unfinishedBatch"] = submit(node, "carol", batch_lines("slow", held=3), completed=2)
     made["unfinishedSiteBatch"] = submit_at_site(node, "unfinished", batch_lines("tasks", held=3), "running")
+    made |= write_batches.write_work(node)
     made |= read_back(node) | write_jobs.read_back(node, cluster)
     check_groups()
     node.stop()
@@ -388,6 +430,8 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 def main() -> None:
     if len(sys.argv) != 2 or "MESHNODE" not in os.environ or not PROGRAM.is_absolute():
         sys.exit(__doc__)
+    if time.gmtime().tm_mday <= DAYS_BEHIND:
+        sys.exit(f"the monthly quota needs requests of {DAYS_BEHIND} days ago: run this later in the month")
     commit = sys.argv[1]
     target = ROOT / "Tests/Compatibility" / commit / "state.tar.gz"
     with tempfile.TemporaryDirectory() as scratch:

@@ -1,0 +1,92 @@
+"""The part of `write_state.py` that stores batches, tables and background responses, for `test_stored_batches.py`.
+
+Each piece of work has a project of its own name, so the accounts show which model has answered it.
+"""
+
+import json
+
+from heritage import SECONDS, Node, backend, question
+from processes import wait_for
+from stub import CHAT_MODEL
+
+#: The server that `write_state.py` runs never answers the first of these prompts, and refuses the second.
+HELD, REFUSED = "Hold this.", "Refuse this."
+PROJECTS = ("labelled-batch", "tied-batch", "key-batch", "labelled-table", "unfinished-table", "labelled-response",
+            "tied-response")
+SETTINGS = {
+    "data": {"classes": {"phi": {"paths": ["onSite"]}}},
+    # Only a label or a key's limit keeps a request from the first member.
+    "modelGroups": {"either": ["slow", "clinic"]},
+}
+LABELLED = {"Mesh-Data-Class": "phi"}
+#: A model of both sites. A node that joins later offers it too, because its server lists this name.
+TWIN = CHAT_MODEL
+# The node has `TWIN` itself, so only this keeps a request from running at home.
+TIED = {"Mesh-Site": "site-b"}
+
+
+def twin(server: str) -> dict:
+    return {"id": TWIN, "backend": backend(server)}
+
+
+def models(server: str) -> list[dict]:
+    return [{"id": "clinic", "backend": backend(server), "dataClasses": ["phi"]}, twin(server)]
+
+
+def create(node: Node, user: str, content: str, headers: dict[str, str], **fields: object) -> str:
+    name, purpose = ("table.csv", "user_data") if "table" in fields else ("input.jsonl", "batch")
+    file = node.ask(user, "/v1/files", files={"file": (name, content)}, data={"purpose": purpose})
+    return node.ask(user, "/v1/batches", headers=headers, json={
+        "input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h", **fields})["id"]
+
+
+def await_counts(node: Node, user: str, batch: str, **counts: int) -> None:
+    wait_for(f"the batch has the counts {counts}",
+             lambda: counts.items() <= node.ask(user, f"/v1/batches/{batch}")["request_counts"].items(), SECONDS)
+
+
+def write_unfinished_batch(node: Node, user: str, model: str, headers: dict[str, str]) -> str:
+    """One of its two lines has its answer."""
+    lines = "".join(
+        json.dumps({"custom_id": text, "method": "POST", "url": "/v1/chat/completions", "body": question(model, text)})
+        + "\n" for text in ("Hello.", HELD))
+    batch = create(node, user, lines, headers)
+    await_counts(node, user, batch, completed=1)
+    return batch
+
+
+def write_table(node: Node, project: str, last_cell: str) -> str:
+    """Two of its three rows have their answers."""
+    table = {"model": "either", "prompt": f"{project}: {{text}}"}
+    batch = create(node, "carol", f"id;text\n007;Hello.\n008;Grüße.\n009;{last_cell}\n",
+                   LABELLED | {"OpenAI-Project": project}, table=table)
+    await_counts(node, "carol", batch, completed=2)
+    return batch
+
+
+def write_response(node: Node, model: str, text: str, status: str, headers: dict[str, str]) -> str:
+    body = {"model": model, "input": text, "background": True, "metadata": {"what": "heritage"}}
+    response = node.ask("carol", "/v1/responses", headers=headers, json=body)["id"]
+    wait_for(f"the response is {status}",
+             lambda: node.ask("carol", f"/v1/responses/{response}")["status"] == status, SECONDS)
+    return response
+
+
+def write_work(node: Node) -> dict:
+    """Returns its part of made.json."""
+    def of(project: str) -> dict[str, str]:
+        return {"OpenAI-Project": project}
+
+    key = node.ask("carol", "/v1/keys", json={"name": "limited", "models": ["clinic"]})["key"]
+    work = {
+        "labelled-table": write_table(node, "labelled-table", REFUSED),
+        "unfinished-table": write_table(node, "unfinished-table", HELD),
+        "labelled-batch": write_unfinished_batch(node, "carol", "either", LABELLED | of("labelled-batch")),
+        "tied-batch": write_unfinished_batch(node, "carol", TWIN, TIED | of("tied-batch")),
+        "key-batch": write_unfinished_batch(node, key, "either", of("key-batch")),
+        "finished-response": write_response(node, "slow", "My name is Grace.", "completed", {}),
+        "labelled-response": write_response(node, "either", HELD, "in_progress", LABELLED | of("labelled-response")),
+        "tied-response": write_response(node, TWIN, HELD, "in_progress", TIED | of("tied-response")),
+    }
+    await_counts(node, "carol", work["labelled-table"], failed=1)
+    return {"work": work}
