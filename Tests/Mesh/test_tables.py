@@ -1,6 +1,8 @@
 """A table as a batch, by the routes and the commands. test_table_page.py has the page and workbooks."""
 
 import contextlib
+import csv
+import io
 import json
 import os
 import random
@@ -232,6 +234,21 @@ def test_answers_are_text(node):
     formulas = ["=1+1", "+A1", "-2+3", "@SUM(A1)", "- an item", "＝1", "-inf"]
     plain = ["-5", "+3.5", "-0,5", "-1e-3", "-4%", "a = b", "007"]
     assert [cells[0] for cells in answers(node, formulas + plain)] == [f"'{text}" for text in formulas] + plain
+
+
+@pytest.mark.parametrize("separator", [",", ";", "\t"])
+def test_no_formula_appears_where_a_reader_expects_another_separator(node, separator):
+    formulas = ["=1+1", "+A1", "-2+3", "@SUM(A1)", ' "=1+1', "- SUM(A1)", "- cmd|x!A0", "\t-5\t*SUM(A1)"]
+    hidden = [f"yes{boundary}{formula}{boundary}no" for boundary in ",;\t\n\r" for formula in formulas]
+    plain = ["1;-2;+3", "1, -2,3", "Take:\n- two eggs\n---\n- 1.5 l of milk.", "a|-|b", "a-b; c=d"]
+    content = csv_of([["id", "text"], *enumerate(hidden + plain)], delimiter=separator)
+    result = result_of(node.client, create(node.client, content, prompt="{text}", from_workbook=True))
+    assert [row[2] for row in rows_of(result, separator)[-len(plain) :]] == plain
+    starts = tuple(formula.lstrip(' \t"') for formula in formulas)
+    for expected in ",;\t":
+        rows = csv.reader(io.StringIO(result.decode(), newline=""), delimiter=expected)
+        cells = [cell.lstrip(' \t"') for row in rows for cell in row]
+        assert [cell for cell in cells if cell.startswith(starts)] == []
 
 
 def test_reasoning_is_no_part_of_an_answer(node):

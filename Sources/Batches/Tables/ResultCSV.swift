@@ -12,10 +12,11 @@ struct ResultCSV {
     }
 
     private func line(own: [String], new: [String]) -> [UInt8] {
-        // A spreadsheet that expects another separator would begin a cell there, and that could be a formula.
+        // A spreadsheet may be set to split at several separators.
         let allSeparators = TableFormat.allCases.compactMap(\.separator)
-        let ownFields = own.map { Self.field(table.isFromWorkbook ? Self.asText($0) : $0, quotedFor: [separator]) }
-        let newFields = new.map { Self.field(Self.asText($0), quotedFor: allSeparators) }
+        let formulas = FormulaGuard(separator: separator)
+        let ownFields = own.map { Self.field(table.isFromWorkbook ? formulas.asText($0) : $0, quotedFor: [separator]) }
+        let newFields = new.map { Self.field(formulas.asText($0), quotedFor: allSeparators) }
         return Array((ownFields + newFields).joined(separator: [separator])) + [13, 10]
     }
 
@@ -24,18 +25,5 @@ struct ResultCSV {
             return Array(text.utf8)
         }
         return [quote] + text.utf8.flatMap { $0 == quote ? [$0, $0] : [$0] } + [quote]
-    }
-
-    /// Puts an apostrophe before what a spreadsheet would run as a formula (OWASP, CSV injection).
-    static func asText(_ text: String) -> String {
-        let first = text.unicodeScalars.first { $0.value > 32 }
-        guard let first, "=+-@＝＋－＠".unicodeScalars.contains(first), !isSignedNumber(text) else { return text }
-        return "'" + text
-    }
-
-    /// Such as `-5`, `+0,5`, `-1.2e-3` or `-4%`.
-    private static func isSignedNumber(_ text: String) -> Bool {
-        let number = (text.hasSuffix("%") ? String(text.dropLast()) : text).replacing(",", with: ".")
-        return number.utf8.allSatisfy("0123456789+-.eE".utf8.contains) && Double(number) != nil
     }
 }

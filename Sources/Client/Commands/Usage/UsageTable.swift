@@ -146,11 +146,23 @@ struct CSV {
 
     mutating func add(_ row: [String]) { text += row.map(Self.cell).joined(separator: ",") + "\r\n" }
 
+    /// A spreadsheet that expects semicolons ignores the quotes, and begins a cell at each.
+    private static func guardingAfterSemicolons(_ value: String) -> String {
+        var result = ""
+        var isAtCellStart = false
+        for scalar in value.unicodeScalars {
+            if isAtCellStart, "=+-@＝＋－＠".unicodeScalars.contains(scalar) { result += "'" }
+            isAtCellStart = scalar == ";" || isAtCellStart && (scalar == " " || scalar == "\"")
+            result.unicodeScalars.append(scalar)
+        }
+        return result
+    }
+
     /// Prefixes an apostrophe to values that a spreadsheet would run as a formula (OWASP, CSV injection). Works on Unicode scalars, so that a
     /// combining mark cannot hide a quote.
     private static func cell(_ value: String) -> String {
         let isFormula = value.unicodeScalars.first.map { "=+-@\t\r\n＝＋－＠".unicodeScalars.contains($0) } ?? false
-        let safe = (isFormula ? "'" + value : value).withoutControlCharacters
+        let safe = guardingAfterSemicolons((isFormula ? "'" + value : value).withoutControlCharacters)
         guard safe.unicodeScalars.contains(where: { "\",;".unicodeScalars.contains($0) }) else { return safe }
         var quoted = "\""
         for scalar in safe.unicodeScalars {

@@ -20,8 +20,9 @@ const periodOf = query => PERIODS.find(([days]) => days === query.get("days"))?.
 const lastDays = length => Array.from({ length }, (_, index) =>
     new Date(now() - (length - 1 - index) * 86_400_000).toISOString().slice(0, 10));
 
-/** RFC 4180. A spreadsheet would run a model's name that looks like a formula. */
-const csvField = value => typeof value === "number" ? value : `"${value.replace(/^[=+\-@\t\r]/, "'$&").replaceAll('"', '""')}"`;
+/** RFC 4180. A spreadsheet would run a model's name that looks like a formula, also from a semicolon on. */
+const asText = text => text.replace(/(^|;[ "]*)([=+\-@\t\r])/g, "$1'$2");
+const csvField = value => typeof value === "number" ? value : `"${asText(value).replaceAll('"', '""')}"`;
 const csv = rows => [CSV_COLUMNS, ...rows.map(row => CSV_COLUMNS.map(name => csvField(row[name])))].map(line => `${line.join(",")}\r\n`);
 
 const keyName = (id, keys) => `key ${keys.find(key => key.id === id)?.name ?? id}`;
