@@ -48,11 +48,16 @@ package final class BackendsCapability: Capability {
     /// Those among them that have been polled, and whose lists the main thread has yet to apply.
     private let awaitingRefresh = Locked<Set<Int>>([])
     private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
+    private let jobsSource: @Sendable () -> String
 
-    /// - Parameter onNodeTime: records the node-hours that a model's jobs have used.
-    package init(_ node: NodeContext, _ local: LocalBackends, onNodeTime: @escaping @Sendable ([ScheduledJob]) -> Void)
-        throws(CommandFailure)
-    {
+    /// - Parameters:
+    ///   - jobsSource: the source of the Globus Compute function for jobs.
+    ///   - onNodeTime: records the node-hours that a model's jobs have used.
+    package init(
+        _ node: NodeContext, _ local: LocalBackends, jobsSource: @escaping @Sendable () -> String,
+        onNodeTime: @escaping @Sendable ([ScheduledJob]) -> Void
+    ) throws(CommandFailure) {
+        self.jobsSource = jobsSource
         let configuration = node.environment.configuration
         (self.node, globus, served, self.onNodeTime) = (node, local.globus, local.served, onNodeTime)
         offered = Locked((local.backends.models, [:]))
@@ -88,11 +93,18 @@ package final class BackendsCapability: Capability {
                 guard let problem = model.singleServer?.problem else { continue }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
+            for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
         }
         registry.readinessChecks.append {
             let remaining = self.unprobed.withLock { $0.count }
             return remaining > 0 ? "\(remaining) inference servers have not been probed yet" : nil
         }
+    }
+
+    package var warnings: [String] { outdatedFunctions?.warnings ?? [] }
+
+    private var outdatedFunctions: OutdatedFunctions? {
+        globus.map { OutdatedFunctions($0, activeConfiguration.withLock { $0.configuration }, jobsSource: jobsSource) }
     }
 
     private func addMetrics(to page: inout MetricsPage) {

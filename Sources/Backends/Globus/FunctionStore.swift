@@ -6,7 +6,8 @@ import Trust
 /// Stores the UUIDs of the functions that this node has registered with Globus Compute. Sites allow functions by UUID and each registration
 /// creates a new one, so a function is registered only once.
 ///
-/// The file is `globus-functions.json` in the state directory. It maps the SHA-256 of name and source to the UUID.
+/// The file is `globus-functions.json` in the state directory. It maps the SHA-256 of name and source to the UUID. A second key has
+/// only the name and the revision, by which a later release finds the registration whatever its own source is.
 package struct FunctionStore: Sendable {
     /// One of MeshNode's functions.
     package struct Function: Sendable {
@@ -15,20 +16,15 @@ package struct FunctionStore: Sendable {
         package let summary: String
         /// Whether anyone may run it on endpoints that they can access. Other sites' clients need this to submit directly.
         package var isPublic = false
-        /// The digests of the public and the private version in earlier releases, which still work with this node.
-        var earlierDigests: [(public: String, private: String)] = []
+        /// Oldest first. `source` has the last one.
+        let revisions: [FunctionRevision]
 
         /// Runs a request on an inference server.
         package static var inference: Function {
             Function(
                 name: "meshnode_inference", source: GlobusFunctions.inferenceSource,
                 summary: "MeshNode: asks the inference server and streams its answer to the node",
-                earlierDigests: [
-                    (
-                        "a696848a5353325af63b5f1d84b04cde05489636b6b6532ea3888bb6b03d2af3",
-                        "02729af103a64f68b4f8e25c2e09ea34b4f383c70f5e1b32c028301f1e671d57"
-                    )
-                ])
+                revisions: FunctionRevision.inference)
         }
 
         /// Reports which models are running.
@@ -36,24 +32,22 @@ package struct FunctionStore: Sendable {
             Function(
                 name: "meshnode_status", source: GlobusFunctions.statusSource,
                 summary: "MeshNode: which models run, start or queue",
-                earlierDigests: [
-                    (
-                        "af36b4e48afa48afca2a9c3138d0d934f4a44aabaf265d18aa35fd28427eb738",
-                        "36d4598c4f384f9bdbbd6a55a73ef59fa94ab590edb03e43aff2e19d694a88af"
-                    )
-                ])
+                revisions: FunctionRevision.status)
         }
 
         /// Processes a file of requests.
         package static var batch: Function {
             Function(
                 name: "meshnode_batch", source: GlobusFunctions.batchSource,
-                summary: "MeshNode: works through a file of requests beside an inference server")
+                summary: "MeshNode: works through a file of requests beside an inference server",
+                revisions: FunctionRevision.batch)
         }
 
         /// Submits and follows jobs on a login node.
         package static func jobs(source: String) -> Function {
-            Function(name: "meshnode_jobs", source: source, summary: "MeshNode: submits, lists and cancels a model's jobs")
+            Function(
+                name: "meshnode_jobs", source: source, summary: "MeshNode: submits, lists and cancels a model's jobs",
+                revisions: FunctionRevision.jobs)
         }
 
         /// The public version of this function.
@@ -66,6 +60,15 @@ package struct FunctionStore: Sendable {
         /// Changes with the source, so that a new version is registered again.
         var digest: String {
             Digest.hex(Digest.sha256(Array((name + "\n" + source + (isPublic ? "\npublic" : "")).utf8)))
+        }
+
+        /// The key of the latest registration of a revision, which is an index of `revisions`.
+        fileprivate func key(ofRevision index: Int) -> String { "\(name) revision \(index + 1)\(isPublic ? " public" : "")" }
+
+        /// The keys under which a registration of a revision may be stored, in the order of preference.
+        fileprivate func keys(ofRevision index: Int) -> [String] {
+            let released = revisions[index].releasedDigests.map { isPublic ? [$0.public] : [$0.public, $0.private] }
+            return [key(ofRevision: index)] + (released ?? [])
         }
 
         package func registration(_ strategy: FunctionRegistration.Strategy = .pureSource, group: String? = nil)
@@ -85,25 +88,43 @@ package struct FunctionStore: Sendable {
     /// An earlier release's registration stays in use until the operator renews it, because endpoints may allow no other.
     package func identifier(of function: Function) -> String? {
         let entries = entries()
-        let earlier = function.earlierDigests.flatMap { function.isPublic ? [$0.public] : [$0.public, $0.private] }
-        return ([function.opened.digest, function.digest] + earlier).lazy.compactMap { entries[$0] }.first
+        return Self.current(function, in: entries) ?? Self.earlier(function, in: entries)?.identifier
     }
 
     /// Whether only an earlier release's version of a function is registered.
-    package func isOutdated(_ function: Function) -> Bool {
-        var current = function
-        current.earlierDigests = []
-        return identifier(of: current) == nil && identifier(of: function) != nil
+    package func isOutdated(_ function: Function) -> Bool { missingFeatures(of: function) != nil }
+
+    /// What the registered version of a function lacks; nil unless it is an earlier release's.
+    func missingFeatures(of function: Function) -> [FunctionFeature]? {
+        let entries = entries()
+        guard Self.current(function, in: entries) == nil, let earlier = Self.earlier(function, in: entries) else {
+            return nil
+        }
+        return function.revisions.dropFirst(earlier.revision + 1).flatMap(\.adds)
     }
 
-    package static func outdatedNotice(_ function: Function) -> String {
-        "\(function.name) is registered as an earlier release wrote it; run meshnode globus register to get this release's fixes"
+    private static func current(_ function: Function, in entries: [String: String]) -> String? {
+        entries[function.opened.digest] ?? entries[function.digest]
+    }
+
+    private static func earlier(_ function: Function, in entries: [String: String]) -> (identifier: String, revision: Int)? {
+        for revision in function.revisions.indices.reversed() {
+            for key in function.keys(ofRevision: revision) {
+                if let identifier = entries[key] { return (identifier, revision) }
+            }
+        }
+        return nil
     }
 
     /// Saves the UUID of a function.
     package func save(_ identifier: String, for function: Function) throws(CommandFailure) {
         var entries = entries()
         entries[function.digest] = identifier
+        var closed = function
+        closed.isPublic = false
+        for variant in [function, closed] {
+            entries[variant.key(ofRevision: function.revisions.count - 1)] = Self.current(variant, in: entries)
+        }
         do {
             let encoder = JSONEncoder()
             encoder.outputFormatting = [.sortedKeys, .prettyPrinted]

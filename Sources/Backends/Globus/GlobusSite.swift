@@ -145,8 +145,6 @@ package final class GlobusSite: Sendable {
 
     /// Registers the functions that models need and that are not registered yet, retrying until it succeeds.
     func registerFunctions(for backends: [GlobusBackend], needsStatus: Bool, on worker: Worker) {
-        let used = (backends.isEmpty ? [] : [inference]) + (needsStatus ? [.status] : [])
-        for function in used where store.isOutdated(function) { log.warning(FunctionStore.outdatedNotice(function)) }
         let waiting = backends.filter { $0.function == nil }
         var others = needsStatus ? [FunctionStore.Function.status] : []
         if configuration.models.contains(where: \.needsBatchFunction) { others.append(.batch) }

@@ -119,6 +119,10 @@ package final class GlobusLauncher: Launcher {
         }
         let result = try client.result(of: order, source: Self.functionSource, at: endpoint, seconds: Self.taskSeconds)
         guard let error = result["error"]?.text else { return result }
+        // The function of release 0.2.0 takes a shared job's recipe for a wrong one.
+        if error.hasSuffix(#"has the unknown field "commands""#) {
+            throw LaunchError("a shared job needs a newer meshnode_jobs: run meshnode globus register")
+        }
         let reason = result["errorOutput"]?.text.flatMap { SchedulerText.reason(inErrorOutput: $0.utf8) }
         throw LaunchError(reason ?? printable(error.utf8, limit: 400))
     }

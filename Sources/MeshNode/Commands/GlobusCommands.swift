@@ -85,15 +85,13 @@ enum GlobusCheckCommand {
             if !invocation.flag(.json) { Output.write(step.text) }
         }
         if invocation.flag(.json) { Output.write(try encode(Report(ok: succeeded, steps: steps))) }
+        for warning in check.outdatedFunctions.warnings { Output.note(warning) }
         let failed = steps.filter { !$0.ok }.count
         guard succeeded else {
             throw CommandFailure(exitCode: 1, message: "\(failed) of \(steps.count) steps failed")
         }
         if models.isEmpty, !configuration.submittedJobs.contains(where: { $0.backend.endpoint != nil }) {
             Output.note("no model of this configuration is behind Globus Compute")
-        }
-        for function in [site.inference, .status] where !models.isEmpty && site.store.isOutdated(function) {
-            Output.note(FunctionStore.outdatedNotice(function))
         }
     }
 }

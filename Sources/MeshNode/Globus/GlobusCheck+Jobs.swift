@@ -1,3 +1,4 @@
+import API
 import Backends
 import Base
 import Client
@@ -10,6 +11,9 @@ import Planning
 extension GlobusCheck {
     /// Lists the jobs, and asks whether the scheduler would take the model's.
     func scheduler(of model: String, _ launcher: any Launcher) throws(CheckFailure) -> String {
+        if let problem = outdatedFunctions.problems.first(where: { $0.model == "@\(model)" }) {
+            throw CheckFailure(problem.what, advice: problem.advice)
+        }
         let jobs: Int
         do throws(LaunchError) { jobs = try launcher.list(following: []).reports.count } catch {
             throw CheckFailure(

@@ -26,6 +26,10 @@ struct GlobusCheck: Sendable {
         var name: String { globus.upstreamModel ?? model.id }
     }
 
+    var outdatedFunctions: OutdatedFunctions {
+        OutdatedFunctions(site, site.configuration) { GlobusLauncher.functionSource }
+    }
+
     /// Runs all steps, skipping those that depend on a failed one.
     ///
     /// - Parameter report: called with the result of each step.

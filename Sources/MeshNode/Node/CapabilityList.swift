@@ -34,7 +34,8 @@ struct CapabilityList: Sendable {
         let node = parts.node
         federation = try parts.federation()
         mesh = MeshCapability(node: node)
-        backends = try BackendsCapability(node, parts.local, onNodeTime: parts.recorder.accounts.note)
+        backends = try BackendsCapability(
+            node, parts.local, jobsSource: { GlobusLauncher.functionSource }, onNodeTime: parts.recorder.accounts.note)
         jobs = JobsCapability(node, host: backends, meshURL: parts.ports.meshURL, onNodeTime: parts.recorder.accounts.note)
         all = [
             federation,
