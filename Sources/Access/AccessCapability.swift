@@ -30,7 +30,7 @@ package struct AccessCapability: Capability {
         registerIssuers(in: &registry)
         registerBlocks(in: &registry)
         registerAudit(in: &registry)
-        registry.personalData += [access.users, access.keys, access.names]
+        registry.personalData += [access.users, access.keys, NameHistory(store: access.names, blocks: access.blocks)]
         registry.databaseWriters.append(audit)
         registry.metrics.append {
             $0.gauge("meshnode_api_keys", "API keys stored at this node.", access.keys.list(of: nil).count)

@@ -128,6 +128,21 @@ def test_one_of_them_can_be_blocked(node):
     assert [node.chat(node.key, headers=naming(user)).status_code for user in ("ann", "bo")] == [403, 200]
 
 
+def test_a_block_holds_under_another_address(node):
+    def statuses(address):
+        return [node.chat(node.key, headers=naming(user, email=address)).status_code for user in ("ann", "bo")]
+
+    node.chat(node.key, headers=naming("ann")).raise_for_status()
+    node.run("block", "user", "ann@example.org via webui", "--reason", "a test")
+    assert statuses("new@example.org") == [403, 200]
+    node.run("purge", "--user", "ann@example.org via webui")
+    node.restart()
+    wait_for("the model runs", lambda: node.chat(node.key).is_success, SECONDS)
+    assert statuses("newer@example.org") == [403, 200]
+    node.run("unblock", "user", "ann@example.org via webui")
+    assert statuses("newer@example.org") == [200, 200]
+
+
 def test_an_unknown_key_gets_a_warning(node, tmp_path):
     assert "endUsers: typo is not" in node.configure(endUsers=allowing(tmp_path, "typo")).stderr
 
@@ -166,3 +181,8 @@ def test_they_count_alone_at_another_site(tmp_path):
         assert len({body["cache_salt"] for body in server.generated[-2:]}) == 2
         served = json.dumps(sites.gpu.read("/mesh/usage?scope=served"))
         assert all(f"{user}@example.org via user@" in served for user in ("ann", "bo"))
+
+        sites.gpu.command("block", "user", "ann@example.org via user@entry", "--reason", "a test").check_returncode()
+        renamed = naming("ann", email="new@example.org")
+        answer = sites.entry.client.post("/v1/chat/completions", json=question("m"), headers=renamed)
+        assert answer.json()["error"]["code"] == "user_blocked"

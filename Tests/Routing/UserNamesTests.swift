@@ -16,6 +16,18 @@ private func user(_ subject: Int, _ name: String) -> UserIdentity {
         #expect(BlockSet([block], names: names).user(renamed.last, nowSeconds: 0) == block)
     }
 
+    @Test func anEndUserCannotOutrunABlockByRenaming() {
+        let names = UserNames()
+        func seen(as number: Int) -> RequestUser {
+            let user = RequestUser(UserIdentity(staticToken: "webui"), endUser: EndUser(id: "7", name: "n\(number)"))
+            return names.register(endUserOf: user, from: "a", nowSeconds: 0)
+        }
+        for shown in (0...UserNames.maxNamesPerPerson).map(seen) {
+            let block = Block(id: "1", kind: .user, subject: shown.accountName, reason: "", by: "", at: 0)
+            #expect(BlockSet([block], names: names).user(of: seen(as: 100), nowSeconds: 0) == block)
+        }
+    }
+
     @Test func oneSiteCannotUseUpAnothersRoom() {
         let names = UserNames(maxNamesPerSite: 1)
         let counted = [(1, "a"), (2, "a"), (3, "b")].map {

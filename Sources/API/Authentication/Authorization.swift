@@ -41,7 +41,7 @@ extension NodeAPI {
         var caller: Caller
         do throws(APIError) {
             caller = try self.caller(of: call.exchange, found)
-            if endUserKeys.hasAny { caller = try endUserKeys.namingEndUser(of: call, caller) }
+            if endUserKeys.hasAny { caller = try endUserKeys.namingEndUser(of: call, caller, at: router) }
         } catch {
             auditRefusal(of: call, error)
             throw error

@@ -10,7 +10,7 @@ struct NameStore: Sendable {
     static let keptDays = 400
 
     let names: UserNames
-    private let file: NameDatabase
+    fileprivate let file: NameDatabase
 
     init(path: String, thread: StorageThread, nowSeconds: UInt64, log: Logger) throws(StorageError) {
         let database = try DatabaseFile.open(path, migrations: NameDatabase.migrations, nowSeconds: nowSeconds)
@@ -32,15 +32,32 @@ struct NameStore: Sendable {
     }
 }
 
-extension NameStore: PersonalStore {
+extension NameStore {
+    /// All entries of those who have a subject or have had a name.
+    func entries(of user: String) -> [UserNames.Entry] {
+        let (all, name) = (names.entries, user.lowercased())
+        let subjects = Set(
+            all.filter { [$0.subject, $0.person].contains(user) || $0.name.lowercased() == name }.map(\.subject))
+        return all.filter { subjects.contains($0.subject) }
+    }
+}
+
+/// The names as a store of personal data.
+struct NameHistory: PersonalStore {
+    let store: NameStore
+    let blocks: BlockStore
+
     var storeName: String { "names" }
 
+    /// An end user's blocked name stays. The block has it anyway, and would no longer hold under another address.
     func purge(user: String) async throws -> Int {
-        let subjects = Set(
-            names.entries.filter { [$0.subject, $0.person].contains(user) || $0.name.lowercased() == user.lowercased() }.map(
-                \.subject))
-        try await file.delete(subjects)
-        return names.forget { subjects.contains($0.subject) }.count
+        let blocked = Set(blocks.list(nowSeconds: wallSeconds()).filter { $0.kind == .user }.map { $0.subject.lowercased() })
+        let entries = store.entries(of: user).filter { entry in
+            let isEndUser = EndUser.owner(in: entry.subject) != entry.subject
+            return !(isEndUser && blocked.contains(entry.name.lowercased()))
+        }
+        try await store.file.delete(entries)
+        return store.names.forget { found in entries.contains { $0.person == found.person && $0.name == found.name } }.count
     }
 }
 
@@ -85,10 +102,11 @@ private actor NameDatabase {
         try insert.run()
     }
 
-    func delete(_ subjects: Set<String>) throws(StorageError) {
-        for subject in subjects {
-            var delete = try database.prepare("DELETE FROM names WHERE subject = ?1")
-            try delete.bind(1, subject)
+    func delete(_ entries: [UserNames.Entry]) throws(StorageError) {
+        for entry in entries {
+            var delete = try database.prepare("DELETE FROM names WHERE person = ?1 AND name = ?2")
+            try delete.bind(1, entry.person)
+            try delete.bind(2, entry.name)
             try delete.run()
         }
         try database.scrubDeletedData()

@@ -127,11 +127,12 @@ public final class BlockSet: Sendable {
         return known.lazy.compactMap { Self.activeBlock(self.users[$0.lowercased()], nowSeconds) }.first
     }
 
-    /// The block on a request's user, or on the end user whom it counts for.
+    /// The block on a request's user, or on any name that its end user has had.
     public func user(of user: RequestUser?, nowSeconds: UInt64) -> Block? {
         if let block = self.user(user?.identity, nowSeconds: nowSeconds) { return block }
-        guard let user, user.endUser != nil else { return nil }
-        return Self.activeBlock(users[user.accountName.lowercased()], nowSeconds)
+        guard !users.isEmpty, let user, user.endUser != nil else { return nil }
+        let known = [user.accountName, user.accountSubject] + (names?.names(ofEndUser: user) ?? [])
+        return known.lazy.compactMap { Self.activeBlock(self.users[$0.lowercased()], nowSeconds) }.first
     }
 
     /// The block on an API key, or on the static token behind a local identity. Blocking a static token also blocks its keys.

@@ -109,7 +109,8 @@ public final class IdentityVerifier: Sendable {
     ) -> Result<RequestUser, VouchingRefusal> {
         if let refusal = vouching.refusal(of: asserted.identity) { return .failure(refusal) }
         let user = names.register(vouching.seen(asserted.identity), from: vouching.site, nowSeconds: nowSeconds)
-        return .success(RequestUser(user, project: asserted.project, endUser: asserted.endUser))
+        let resolved = RequestUser(user, project: asserted.project, endUser: asserted.endUser)
+        return .success(names.register(endUserOf: resolved, from: vouching.site, nowSeconds: nowSeconds))
     }
 
     private static func user(_ userResult: Result<RequestUser, VouchingRefusal>) throws(IdentityRefusal) -> RequestUser {

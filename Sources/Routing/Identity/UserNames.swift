@@ -78,6 +78,22 @@ public final class UserNames: Sendable {
         return user
     }
 
+    /// Records the name of a request's end user, if it has one.
+    ///
+    /// - Returns: the user. If there is no room for the name, the end user's ID takes its place, so that a block by that name holds too.
+    public func register(endUserOf user: RequestUser, from site: String, nowSeconds: UInt64) -> RequestUser {
+        guard let endUser = user.endUser else { return user }
+        // They have room of their own, so that they cannot use up that of the site's logins.
+        let seen = Entry(
+            person: user.accountSubject(below: user.identity.person), subject: user.accountSubject, name: user.accountName,
+            isExclusive: false, site: "end users of \(site)", day: Int(nowSeconds / 86_400))
+        guard let (entry, hasChanged) = state.withLock({ record(seen, in: &$0) }) else {
+            return RequestUser(user.identity, project: user.project, endUser: EndUser(id: endUser.id, name: endUser.id))
+        }
+        if hasChanged { save(entry) }
+        return user
+    }
+
     /// Nil if the name is taken, or there is no room for it.
     private func record(_ seen: Entry, in state: inout State) -> (Entry, hasChanged: Bool)? {
         let known = state.byPerson[seen.person] ?? []
@@ -115,6 +131,12 @@ public final class UserNames: Sendable {
     func names(of user: UserIdentity) -> [String] {
         let people = [user.subject, user.subjectInDomain]
         return state.withLock { state in people.flatMap { state.byPerson[$0] ?? [] } }.map(\.name)
+    }
+
+    /// All names that a request's end user has had here.
+    func names(ofEndUser user: RequestUser) -> [String] {
+        let person = user.accountSubject(below: user.identity.person)
+        return state.withLock { $0.byPerson[person] ?? [] }.map(\.name)
     }
 
     /// Forgets entries, which frees their names.
