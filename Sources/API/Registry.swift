@@ -72,9 +72,16 @@ package protocol PersonalStore: Sendable {
     /// The store's name in the response to a purge, such as `receipts`.
     var storeName: String { get }
 
+    /// Whether requests come from its items, as from keys and batches. It is then also purged before the user's requests have ended.
+    var isSourceOfRequests: Bool { get }
+
     /// Deletes all of a user's data.
     ///
     /// - Parameter user: the name as receipts and keys show it.
     /// - Returns: the number of items deleted.
     func purge(user: String) async throws -> Int
+}
+
+extension PersonalStore {
+    package var isSourceOfRequests: Bool { false }
 }

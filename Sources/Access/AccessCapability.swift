@@ -30,6 +30,7 @@ package struct AccessCapability: Capability {
         registerIssuers(in: &registry)
         registerBlocks(in: &registry)
         registerAudit(in: &registry)
+        registerPurge(in: &registry)
         registry.personalData += [access.users, access.keys, NameHistory(store: access.names, blocks: access.blocks)]
         registry.databaseWriters.append(audit)
         registry.metrics.append {

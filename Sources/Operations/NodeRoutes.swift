@@ -40,11 +40,6 @@ extension OperationsCapability {
             .init(
                 .operators, "Set the log level until the node restarts",
                 body: .init(schema: ["level": .logLevel], example: #"{"level":"debug"}"#), response: ["level": .logLevel]))
-        registry.route(
-            "purge", .post, "/mesh/purge", role: .operate, handler: purge,
-            .init(
-                .operators, "Delete a user's data from this node",
-                body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), response: .anything))
     }
 
     private func showLiveness(_ call: HTTPCall) async { await call.json(#"{"status":"ok"}"#) }
@@ -108,51 +103,6 @@ extension OperationsCapability {
         // Log at a level that is enabled both before and after the change.
         log.error("\(actor) set this node's log level to \(level.name)")
         log.level = level
-    }
-
-    private struct PurgeRequest: Decodable { var user: String }
-
-    private static let maxPurgeBodyBytes = 4096
-
-    /// `POST /mesh/purge` with `{"user":"NAME"}`: deletes a user's data from this node, except for the audit log and the operator's blocks.
-    private func purge(_ call: HTTPCall) async throws(APIError) {
-        let body = try await call.body(limit: Self.maxPurgeBodyBytes)
-        guard let user = JSONCoding.decode(PurgeRequest.self, body)?.user,
-            (1...Block.subjectBytes).contains(user.utf8.count)
-        else {
-            throw APIError(
-                400, code: "invalid_parameter", parameter: "user",
-                "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
-        }
-        var removed: [(storeName: String, count: Int)] = []
-        var failed: [String] = []
-        for store in api.registry.current.personalData {
-            do {
-                removed.append((store.storeName, try await store.purge(user: user)))
-            } catch {
-                log.error("\(store.storeName) could not be purged: \(error)")
-                let mustWait = (error as? StorageError)?.code == .busy
-                failed.append(
-                    store.storeName + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
-            }
-        }
-        let counts = removed.map { "\($0.count) \($0.storeName)" }.joined(separator: ", ")
-        // The audit log records who purged whom; the node's own log does not name the user again.
-        audit.record(
-            .operator, actor: call.actor, subject: "user \(user)",
-            detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed.joined(separator: ", "))"))
-        guard failed.isEmpty else {
-            throw APIError(
-                503, type: "server_error", code: "purge_incomplete",
-                "could not be removed: \(failed.joined(separator: ", ")); removed: \(counts). Try again: the node's log says why",
-                retryAfterSeconds: 5)
-        }
-        log.info("a user was purged by \(call.actor): \(counts)")
-        await call.json(
-            JSONWriter.object { root in
-                root.field("user", user)
-                root.object("removed") { for entry in removed { $0.field(entry.storeName, entry.count) } }
-            })
     }
 }
 

@@ -127,6 +127,13 @@ package final class IdempotentRequests: Sendable {
         }
     }
 
+    /// Whether a request still runs for one of the users with such a name. It may have outlasted its client's connection.
+    package func hasRun(where isUser: (String) -> Bool) -> Bool {
+        state.withLock { state in
+            state.callers.values.contains { $0.entries.contains { $0.endedAt == nil && isUser($0.username) } }
+        }
+    }
+
     /// Drops the entry, so that the next request with this key runs again.
     func forget(_ name: Name, _ response: SharedResponse) {
         remove(of: name.caller) { $0.response === response }

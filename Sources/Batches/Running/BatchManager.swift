@@ -255,6 +255,7 @@ package final class BatchManager: Sendable {
 
 extension BatchManager: PersonalStore {
     package var storeName: String { "batches" }
+    package var isSourceOfRequests: Bool { true }
 
     package func purge(user: String) async -> Int {
         let owned = all.filter { $0.manifest.owner.matches(user) }

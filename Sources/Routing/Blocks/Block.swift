@@ -175,6 +175,12 @@ public final class BlockSet: Sendable {
         peer(node, nowSeconds: nowSeconds) ?? isolation(nowSeconds: nowSeconds)
     }
 
+    /// Whether a blocked user has a request in flight on a worker.
+    public func hasUsersRequest(on worker: WorkerContext) -> Bool {
+        let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
+        return registry.requests.contains { user(of: $0.user, nowSeconds: Router.nowSeconds) != nil }
+    }
+
     // MARK: Published catalog
 
     /// The variant as this node's catalog publishes it. A model that other nodes cannot use is shown as in maintenance.
@@ -198,6 +204,12 @@ public final class BlockSet: Sendable {
 public final class Blocks: Sendable {
     private let isSet = Atomic<Bool>(false)
     private let blockSet = Locked<BlockSet?>(nil)
+    private let lists = Locked(Lists())
+
+    private struct Lists {
+        var operators: [Block] = []
+        var temporary: [Block] = []
+    }
 
     public let names: UserNames
 
@@ -211,9 +223,24 @@ public final class Blocks: Sendable {
     private func locked() -> BlockSet? { blockSet.withLock { $0 } }
 
     /// Applies to all later lookups. In-flight requests need `Router.enforceBlocks`.
-    public func set(_ blocks: [Block]) {
-        blockSet.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks, names: names) }
-        isSet.store(!blocks.isEmpty, ordering: .releasing)
+    public func set(_ blocks: [Block]) { change { $0.operators = blocks } }
+
+    /// Adds a block that the node needs for a moment. It is neither stored nor listed, and `set` leaves it in place.
+    public func addTemporary(_ block: Block) { change { $0.temporary.append(block) } }
+
+    public func removeTemporary(_ block: Block) {
+        change { lists in
+            if let index = lists.temporary.firstIndex(of: block) { lists.temporary.remove(at: index) }
+        }
+    }
+
+    private func change(_ edit: (inout Lists) -> Void) {
+        lists.withLock { lists in
+            edit(&lists)
+            let blocks = lists.operators + lists.temporary
+            blockSet.withLock { $0 = blocks.isEmpty ? nil : BlockSet(blocks, names: names) }
+            isSet.store(!blocks.isEmpty, ordering: .releasing)
+        }
     }
 }
 

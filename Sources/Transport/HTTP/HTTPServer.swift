@@ -99,6 +99,9 @@ final class HTTPServerConnection {
     /// When this client connection became idle; `.max` during a request and for connections from other nodes.
     var idleSince: UInt64 { isIdle && stream.failure == nil && stream.peerIdentity == nil ? usedAt : .max }
 
+    /// The request that is being handled, if any.
+    var openExchange: HTTPExchange? { isIdle ? nil : exchange }
+
     func closeIfIdle() -> Bool {
         guard idleSince != .max else { return false }
         stream.fail(.cancelled)

@@ -178,6 +178,11 @@ public actor Worker {
             TransportError(.expired, "the certificate that this connection was made with has expired"), now: now)
     }
 
+    /// Calls `body` with the requests that are being handled on this worker's connections.
+    public func withOpenExchanges<Result: Sendable>(_ body: @Sendable ([HTTPExchange]) -> Result) -> Result {
+        body(connections.values.compactMap(\.openExchange))
+    }
+
     /// Connections that still serve a request.
     public var openConnections: Int { connections.count + arrivalCount }
 }

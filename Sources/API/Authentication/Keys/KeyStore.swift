@@ -382,6 +382,7 @@ extension SHA256Digest {
 /// Purging ends a user's sessions, revokes their keys, and deletes the owner's identity with the last one.
 extension KeyStore: PersonalStore {
     package var storeName: String { "apiKeys" }
+    package var isSourceOfRequests: Bool { true }
 
     package func purge(user: String) async throws -> Int {
         func isUser(_ owner: KeyOwner) -> Bool { owner.subject == user || owner.current.user.identity.username == user }

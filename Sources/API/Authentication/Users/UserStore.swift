@@ -181,6 +181,7 @@ package actor UserStore {
 /// Purging removes the user.
 extension UserStore: PersonalStore {
     package nonisolated var storeName: String { "users" }
+    package nonisolated var isSourceOfRequests: Bool { true }
 
     package func purge(user name: String) throws -> Int {
         let named = all.first { $0.identity.subject == name }?.name ?? name
