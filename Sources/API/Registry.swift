@@ -77,7 +77,7 @@ package protocol PersonalStore: Sendable {
 
     /// Deletes all of a user's data.
     ///
-    /// - Parameter user: the name as receipts and keys show it.
+    /// - Parameter user: the name as receipts and keys show it, in any letter case, or the exact subject.
     /// - Returns: the number of items deleted.
     func purge(user: String) async throws -> Int
 }

@@ -171,3 +171,37 @@ def test_nothing_is_left_of_a_person_who_keeps_sending(node):
 def test_operators_can_purge_themselves(node):
     ask(node, bearer(TOKENS["operator"])).raise_for_status()
     assert "responses" in purge(node, "operator")
+
+
+def leave_data(node, headers):
+    ask(node, headers | {"Idempotency-Key": "1"}).raise_for_status()
+    ask(node, headers, model="unknown")
+    upload = {"files": {"file": ("t.csv", "a\n")}, "data": {"purpose": "user_data"}}
+    node.client.post("/v1/files", headers=headers, **upload).raise_for_status()
+
+
+RECORDS = {"accounts", "answersForRetries", "provenance", "receipts"}
+STORES = RECORDS | {"failedRequests", "files", "responses"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "typed", "stores"),
+    [
+        ("person", "Bob", "Bob", STORES | {"users", "apiKeys"}),
+        ("key", "Robot", "rOBOT", STORES | {"apiKeys"}),
+        ("login", "Grace", "grace@LAB.example", STORES | {"names"}),
+        ("login", "Émile", "émile@lab.example", STORES | {"names"}),
+        ("end user", "Cy", "cy@Example.org via WebUI", RECORDS | {"names"}),
+    ],
+)
+def test_letter_case_does_not_matter(node, kind, name, typed, stores):
+    leave_data(node, headers_of(node, kind, name))
+    assert purge(node, typed) >= stores
+
+
+def test_tokens_that_differ_only_in_letter_case_are_two_users(node):
+    for name in ("twin", "TWIN"):
+        leave_data(node, bearer(token_of(name)))
+    refused = node.call(TOKENS["operator"], "/mesh/purge", json={"user": "Twin"})
+    assert refused.status_code == 409 and "TWIN or twin" in refused.text
+    assert purge(node, "twin") == purge(node, "TWIN") == STORES

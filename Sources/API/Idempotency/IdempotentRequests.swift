@@ -170,7 +170,7 @@ extension IdempotentRequests: PersonalStore {
     package var storeName: String { "answersForRetries" }
 
     package func purge(user: String) async throws -> Int {
-        remove { $0.name.caller == user || $0.username == user }
+        remove { $0.name.caller == user || $0.username.lowercased() == user.lowercased() }
     }
 }
 

@@ -35,7 +35,7 @@ extension AccessCapability {
             throw .invalidParameter("user", "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
         }
         var outcome = PurgeOutcome()
-        await purge(user, by: call, &outcome)
+        for user in try unambiguous(user) { await purge(user, by: call, &outcome) }
         let removed = api.registry.current.personalData.compactMap { store in
             outcome.removed[store.storeName].map { (storeName: store.storeName, count: $0) }
         }
@@ -57,6 +57,26 @@ extension AccessCapability {
                 root.field("user", user)
                 root.object("removed") { for entry in removed { $0.field(entry.storeName, entry.count) } }
             })
+    }
+
+    /// Stores ignore the letter case of a name, but two tokens may differ only in that. Their subjects tell them apart.
+    ///
+    /// - Throws: 409 if the name fits several, and none exactly.
+    private func unambiguous(_ name: String) throws(APIError) -> [String] {
+        let tokens = access.tokenNames.filter { $0.lowercased() == name.lowercased() }.map { UserIdentity(staticToken: $0) }
+        let holders = tokens + [access.users.user(named: name)?.identity].compactMap(\.self)
+        let spellings = Set(holders.map(\.username))
+        guard spellings.count > 1 else {
+            // SQLite knows the letter case only of ASCII, and a login's name may have other letters.
+            let seen = access.names.entries(of: name).map(\.name).filter { $0.lowercased() == name.lowercased() }
+            return ([name] + seen.filter { !$0.allSatisfy(\.isASCII) }).uniqued
+        }
+        guard spellings.contains(name) else {
+            throw APIError(
+                409, code: "ambiguous_user", parameter: "user",
+                "\(name) could be \(spellings.sorted().joined(separator: " or ")): use that spelling")
+        }
+        return holders.filter { $0.username == name }.map(\.subject)
     }
 
     /// A request stores its response and its records when it ends. So the user's requests end first, and none begins until all is deleted.

@@ -142,7 +142,9 @@ package actor FileStore {
 
 extension ResourceOwner {
     /// Whether `user` is this owner's subject or user name, or the account of its end user.
-    func matches(_ user: String) -> Bool { subject == user || username == user || endUserAccount == user }
+    func matches(_ user: String) -> Bool {
+        subject == user || [username, endUserAccount].contains { $0?.lowercased() == user.lowercased() }
+    }
 }
 
 /// The upload life cycle: begin, append, then finish or abort.

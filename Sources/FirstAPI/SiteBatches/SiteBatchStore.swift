@@ -147,7 +147,8 @@ package actor SiteBatchStore {
     /// - Parameter user: the subject, the user name, or an end user's account.
     /// - Returns: the number of batches deleted.
     package func purge(user: String) async throws(StorageError) -> Int {
-        var delete = try database.prepare("DELETE FROM batches WHERE subject = ?1 OR username = ?1 OR endUserAccount = ?1")
+        var delete = try database.prepare(
+            "DELETE FROM batches WHERE subject = ?1 OR username = ?1 COLLATE NOCASE OR endUserAccount = ?1 COLLATE NOCASE")
         try delete.bind(1, user)
         try delete.run()
         let count = database.changes

@@ -67,7 +67,7 @@ public final class UserFailures: Sendable {
     /// Deletes the failures of a user, by name or subject, and returns their number.
     public func remove(user: String) -> Int {
         histories.withLock { histories in
-            let subjects = histories.filter { $0.key == user || $0.value.username == user }.keys
+            let subjects = histories.filter { $0.key == user || $0.value.username.lowercased() == user.lowercased() }.keys
             return subjects.reduce(0) { $0 + (histories.removeValue(forKey: $1)?.failures.count ?? 0) }
         }
     }

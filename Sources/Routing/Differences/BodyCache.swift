@@ -94,9 +94,13 @@ public final class BodyCache: Sendable {
 
     /// Returns the number of bodies and outlines removed.
     public func remove(user: String) -> Int {
-        change { state in
-            state.kept.remove { owner, _ in owner.username == user || owner.subject == user }
-                + state.sent.remove { owner, _ in owner.username == user || owner.subject == user }
+        // An end user's bodies are among those of the key's owner.
+        let user = EndUser.owner(in: user)
+        func isUsers(_ owner: BodyOwner) -> Bool {
+            owner.username.lowercased() == user.lowercased() || owner.subject == user
+        }
+        return change { state in
+            state.kept.remove { owner, _ in isUsers(owner) } + state.sent.remove { owner, _ in isUsers(owner) }
         }
     }
 

@@ -96,11 +96,12 @@ public final class ReceiptRing: Sendable {
     ///
     /// - Parameter user: the user name, as in the receipts.
     /// - Returns: the IDs of the deleted receipts.
-    public func purge(user: String) -> [UInt64] {
+    public func purge(user: String, ignoringCase: Bool = true) -> [UInt64] {
         state.withLock { state in
             var purged: [UInt64] = []
             for id in state.oldest..<state.next {
-                guard state.slots[state.index(id)]?.trail.user == user else { continue }
+                let name = state.slots[state.index(id)]?.trail.user
+                guard name == user || ignoringCase && name?.lowercased() == user.lowercased() else { continue }
                 _ = state.remove(id)
                 purged.append(id)
             }

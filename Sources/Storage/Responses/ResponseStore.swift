@@ -191,7 +191,8 @@ public actor ResponseStore {
     /// - Parameter user: the subject, the user name, or an end user's account.
     /// - Returns: the number of responses deleted.
     public func purge(user: String) async throws(StorageError) -> Int {
-        let count = try delete(where: "subject = ?1 OR username = ?1 OR endUserAccount = ?1", user)
+        let count = try delete(
+            where: "subject = ?1 OR username = ?1 COLLATE NOCASE OR endUserAccount = ?1 COLLATE NOCASE", user)
         try database.scrubDeletedData()
         return count
     }

@@ -230,8 +230,10 @@ struct AccountGroups {
     /// - Returns: the number of records changed.
     mutating func purge(user: String, _ database: borrowing Database) throws(StorageError) -> Int {
         latest = []
-        var candidates = try database.prepare("SELECT \(StoredGroup.columns) FROM accountGroups WHERE instr(accounts, ?1)")
-        try candidates.bind(1, Array(user.utf8))
+        var candidates = try database.prepare(
+            "SELECT \(StoredGroup.columns) FROM accountGroups WHERE instr(CAST(lower(accounts) AS BLOB), CAST(lower(?1) AS BLOB))"
+        )
+        try candidates.bind(1, user)
         var changed: [StoredGroup] = []
         var count = 0
         while try candidates.step() {
@@ -239,7 +241,7 @@ struct AccountGroups {
             var group = AccountGroup()
             try stored.read(database) { record in
                 var record = record
-                if record.row.user == user || record.row.subject == user {
+                if record.row.user.lowercased() == user.lowercased() || record.row.subject == user {
                     record.formerInstitution = record.row.institution
                     (record.row.user, record.row.subject, record.row.key) = ("", "", nil)
                     count += 1

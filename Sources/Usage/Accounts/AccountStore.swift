@@ -240,9 +240,9 @@ extension AccountStore {
         let count = try transaction { (groups, database) throws(StorageError) in
             var count = try groups.purge(user: user, database)
             for sql in [
-                "UPDATE accounts SET user = '', subject = '', key = '' WHERE user = ?1 OR subject = ?1",
-                AccountTables.addAnonymized(where: "user = ?1 OR subject = ?1"),
-                "DELETE FROM totals WHERE user = ?1 OR subject = ?1",
+                "UPDATE accounts SET user = '', subject = '', key = '' WHERE user = ?1 COLLATE NOCASE OR subject = ?1",
+                AccountTables.addAnonymized(where: "user = ?1 COLLATE NOCASE OR subject = ?1"),
+                "DELETE FROM totals WHERE user = ?1 COLLATE NOCASE OR subject = ?1",
             ] {
                 var statement = try database.prepare(sql)
                 try statement.bind(1, user)

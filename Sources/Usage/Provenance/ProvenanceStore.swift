@@ -212,13 +212,13 @@ actor ProvenanceStore {
     /// - Returns: the number of requests deleted.
     func purge(user: String) throws(StorageError) -> Int {
         let count = try database.transaction { (database) throws(StorageError) in
-            var delete = try database.prepare("DELETE FROM requests WHERE user = ?1 OR subject = ?1")
+            var delete = try database.prepare("DELETE FROM requests WHERE user = ?1 COLLATE NOCASE OR subject = ?1")
             try delete.bind(1, user)
             try delete.run()
             var count = database.changes
             for group in try Self.groups(with: user, database) {
                 let rows = try Self.rows(of: group, database)
-                let others = rows.filter { $0.user != user && $0.subject != user }
+                let others = rows.filter { $0.user.lowercased() != user.lowercased() && $0.subject != user }
                 guard others.count < rows.count else { continue }
                 try Self.replace(group, with: others, database)
                 count += rows.count - others.count
@@ -230,8 +230,9 @@ actor ProvenanceStore {
     }
 
     private static func groups(with text: String, _ database: borrowing Database) throws(StorageError) -> [Int64] {
-        var statement = try database.prepare("SELECT id FROM groups WHERE instr(requests, ?1)")
-        try statement.bind(1, Array(text.utf8))
+        var statement = try database.prepare(
+            "SELECT id FROM groups WHERE instr(CAST(lower(requests) AS BLOB), CAST(lower(?1) AS BLOB))")
+        try statement.bind(1, text)
         var found: [Int64] = []
         while try statement.step() { found.append(statement.integer(0)) }
         return found

@@ -154,13 +154,14 @@ package actor ReceiptStore {
     ///
     /// - Parameter user: the user name as it appears in receipts.
     /// - Returns: the IDs of the deleted receipts.
-    func purge(user: String) throws(StorageError) -> [UInt64] {
+    func purge(user: String, ignoringCase: Bool = true) throws(StorageError) -> [UInt64] {
+        let isUsers = "json_extract(receipt, '$.user') = ?1" + (ignoringCase ? " COLLATE NOCASE" : "")
         let ids = try database.transaction { (database) throws(StorageError) in
-            var find = try database.prepare("SELECT id FROM receipts WHERE json_extract(receipt, '$.user') = ?1")
+            var find = try database.prepare("SELECT id FROM receipts WHERE \(isUsers)")
             try find.bind(1, user)
             var ids: [UInt64] = []
             while try find.step() { ids.append(UInt64(clamping: find.integer(0))) }
-            var delete = try database.prepare("DELETE FROM receipts WHERE json_extract(receipt, '$.user') = ?1")
+            var delete = try database.prepare("DELETE FROM receipts WHERE \(isUsers)")
             try delete.bind(1, user)
             try delete.run()
             return ids

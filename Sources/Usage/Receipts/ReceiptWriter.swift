@@ -2,6 +2,7 @@ import API
 import Base
 import CLinux
 import Configuration
+import Gossip
 import Host
 import Routing
 import Storage
@@ -195,10 +196,13 @@ struct ReceiptHistory: PersonalStore {
     var storeName: String { "receipts" }
 
     func purge(user: String) async throws -> Int {
-        var ids = Set(ring.purge(user: user))
+        // Receipts have no subject, but a static one contains the exact name.
+        let identity = UserIdentity(subject: user, username: user)
+        let name = identity.isStatic ? identity.staticName : user
+        var ids = Set(ring.purge(user: name, ignoringCase: !identity.isStatic))
         if let writer {
             await writer.flush()
-            ids.formUnion(try await writer.store.purge(user: user))
+            ids.formUnion(try await writer.store.purge(user: name, ignoringCase: !identity.isStatic))
         }
         return ids.count
     }

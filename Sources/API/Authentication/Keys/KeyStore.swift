@@ -385,7 +385,9 @@ extension KeyStore: PersonalStore {
     package var isSourceOfRequests: Bool { true }
 
     package func purge(user: String) async throws -> Int {
-        func isUser(_ owner: KeyOwner) -> Bool { owner.subject == user || owner.current.user.identity.username == user }
+        func isUser(_ owner: KeyOwner) -> Bool {
+            owner.subject == user || owner.current.user.identity.username.lowercased() == user.lowercased()
+        }
         sessions.withLock { $0 = $0.filter { !isUser($0.value.owner) } }
         let keys = list(of: nil).filter { isUser($0.owner) }
         for key in keys { _ = try await revoke(key.id, of: nil) }

@@ -185,8 +185,7 @@ extension UserStore: PersonalStore {
 
     package func purge(user name: String) throws -> Int {
         let named = all.first { $0.identity.subject == name }?.name ?? name
-        // The other stores match the name exactly.
-        let removed = named == named.lowercased() ? try remove(named) : nil
+        let removed = try remove(named)
         try database.scrubDeletedData()
         return removed == nil ? 0 : 1
     }
