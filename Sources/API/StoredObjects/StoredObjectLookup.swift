@@ -27,7 +27,8 @@ extension NodeAPI {
             let localResponse = await handle(
                 query, id,
                 StoredObjectRequester(
-                    user: caller.user.identity, entry: router.me, isOurs: true, proof: proof, memory: memory,
+                    user: caller.user.identity, endUser: caller.user.endUser, entry: router.me, isOurs: true, proof: proof,
+                    memory: memory,
                     token: caller.token ?? caller.key?.token))
             guard localResponse.status == 404 else { return localResponse }
             // Another node may have this one's former name.
@@ -85,7 +86,8 @@ extension NodeAPI {
                 response = await self.handle(
                     query, id,
                     StoredObjectRequester(
-                        user: user.identity, entry: router.me, isOurs: true, proof: OwnershipProof.decode(query.proof),
+                        user: user.identity, endUser: user.endUser, entry: router.me, isOurs: true,
+                        proof: OwnershipProof.decode(query.proof),
                         memory: memory.account(of: user.identity.username)))
             } else if let reply = try? await ask(other.id, query, user, worker) {
                 response = MeshResponse(reply.status, "application/json", reply.body)
@@ -109,7 +111,7 @@ extension NodeAPI {
                 id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isMovable)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
             let requester = StoredObjectRequester(
-                user: user.identity, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
+                user: user.identity, endUser: user.endUser, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
                 proof: OwnershipProof.decode(query.proof), memory: self.memory.account(of: user.identity.username))
             return await self.handle(query, id, requester)
         }
@@ -142,6 +144,8 @@ extension NodeAPI {
 /// The proven identity of a user who requests a stored object.
 package struct StoredObjectRequester: Sendable {
     package let user: UserIdentity
+    /// Whom the query counts for. It has no bearing on what the user owns.
+    package var endUser: EndUser?
     /// The user's entry node.
     package let entry: NodeID
     /// Whether the entry node belongs to this site.

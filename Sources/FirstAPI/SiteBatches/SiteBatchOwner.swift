@@ -47,7 +47,7 @@ extension FirstCapability {
         guard let input = arguments["input_file"], let model = arguments["model"] else {
             throw APIError(400, code: "bad_question", "a batch needs an input file and a model")
         }
-        let user = RequestUser(requester.user, project: arguments["project"], endUser: try Self.endUser(in: arguments))
+        let user = RequestUser(requester.user, project: arguments["project"], endUser: requester.endUser)
         let label = DataLabel(
             classes: dataClassNames(arguments["data_classes"] ?? ""),
             sites: arguments["data_sites"]?.split(separator: ",").map(String.init))
@@ -66,14 +66,6 @@ extension FirstCapability {
         // The ID already belongs to another user's batch.
         guard requester.owns(batch.owner) else { throw APIError(noBatch: "\(id)") }
         return batch
-    }
-
-    private static func endUser(in arguments: [String: String]) throws(APIError) -> EndUser? {
-        guard let id = arguments["end_user_id"], let name = arguments["end_user_name"] else { return nil }
-        guard EndUser.isValid(id), EndUser.isValid(name) else {
-            throw APIError(400, code: "bad_question", "invalid end user")
-        }
-        return EndUser(id: id, name: name)
     }
 
     /// Charges this site's quotas for peers: one request now, and the tokens once they are known.

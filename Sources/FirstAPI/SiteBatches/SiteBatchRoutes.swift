@@ -28,8 +28,6 @@ extension FirstCapability {
         let label = try api.label(under: terms)
         arguments["data_classes"] = label.classes.joined(separator: ",")
         arguments["data_sites"] = label.sites?.joined(separator: ",")
-        arguments["end_user_id"] = terms.caller.user.endUser?.id
-        arguments["end_user_name"] = terms.caller.user.endUser?.name
         if storingNode == router.me { arguments["key"] = terms.caller.key?.id }
         // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
         let quotas = try await api.takeQuotas(call, model: model, project: project, .any)

@@ -92,7 +92,7 @@ extension Router {
             identify: { stream -> [(StaticString, String)] in
                 guard
                     let token = asserter?.assertion(
-                        of: user.identity, for: node.siteName, rules: [], nowSeconds: Self.nowSeconds,
+                        of: user.identity, for: node.siteName, rules: [], endUser: user.endUser, nowSeconds: Self.nowSeconds,
                         link: stream.contextName)
                 else { return [] }
                 return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
