@@ -6,6 +6,7 @@ from storm.history import (
     NEVER,
     Batch,
     Books,
+    Call,
     Connections,
     Execution,
     Exit,
@@ -17,13 +18,16 @@ from storm.history import (
     LineResult,
     Nature,
     Outcome,
+    Place,
     Recovery,
     Request,
     Resources,
+    Sighting,
     Stall,
 )
+from storm.labels import describe_data
 from storm.rules.resources import GROWTH_MARGINS
-from storm.topology import LIMITED_USER, REQUESTS_PER_MINUTE, answer_word
+from storm.topology import LABEL, LIMITED_USER, ON_SITE_LABEL, REQUESTS_PER_MINUTE, answer_word
 
 
 def words(prompt, *positions):
@@ -102,6 +106,15 @@ def limited(count):
     return add("requests", *(answered(f"q{number}", LIMITED_USER, 61 + number) for number in range(count)))
 
 
+def sent(label, entry="gamma"):
+    return lambda history: history.data.append(describe_data("d1", "a table", entry, [label]))
+
+
+def seen(place, site, mark="d1"):
+    return add("sightings", Sighting(mark, place, site, "somewhere", 101))
+
+
+STORED = [sent(ON_SITE_LABEL), edit("data", is_stored=True)]
 FATAL = [request(nature=Nature.FATAL), failure(422, "request_crashed_servers")]
 INTERRUPTED = request(words=words("r1", 0), end_marks=0, error_code="upstream_lost")
 BETA_IS_DOWN = fault(Kind.KILL, "beta")
@@ -155,6 +168,12 @@ BROKEN = [
     ("jobs_are_neither_lost_nor_doubled", [add("jobs", Job(name, True, 30, "serving")) for name in "123"]),
     ("hours_are_counted_once", [add("jobs", Job("1", True, 30, "serving", counted_seconds=60))]),
     ("data_stays_at_allowed_sites", [request(allowed_sites=["gamma"])]),
+    *(("labelled_data_stays_at_allowed_sites", [sent(ON_SITE_LABEL), seen(place, "beta")]) for place in Place),
+    ("labelled_data_stays_at_allowed_sites", [sent(LABEL), seen(Place.SERVER, "gamma")]),
+    ("labelled_data_stays_at_allowed_sites", [sent(ON_SITE_LABEL), seen(Place.WRITE, "beta"), BETA_IS_DOWN,
+                                              fault(Kind.OLD_RELEASE, "beta", 0, 200), stall(30)]),
+    ("stored_data_is_visible", STORED),
+    ("stored_data_is_visible", [*STORED, seen(Place.FILE, "gamma"), seen(Place.WRITE, "gamma", "d2")]),
     ("nothing_private_in_files", [add("leaks", Leak("alpha.log", "storm-prompt r1"))]),
     ("quotas_hold", [limited(REQUESTS_PER_MINUTE + 1), fault(Kind.PARTITION, "alpha", peer="beta")]),
     ("accounts_agree", [DIFFERENT_BOOKS]),
@@ -163,6 +182,9 @@ BROKEN = [
     ("accounts_agree", [DIFFERENT_BOOKS, fault(Kind.CLOCK_STEP, "alpha", 50, 60, detail="-120 s")]),
     ("accounts_agree", [edit("books", 1, served={"alpha": [3, 0, 30, 9]}),
                         fault(Kind.CLOCK_STEP, "alpha", detail="-120 s")]),
+    ("accounts_agree", [edit("books", 1, served={"alpha": [3, 0, 30, 7]}), sent(LABEL, "alpha"),
+                        edit("data", began=70), seen(Place.SERVER, "beta"),
+                        fault(Kind.CLOCK_STEP, "alpha", 50, 60, detail="-120 s")]),
     ("answers_are_accounted", [edit("books", requests_by_user={}), fault(Kind.KILL, "alpha", 200, 201)]),
     ("nodes_keep_running", [add("exits", Exit(300, "beta", 1))]),
     ("nodes_keep_running", [add("exits", Exit(300, "beta", -4)), fault(Kind.FULL_DISK, "beta", 290, 310)]),
@@ -201,6 +223,13 @@ ALLOWED = {
     "both servers hang": [*hang(30), fault(Kind.ENGINE_HANGS, "beta", 200, 240, model="shared", server="shared-2")],
     "the node of a hung server is paused": [*hang(30), fault(Kind.PAUSE, "beta", 205, 225)],
     "a busy machine leaves a hung server late": [*hang(30), stall(15, 225)],
+    "data stays at its site": [*STORED, *(seen(place, "gamma") for place in Place)],
+    "data that may leave is read elsewhere": [sent(LABEL), seen(Place.SERVER, "beta"), seen(Place.RESPONSE, "alpha"),
+                                              seen(Place.WRITE, "delta")],
+    "a mark is partly overwritten": [sent(ON_SITE_LABEL), seen(Place.FILE, "beta", "d0")],
+    "labelled work is older than the accounts": [
+        edit("books", 1, served={"alpha": [3, 0, 30, 7]}), sent(LABEL, "alpha"), seen(Place.SERVER, "beta"),
+        fault(Kind.CLOCK_STEP, "alpha", 50, 60, detail="-120 s")],
     "a quota is used up": [limited(REQUESTS_PER_MINUTE), request(user=LIMITED_USER), failure(429, "rate_limit")],
     "a clock that is set renews a quota": [
         limited(REQUESTS_PER_MINUTE + 1), fault(Kind.CLOCK_STEP, "beta", 70, 75, detail="+120 s")],
@@ -257,3 +286,14 @@ def test_a_timeline_has_the_prompts_way_and_the_faults_around_it():
         "  100.0  r1 arrives at beta shared-1",
         "  101.0  r1 ends: status 502, 0 of 3 tokens. mesh_upstream_failed",
         "  101.0  r1 at beta shared-1: answered"]
+
+
+def test_a_timeline_has_the_calls_that_moved_labelled_data():
+    history = changed([sent(ON_SITE_LABEL), add("calls", Call("d1", "beta", "POST /retry", 100, 200)),
+                       seen(Place.WRITE, "beta"), seen(Place.WRITE, "beta")])
+    [violation] = checker.check(history)["labelled_data_stays_at_allowed_sites"]
+    assert violation.text == ("d1 (a table at gamma, phi) was in a write to a file of beta (somewhere), "
+                              "but may be only at gamma")
+    assert report.timeline(history, violation)[:2] == [
+        "  100.0  POST /retry at beta: 200",
+        "  101.0  it is in a write to a file of beta: somewhere"]

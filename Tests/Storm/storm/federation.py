@@ -20,7 +20,7 @@ from .jobs import Cluster
 from .machine import Machine
 from .node import Node
 from .settings import Settings, model_entry, shared_job
-from .topology import OFFERS, SITES, Offer
+from .topology import DATA_MARK, OFFERS, SITES, Offer
 
 #: A node keeps this many usage statements, and no setting lowers the number.
 STATEMENT_COUNT = 100_000
@@ -33,6 +33,12 @@ def fill_statements(node: Node) -> None:
                              [()] * STATEMENT_COUNT)
 
 
+def compile_preload(library: pathlib.Path) -> None:
+    source = pathlib.Path(__file__).with_name("preload.c")
+    subprocess.run([COMPILER, "-O1", "-shared", "-fPIC", f'-DDATA_MARK="{DATA_MARK}"', source, "-o", library],
+                   check=True)
+
+
 class Federation:
     def __init__(self, recorder: Recorder, folder: pathlib.Path, programs: dict[str, pathlib.Path],
                  stack: contextlib.AsyncExitStack, shares_jobs: bool) -> None:
@@ -41,8 +47,7 @@ class Federation:
         self.shares_jobs = shares_jobs
         stack.callback(release_ports)
         self.machine = Machine(stack)
-        source = pathlib.Path(__file__).with_name("preload.c")
-        subprocess.run([COMPILER, "-O1", "-shared", "-fPIC", source, "-o", folder / "preload.so"], check=True)
+        compile_preload(folder / "preload.so")
         #: The right time. It is ahead of the machine's by the days that have passed.
         self.clock = Clock(folder, name="world")
         self.seconds_ahead = 0

@@ -65,6 +65,15 @@ class Outcome(str, enum.Enum):
     SERVER_DIED = "lost with the server"
 
 
+class Place(str, enum.Enum):
+    """Where at a site data was seen."""
+
+    SERVER = "a request to a server"
+    RESPONSE = "a response"
+    WRITE = "a write to a file"
+    FILE = "a file"
+
+
 @dataclass
 class Fault:
     kind: Kind
@@ -151,6 +160,51 @@ class LineResult:
     words: list[str] = field(default_factory=list)
     #: Empty for a result in the output file.
     error: str = ""
+
+
+@dataclass
+class Data:
+    """What one call of the labelled work has sent. Its mark is in its text, and in the answers to that."""
+
+    mark: str
+    way: str
+    entry: str
+    #: Its own, and those of the data that it is derived from.
+    labels: list[str]
+    #: The sites whose nodes may store it and return it.
+    node_sites: list[str]
+    #: The sites whose servers may receive it.
+    server_sites: list[str]
+    began: float = 0
+    #: Whether its entry node has said that it stores it.
+    is_stored: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.mark} ({self.way} at {self.entry}, {' and '.join(self.labels) or 'no label'})"
+
+
+@dataclass
+class Call:
+    """A call of the labelled work that sends data, or asks for it."""
+
+    mark: str
+    site: str
+    #: Its method and path.
+    request: str
+    began: float
+    #: 0 if no response came.
+    status: int = 0
+    error_code: str = ""
+
+
+@dataclass
+class Sighting:
+    mark: str
+    place: Place
+    site: str
+    #: The server, the request or the file.
+    detail: str
+    at: float
 
 
 @dataclass
@@ -248,6 +302,9 @@ class History:
     executions: list[Execution] = field(default_factory=list)
     batches: list[Batch] = field(default_factory=list)
     results: list[LineResult] = field(default_factory=list)
+    data: list[Data] = field(default_factory=list)
+    calls: list[Call] = field(default_factory=list)
+    sightings: list[Sighting] = field(default_factory=list)
     stalls: list[Stall] = field(default_factory=list)
     connections: list[Connections] = field(default_factory=list)
     resources: list[Resources] = field(default_factory=list)
@@ -284,3 +341,6 @@ class Recorder:
 
     def now(self) -> float:
         return round(time.monotonic() - self.origin, 3)
+
+    def record_sightings(self, marks: list[str], place: Place, site: str, detail: str) -> None:
+        self.history.sightings += [Sighting(mark, place, site, detail, self.now()) for mark in marks]

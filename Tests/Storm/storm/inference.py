@@ -7,7 +7,8 @@ import json
 import re
 from typing import Any, cast
 
-from .history import FATAL_CAUSE, Execution, Fault, Kind, Nature, Outcome, Recorder
+from .history import FATAL_CAUSE, Execution, Fault, Kind, Nature, Outcome, Place, Recorder
+from .labels import marks_in
 from .topology import PROMPT_MARK, PROMPT_TOKENS, answer_word
 
 TOKEN_SECONDS = 0.25
@@ -103,8 +104,12 @@ class Connection(asyncio.Protocol):
     async def handle(self, head: bytes, body: bytes) -> None:
         path = head.split()[1].decode()
         found = PROMPT.search(body.decode()) if path == "/v1/chat/completions" else None
+        marks = marks_in(head + body)
+        self.server.recorder.record_sightings(marks, Place.SERVER, self.server.site, self.server.name)
         if found:
-            await self.run(found[1], Nature(found[2]), json.loads(body))
+            # An answer is as confidential as all that it was made from.
+            prompt = "+".join([found[1], *(mark for mark in marks if mark not in found[1])])
+            await self.run(prompt, Nature(found[2]), json.loads(body))
         else:
             await self.server.responds.wait()
             self.describe(path)

@@ -13,7 +13,8 @@ import httpx
 from . import topology
 from .clients import Clients
 from .federation import Federation
-from .history import Books, Job, Leak, Recorder, Recovery
+from .history import Books, Job, Leak, Place, Recorder, Recovery, Sighting
+from .labels import marks_in
 from .monitor import open_read_only
 from .node import Node
 
@@ -23,7 +24,13 @@ PATIENCE_SECONDS = 150
 PROBE_SECONDS = 60
 BUSY_GAUGES = ("meshnode_admission_running", "meshnode_admission_waiting", "meshnode_pool_server_running")
 NUMBERS = ("requests", "failures", "inputTokens", "outputTokens")
-PRIVATE = re.compile("|".join((topology.PROMPT_MARK, topology.ANSWER_MARK, topology.TOKEN_MARK)).encode())
+PRIVATE = re.compile(
+    "|".join((topology.PROMPT_MARK, topology.ANSWER_MARK, topology.TOKEN_MARK, topology.DATA_MARK)).encode())
+#: Only the labelled work asks for its responses to be stored. Other prompts have names such as r12 and b3-7.
+NOT_TO_BE_STORED = re.compile(
+    rf"({topology.PROMPT_MARK} |{topology.ANSWER_MARK}:)[rb]\d|{topology.TOKEN_MARK}".encode())
+#: A line of a node's `write_log`: the time, the file, and the text from a mark on.
+WRITE = re.compile(rb"^(\d+\.\d+)\t(.*?)\t(.*)", re.MULTILINE)
 
 
 async def await_service(federation: Federation, clients: Clients) -> list[Recovery]:
@@ -128,7 +135,28 @@ def find_leaks(federation: Federation) -> list[Leak]:
     for path in paths:
         with contextlib.suppress(FileNotFoundError, IsADirectoryError):
             content = path.read_bytes()
-            if found := PRIVATE.search(content):
+            private = NOT_TO_BE_STORED if path.name.startswith("responses.db") else PRIVATE
+            if found := private.search(content):
                 excerpt = content[max(found.start() - 100, 0):found.end() + 30].decode(errors="replace")
                 leaks.append(Leak(str(path.relative_to(federation.folder)), excerpt))
     return leaks
+
+
+def read_writes(log: bytes, site: str, origin: float) -> list[Sighting]:
+    """The first write of each mark to each file. `origin` is the monotonic clock's time when the storm began."""
+    first: dict[tuple[str, bytes], Sighting] = {}
+    for seconds, path, text in WRITE.findall(log):
+        for mark in marks_in(text):
+            at = round(float(seconds) - origin, 3)
+            first.setdefault((mark, path), Sighting(mark, Place.WRITE, site, path.decode(errors="replace"), at))
+    return list(first.values())
+
+
+def find_marks(federation: Federation) -> None:
+    """Records the labelled work in all that each node has written, and in all files that it has now."""
+    recorder = federation.recorder
+    for site, node in federation.nodes.items():
+        recorder.history.sightings += read_writes(node.write_log.read_bytes(), site, recorder.origin)
+        for path in [node.log, *node.disk.rglob("*")]:
+            with contextlib.suppress(FileNotFoundError, IsADirectoryError):
+                recorder.record_sightings(marks_in(path.read_bytes()), Place.FILE, site, str(path))

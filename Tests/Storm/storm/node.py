@@ -41,12 +41,15 @@ class Node:
         self.disk.mkdir()
         self.configuration, self.log = folder / f"{site}.json5", folder / f"{site}.log"
         self.slow_disk_flag = folder / f"{site}.slow"
+        #: Lists the marks that the node has written to any file: see preload.c.
+        self.write_log = folder / f"{site}.writes"
+        self.write_log.touch()
         self.clock = Clock(folder, name=site)
         self.clock_error_seconds = 0
         self.environment = {
             **self.clock.environment, "LD_PRELOAD": f"{self.clock.environment['LD_PRELOAD']} {folder / 'preload.so'}",
             "STORM_ADDRESS": self.address, "STORM_SLOW_DISK": str(self.slow_disk_flag),
-            "HOME": str(folder), "PATH": os.environ["PATH"]}
+            "STORM_WRITE_LOG": str(self.write_log), "HOME": str(folder), "PATH": os.environ["PATH"]}
         self.settings: Settings = {
             "federation": "storm", "site": site, "node": "n1", "stateDirectory": str(self.disk / "state"),
             "listen": {"api": f"127.0.0.1:{self.api_port}", "mesh": f"127.0.0.1:{self.mesh_port}"},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import collections
 
-from .history import NEVER, Fault, History, Request, Resources
+from .history import NEVER, Fault, History, Place, Request, Resources
 from .rules.evidence import Violation
 from .rules.resources import long_lives
 
@@ -27,7 +27,15 @@ def summary(history: History) -> str:
         f"{len(history.results)} batch lines; {service}; "
         f"{sum(stall.seconds for stall in history.stalls):.0f} s of waiting for a processor",
         f"  errors: {', '.join(f'{count} {code}' for code, count in errors.most_common()) or 'none'}",
+        describe_labelled_work(history),
         *map(describe_life, long_lives(history))])
+
+
+def describe_labelled_work(history: History) -> str:
+    ran = {sighting.mark for sighting in history.sightings if sighting.place == Place.SERVER}
+    refused = sum(call.error_code == "data_policy_refused" for call in history.calls)
+    return (f"  labelled work: {len(history.data)} pieces of data, {sum(data.is_stored for data in history.data)} "
+            f"stored, {len(ran)} seen by servers; {refused} of {len(history.calls)} calls refused for their label")
 
 
 def describe_life(samples: list[Resources]) -> str:
@@ -65,6 +73,10 @@ def timeline(history: History, violation: Violation) -> list[str]:
             place = f"{execution.site} {execution.server}"
             events.append((execution.began, f"{execution.prompt} arrives at {place}"))
             events.append((execution.ended, f"{execution.prompt} at {place}: {execution.outcome.value}"))
+    events += [(call.began, f"{call.request} at {call.site}: {call.status} {call.error_code}".strip())
+               for call in history.calls if call.mark == violation.prompt]
+    events += [(sighting.at, f"it is in {sighting.place.value} of {sighting.site}: {sighting.detail}")
+               for sighting in history.sightings if sighting.mark == violation.prompt]
     shown = shorten(faults, "faults") + shorten(events, f"events of {violation.prompt}")
     return [f"{at:7.1f}  {text}" for at, text in sorted(shown, key=lambda event: event[0])]
 

@@ -12,6 +12,7 @@ from .clients import Clients
 from .faults import Faults
 from .federation import Federation
 from .history import NEVER, History, Kind, Recorder
+from .labelled_work import LabelledWork
 from .monitor import Monitor
 from .node import SetupError
 from .topology import OFFERS, SITES
@@ -43,6 +44,7 @@ async def run_storm(seed: int, seconds: float, program: pathlib.Path, old_progra
             recorder.history.books = await inspection.read_books(federation)
             recorder.history.jobs = await inspection.read_jobs(federation)
         recorder.history.leaks = inspection.find_leaks(federation)
+        inspection.find_marks(federation)
     return recorder.history, left_out
 
 
@@ -61,13 +63,15 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     recorder, nodes = federation.recorder, federation.nodes
     clients = Clients(recorder, nodes, seed)
     batches = Batches(recorder, nodes, seed, calm_at=seconds)
+    labelled_work = LabelledWork(recorder, nodes, seed, program)
     faults = Faults(federation, clients, batches, program)
     monitor = Monitor(recorder, nodes)
     federation.run_in_background(monitor.watch_load())
     federation.run_in_background(monitor.watch_resources())
     running_batches = [asyncio.create_task(batches.keep_running("single", lines=500, tokens=4)),
                        asyncio.create_task(batches.keep_running("shared", lines=150, tokens=10))]
-    await asyncio.gather(clients.keep_sending(until=seconds), faults.run(steps))
+    await asyncio.gather(clients.keep_sending(until=seconds), labelled_work.keep_sending(until=seconds),
+                         faults.run(steps))
 
     batches.calm_at = recorder.now()
     for server in federation.all_servers():
@@ -78,6 +82,7 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     has_recovered = recorder.history.has_recovered
     await asyncio.gather(finish(clients.tasks, inspection.PATIENCE_SECONDS if has_recovered else 0),
                          finish(running_batches, BATCH_SECONDS if has_recovered else 0))
+    await finish(labelled_work.tasks, 0)
 
 
 async def finish(tasks: list[asyncio.Task[None]], seconds: float) -> None:

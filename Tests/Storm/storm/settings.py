@@ -29,11 +29,14 @@ def common_settings() -> Settings:
         "health": {"intervalSeconds": 1, "timeoutSeconds": 2},
         "quotas": [{"name": "limited", "each": "user", "users": [topology.LIMITED_USER], "shared": True,
                     "requestsPerMinute": topology.REQUESTS_PER_MINUTE}],
-        "data": {"classes": {topology.LABEL: {"paths": ["onSite", "peer"]}},
+        "data": {"classes": {topology.LABEL: {"paths": ["onSite", "peer"]},
+                             topology.ON_SITE_LABEL: {"paths": ["onSite"]}},
                  "residency": [{"users": [topology.RESIDENT_USER], "sites": list(topology.RESIDENCY)}]},
+        "modelGroups": {topology.GROUP: list(topology.GROUP_MEMBERS)},
         # So little is kept that the databases reach their final size within minutes.
         "receipts": {"recentCount": 64, "keptCount": 20, "recordCount": 100},
         "accounts": {"requestCount": 1000, "reconcileSeconds": 2, "disputeSeconds": 20},
+        "responses": {"store": True, "countPerUser": 20},
         "models": [],
     }
 
@@ -41,8 +44,10 @@ def common_settings() -> Settings:
 def model_entry(offer: Offer, backend: Settings) -> Settings:
     entry: Settings = {"id": offer.model, "capabilities": ["chat"],
                        "backend": {"kind": offer.backend, "slots": offer.slots_per_server, **backend}}
+    if offer.backend != "globusCompute":
+        entry["dataClasses"] = [topology.ON_SITE_LABEL]
     if offer.site == topology.LABEL_SITE:
-        entry["dataClasses"] = [topology.LABEL]
+        entry["dataClasses"].append(topology.LABEL)
     if offer.backend == "job":
         entry["backend"].update({} if "sharedJob" in backend else JOB_SETTINGS)
         entry["servers"] = {"min": offer.servers, "max": offer.servers}

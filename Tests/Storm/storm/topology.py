@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 from dataclasses import dataclass
 
 #: The first site founds the federation, and has no models.
@@ -40,11 +42,20 @@ PROMPT_TOKENS = 10
 #: May send data only to some sites.
 RESIDENT_USER = "resident"
 RESIDENCY = ("alpha", "beta", "gamma")
-ALL_USERS = (OPERATOR, *USERS, BATCH_USER, LIMITED_USER, RESIDENT_USER)
+#: Sends labelled work, and asks for it at other sites.
+DATA_USER = "curator"
+#: The length of that user's answers.
+DATA_TOKENS = 2
+ALL_USERS = (OPERATOR, *USERS, BATCH_USER, LIMITED_USER, RESIDENT_USER, DATA_USER)
 
 #: A data label, and the only site that accepts it.
 LABEL = "export-controlled"
 LABEL_SITE = "beta"
+#: A label that keeps data at its entry site. All sites accept it, so that nothing but its path holds the data back.
+ON_SITE_LABEL = "phi"
+#: A model group. Only gamma has its first member.
+GROUP = "either"
+GROUP_MEMBERS = ("single", "shared")
 
 #: Shorter than the defaults, so that they expire within a fault.
 FIRST_BYTE_SECONDS = 5
@@ -54,9 +65,14 @@ STALL_SECONDS = 10
 PROMPT_MARK = "storm-prompt"
 ANSWER_MARK = "storm-word"
 TOKEN_MARK = "storm-token"
+#: Begins the marks by which labelled work is recognized.
+DATA_MARK = "storm-data"
 
 
 def token_of(user: str) -> str:
+    if user == DATA_USER:
+        # Only a token that looks random has the same stored objects at all sites.
+        return f"{TOKEN_MARK}-{base64.urlsafe_b64encode(hashlib.sha512(user.encode()).digest()[:48]).decode()}"
     return f"{TOKEN_MARK}-of-{user}-0123456789"
 
 

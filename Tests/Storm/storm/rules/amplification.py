@@ -15,8 +15,8 @@ REPORT_SECONDS = 5
 CRASH_CODE = "request_crashed_servers"
 #: A batch runs this many lines for each slot of its model, and may send them all to one site.
 CONNECTIONS_PER_SLOT = 2
-#: For the clients' requests, the batches with a fatal line, gossip, accounts and quotas.
-SPARE_CONNECTIONS = 64
+#: For the clients' requests, the labelled work, the batches with a fatal line, gossip, accounts and quotas.
+SPARE_CONNECTIONS = 80
 #: A node looks at a silent server every 5 s, and may need some health checks to judge it.
 HUNG_SECONDS = FIRST_BYTE_SECONDS + 15
 

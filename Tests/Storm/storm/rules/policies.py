@@ -6,8 +6,8 @@ import collections
 import itertools
 from collections.abc import Iterator
 
-from ..history import Kind
-from ..topology import LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
+from ..history import NEVER, Kind, Place
+from ..topology import DATA_TOKENS, LIMITED_USER, PROMPT_TOKENS, REQUESTS_PER_MINUTE, SITES, USERS
 from .evidence import DOWN, Evidence, Violation
 
 #: A clock that was set uses up other minutes than the present one: at most this far away.
@@ -62,6 +62,12 @@ def backdated_usage(evidence: Evidence, entry: str, server: str) -> list[int]:
     lengths += [batch.tokens for batch in evidence.history.batches if batch.entry == entry
                 for prompt in batch.lines for execution in evidence.executions[prompt]
                 if execution.site == server and is_backdated(execution.began, execution.ended)]
+    # Labelled work may wait for long, and its client does not see its attempts.
+    marks = {data.mark for data in evidence.history.data
+             if data.entry == entry and server in data.server_sites and is_backdated(data.began, NEVER)}
+    arrivals = [sighting for sighting in evidence.history.sightings
+                if sighting.mark in marks and (sighting.place, sighting.site) == (Place.SERVER, server)]
+    lengths += [DATA_TOKENS] * (len(marks) + len(arrivals))
     return [len(lengths), len(lengths), len(lengths) * PROMPT_TOKENS, sum(lengths)]
 
 
