@@ -32,7 +32,7 @@ def pytest_configure(config: pytest.Config) -> None:
 # Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all` runs them.
 # The last file to begin decides when all workers are done, so these begin first, in this order.
 SLOW_FILES = [f"test_{name}.py" for name in """
-    memory continue openapi outbound real_model server_habits connect patience globus_faults owners_first simulate returning
+    ways_and_rules memory continue openapi outbound real_model server_habits connect patience globus_faults owners_first simulate returning
     quoted_names joining batches user_page table_page snippets guides share join_in_use console ordinary_use setup observability distance globus_commands gossip_hosts
     globus_jobs rotation connect_network globus findings state revocation start_commands bad_days clients first_batches terminal
     trust proxy service provenance blocks variants vouching browser_calls""".split()]
