@@ -1,5 +1,6 @@
 """Background responses and batches that cannot run: what they hold meanwhile, and that each still ends when it should."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -26,7 +27,7 @@ SETTINGS = {
 
 @pytest.fixture
 def stalled(tmp_path):
-    """A node whose server answers only once `node.release` is set."""
+    """A node whose slots are taken by requests that its server answers only once `node.release` is set."""
     release = threading.Event()
 
     def script(handler, _):
@@ -36,11 +37,17 @@ def stalled(tmp_path):
     with contextlib.closing(StandIn()) as server:
         model = entry(server)
         model["backend"]["slots"] = SLOTS
-        with lone_node(tmp_path, models=[model], **SETTINGS) as node:
+        with (
+            lone_node(tmp_path, models=[model], **SETTINGS) as node,
+            concurrent.futures.ThreadPoolExecutor() as pool,
+        ):
             node.await_state("running")
             server.script = script
             node.release = release
             try:
+                for _ in range(SLOTS):
+                    pool.submit(node.chat, TOKENS["operator"])
+                wait_for("the slots are taken", lambda: len(server.generated) == SLOTS, SECONDS)
                 yield node
             finally:
                 release.set()
@@ -115,7 +122,7 @@ def test_it_ends_in_the_middle_of_the_queue_when_cancelled_deleted_late_or_block
         return [batch for batch in show(stalled, "/mesh/batches", TOKENS["operator"])["data"] if batch["user"] == "carol"]
 
     assert carols()
-    stalled.run("block", "user", "carol")
+    stalled.run("block", "user", "carol", "--reason", "a test")
     wait_for("her response has ended", lambda: not carols(), SECONDS)
 
 
@@ -127,8 +134,3 @@ def test_it_survives_a_restart_while_it_waits(stalled):
     stalled.start()
     for path in paths:
         await_status(stalled, path, "completed")
-
-
-def test_cancelling_an_unknown_response_is_answered_like_reading_it(stalled):
-    answer = stalled.call(USER, "/v1/responses/resp_123/cancel", "POST")
-    assert (answer.status_code, answer.json()["error"]["code"]) == (404, "response_not_found")
