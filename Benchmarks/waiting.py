@@ -41,9 +41,12 @@ COSTLY = "Costly."
 #: The cost of accepting a response is the mean of this many last ones.
 SAMPLED_RESPONSES = 100
 SETTLE_SECONDS = 5
+#: A restarted node has resumed its work once it takes less than this share of a core for this long.
+QUIET_CPU_SHARE = 0.05
+QUIET_SECONDS = 2
 #: A request that has no response after this long is taken to be queued.
 QUEUED_SECONDS = 3
-#: The benchmark stops waiting for completions when there is none for this long.
+#: The benchmark gives up on a node that has not completed another response, or has not become quiet, for this long.
 STUCK_SECONDS = 90
 MAX_CPU_SHARE = 0.02
 MAX_RESIDENT_BYTES = 100e6
@@ -160,18 +163,27 @@ def spend_quotas(node: LoneNode, server: Server, keys: list[str]) -> None:
     node.await_state("running")
 
 
+def cpu_share(pid: int, seconds: float) -> float:
+    began, cpu_before = time.monotonic(), cpu_seconds(pid)
+    time.sleep(seconds)
+    return (cpu_seconds(pid) - cpu_before) / (time.monotonic() - began)
+
+
 def restart(node: LoneNode) -> None:
     began = time.monotonic()
     node.restart()
-    show("restart", f"{time.monotonic() - began:.1f} s, with {cpu_seconds(node.process.pid):.1f} s of CPU to start")
+    ready = time.monotonic()
+    show("ready after the restart", f"{ready - began:.1f} s")
+    while time.monotonic() < ready + STUCK_SECONDS:
+        if cpu_share(node.process.pid, QUIET_SECONDS) < QUIET_CPU_SHARE:
+            break
+    show("resuming them", f"{cpu_seconds(node.process.pid):.1f} s of CPU, within {time.monotonic() - ready:.0f} s")
 
 
 def measure_cost(pid: int, accepted: list[Accepted], seconds: float) -> bool:
     """Returns whether the cost is within the aims."""
     time.sleep(SETTLE_SECONDS)
-    began, cpu_before = time.monotonic(), cpu_seconds(pid)
-    time.sleep(seconds)
-    share = (cpu_seconds(pid) - cpu_before) / (time.monotonic() - began)
+    share = cpu_share(pid, seconds)
     resident = int(pathlib.Path(f"/proc/{pid}/statm").read_text().split()[1]) * resource.getpagesize()
     show("CPU while they wait", f"{share:.2%} of a core")
     show("resident memory", f"{resident / 1e6:.0f} MB, of which {private_bytes(pid) / 1e6:.0f} MB are private")
