@@ -62,6 +62,7 @@ PEOPLE = [f"person-{number}" for number in range(1000)]
 NAMES_PER_QUOTA = 64
 #: Copies of the model `twin`, whose streams break at `home`. A node avoids a server after that, so each is used once.
 TWINS = [f"twin-{number}" for number in range(48)]
+LINK_PROBE = {"model": "linked", "prompt": "Hello."}
 
 
 def digest(text: str) -> str:
@@ -73,24 +74,35 @@ def static_token(name: str) -> str:
     return digest(f"token of {name}")
 
 
-class Connections(threading.local):
-    """Each thread's connections. Under many threads, a shared `httpx.Client` costs more than the nodes do."""
+class Connections:
+    """Idle connections, which all threads share. An `httpx.Client` would cost more than the nodes do."""
 
     def __init__(self):
-        self.by_address: dict[str, http.client.HTTPConnection] = {}
+        self.idle: dict[str, list[http.client.HTTPConnection]] = collections.defaultdict(list)
+        self.lock = threading.Lock()
+
+    def take(self, address: str) -> http.client.HTTPConnection:
+        with self.lock:
+            idle = self.idle[address]
+            connection = idle.pop() if idle else http.client.HTTPConnection(address, timeout=2 * SECONDS)
+        if connection.sock and is_closed(connection.sock):
+            connection.close()
+        return connection
 
     def send(self, request: httpx.Request) -> httpx.Response:
         address = request.url.netloc.decode()
-        connection = self.by_address.setdefault(address, http.client.HTTPConnection(address, timeout=2 * SECONDS))
-        if connection.sock and is_closed(connection.sock):
-            connection.close()
-        try:
-            connection.request(request.method, request.url.raw_path.decode(), request.read(), request.headers)
-            answer = connection.getresponse()
-            return httpx.Response(answer.status, content=answer.read(), request=request)
-        except (OSError, http.client.HTTPException):
-            connection.close()
-            raise
+        connection = self.take(address)
+        connection.request(request.method, request.url.raw_path.decode(), request.read(), request.headers)
+        answer = connection.getresponse()
+        response = httpx.Response(answer.status, content=answer.read(), request=request)
+        with self.lock:
+            self.idle[address].append(connection)
+        return response
+
+    def close(self) -> None:
+        for idle in self.idle.values():
+            while idle:
+                idle.pop().close()
 
 
 def is_closed(idle: socket.socket) -> bool:
@@ -170,6 +182,7 @@ class RuledSites(Sites):
         self.unused_people = list(PEOPLE)
         self.removed_names: list[str] = []
         self.reloading = threading.Lock()
+        self.callback(CONNECTIONS.close)
         try:
             self.start_nodes()
             self.await_models()
@@ -338,6 +351,8 @@ class RuledSites(Sites):
             return any(link["exchangedSecondsAgo"] is not None for link in links if link["to"] == f"{GONE}/n1")
 
         wait_for("all models run", lambda: running() == offered, SECONDS)
+        # The first handshakes over the link would otherwise compete with all cells.
+        wait_for("the link works", lambda: succeeded(self.user("anyone").post("/v1/completions", LINK_PROBE)), SECONDS)
         # Direct submission does not rely on what third nodes say.
         wait_for("home has spoken with gone", has_spoken_with_gone, SECONDS)
 

@@ -29,7 +29,7 @@ from ways_in import Way
 
 KEY_QUOTA_TOKENS = 50_000
 #: Version 1 of FIRST has no code for it.
-POLICY_REFUSAL = r'data_policy_refused|"unauthorized".*(data class|data at|does not accept)'
+POLICY_REFUSAL = r'data_policy_refused|"unauthorized".*(data class|data at|data may not go|does not accept)'
 SITE_REFUSAL = "site_not_allowed|contradictory_sites|Mesh-Site|no site that the request allows"
 
 

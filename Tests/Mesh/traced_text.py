@@ -24,7 +24,7 @@ class Text:
     value: str = dataclasses.field(default_factory=lambda: f"traced{secrets.token_hex(12)}")
     #: The site of each server that has received it, in order.
     arrivals: list[str] = dataclasses.field(default_factory=list)
-    #: What the server counts for the prompt, and again for the answer.
+    #: What the server counts for it.
     tokens: int = 5
     #: This site's server keeps the first `held_requests` waiting until `released`, and then fails them.
     held_at: str | None = None
@@ -76,7 +76,9 @@ class TracingHandler(Handler):
     def reply(self, text: Text, raw: bytes) -> None:
         body = json.loads(raw) if raw.startswith(b"{") else {}
         model = body.get("model")
-        usage = {"prompt_tokens": text.tokens, "completion_tokens": text.tokens, "total_tokens": 2 * text.tokens}
+        # Of a continuation, only the answer counts. Other answers stay short: a node reserves quota by their length.
+        is_continuation = body.get("continue_final_message")
+        usage = {"prompt_tokens": text.tokens, "completion_tokens": text.tokens if is_continuation else 1}
         if model == FAILS:
             self.refuse(500, "this model fails")
         elif model == BREAKS_STREAM:
