@@ -40,6 +40,9 @@ class StandIn:
         #: The models that Ollama has loaded, in order. It has the last in memory, unless it keeps none.
         self.loads = [f"{NAME}:latest"]
         self.keeps_models = True
+        #: The models whose requests Ollama passes on to another host, and the routes at which it fails.
+        self.remote: set[str] = set()
+        self.failing: set[str] = set()
         #: Answers a request instead of the defaults.
         self.script: Callable[[Handler, dict], None] | None = None
         #: The bodies of the requests for which it would have generated.
@@ -67,6 +70,9 @@ class StandIn:
     def close(self) -> None:
         self.released.set()
         self.stop_listening()
+
+    def location(self, name: str) -> dict:
+        return {"remote_host": "https://cloud.invalid:443"} if name.removesuffix(":latest") in self.remote else {}
 
     def metrics(self) -> str:
         return (f"vllm:num_requests_running {self.running}\nvllm:num_requests_waiting {self.waiting}\n"
@@ -100,6 +106,8 @@ class Handler(JSONHandler):
     def do_GET(self) -> None:
         owner = self.owner
         match owner.make, self.path:
+            case _ if self.path in owner.failing:
+                self.answer(500, {"error": "failed"})
             case _, "/v1/models":
                 owner.polls += 1
                 if owner.late_polls > 0:
@@ -122,6 +130,9 @@ class Handler(JSONHandler):
                 self.answer(200, "I'm alive!")
             case "ollama", "/api/version":
                 self.answer(200, {"version": "0.24.0"})
+            case "ollama", "/api/tags":
+                tags = [{"name": card["id"], **owner.location(card["id"])} for card in owner.cards]
+                self.answer(200, {"models": tags})
             case "ollama", "/api/ps":
                 loaded = [{"name": owner.loads[-1], "context_length": CONTEXT_TOKENS}]
                 self.answer(200, {"models": loaded if owner.keeps_models else []})
@@ -131,8 +142,11 @@ class Handler(JSONHandler):
     def do_POST(self) -> None:
         owner = self.owner
         raw = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path in owner.failing:
+            return self.answer(500, {"error": "failed"})
         if owner.make == "ollama" and self.path == "/api/show":
-            return self.answer(200, {"capabilities": ["completion", "tools"]})
+            location = owner.location(json.loads(raw)["model"])
+            return self.answer(200, {"capabilities": ["completion", "tools"], **location})
         if owner.make == "ollama" and self.path == "/api/generate":
             owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
             return self.answer(200, {"done_reason": "load"})

@@ -101,13 +101,16 @@ struct ModelCard: Decodable, Equatable {
         return [id, String(id.dropLast(Self.ollamaDefaultTag.count))]
     }
 
-    /// Whether Ollama would only pass its requests on to its makers' service.
-    var isInOllamasCloud: Bool { id.hasSuffix(":cloud") || id.hasSuffix("-cloud") }
+    /// Whether its tag makes Ollama pass requests on to its makers' service, whatever model it has under that name.
+    var hasOllamasCloudTag: Bool {
+        guard let colon = id.lastIndex(of: ":") else { return false }
+        let tag = id[colon...].lowercased()
+        return tag == ":cloud" || tag.hasSuffix("-cloud") && !tag.contains("/")
+    }
 
-    /// The model as a `discover` entry sees it. Nil for one in Ollama's cloud, whose prompts would leave the site.
-    func listed(at engine: ServerEngine?) -> ListedModel? {
-        if engine == .ollama, isInOllamasCloud { return nil }
-        return ListedModel(id: id, aliases: names(at: engine).filter { $0 != id }, parent: parent)
+    /// The model as a `discover` entry sees it.
+    func listed(at engine: ServerEngine?) -> ListedModel {
+        ListedModel(id: id, aliases: names(at: engine).filter { $0 != id }, parent: parent)
     }
 
     /// What the list alone shows about the model.

@@ -210,7 +210,7 @@ extension ServerPoll {
     }
 
     /// Sends a probe; nil if the server closed the connection.
-    private func post(_ path: String, contentType: String, body: String) async throws(TransportError)
+    func post(_ path: String, contentType: String, body: String) async throws(TransportError)
         -> BufferedHTTPResponse?
     {
         do throws(TransportError) {

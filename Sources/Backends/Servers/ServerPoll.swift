@@ -123,7 +123,9 @@ struct ServerPoll {
 
     private func report(on cards: [ModelCard]) async throws(TransportError) -> Report {
         var report = Report(unlistedState: .stopped, reason: reportMissing(among: cards))
-        if discovered != nil { report.listed = cards.compactMap { $0.listed(at: profile.engine) } }
+        let locations = profile.engine == .ollama ? try await ollamaLocations(of: cards) : [:]
+        let ownCards = cards.filter { locations[$0.id] != .remote }
+        if discovered != nil { report.listed = ownCards.map { $0.listed(at: profile.engine) } }
         let byID = Dictionary(cards.map { ($0.id, $0) }) { first, _ in first }
         // vLLM lists a model under each of its names, and gives only the first as an adapter's parent.
         func weights(of name: String) -> String { byID[name].flatMap { $0.parent == nil ? $0.root : nil } ?? name }
@@ -131,6 +133,7 @@ struct ServerPoll {
         for card in cards {
             var observation = card.observation
             observation.engine = profile.engine?.name
+            observation.location = locations[card.id] ?? .atServer
             // A LoRA adapter has the context of its base model.
             if let parent = card.parent, card.contextTokens == nil {
                 observation.contextTokens = byID[parent]?.contextTokens
@@ -138,6 +141,7 @@ struct ServerPoll {
             if wanted.contains(card.id) { observation.adapters = adapters[weights(of: card.id)]?.map(\.id) ?? [] }
             for name in card.names(at: profile.engine) where report.models[name] == nil { report.models[name] = observation }
         }
+        reportRemoteModels(in: &report)
         if try await addDetails(cards, &report), let metrics = try await getUnlessTimedOut(profile.metricsPath) {
             profile.load = metrics.status == 200 ? ServerLoad(metrics.body) : ServerLoad()
         }
@@ -155,7 +159,7 @@ struct ServerPoll {
             let abilities = try await detectAbilities(of: name, engine, base: byID[name]?.parent)
             report.models[name]?.abilities.add(abilities)
         }
-        if engine == .ollama { try await addOllamaMemory(cards, &report) }
+        if engine == .ollama { try await addOllamaMemory(ownCards, &report) }
         return report
     }
 
@@ -209,9 +213,8 @@ struct ServerPoll {
         let listed = try await json("/api/ps")?["models"]?.items
         let loaded = listed ?? []
         if listed != nil {
-            let names = ownNames(in: cards.filter { !$0.isInOllamasCloud })
             report.contents = ServerTurns.Contents(
-                .ollama, loaded: Set(loaded.compactMap { $0["name"]?.text }), capacity: nil, names: names)
+                .ollama, loaded: Set(loaded.compactMap { $0["name"]?.text }), capacity: nil, names: ownNames(in: cards))
         }
         for name in wanted {
             let entry = loaded.first { $0["name"]?.text == name || $0["name"]?.text == name + ModelCard.ollamaDefaultTag }

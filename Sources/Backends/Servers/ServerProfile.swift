@@ -16,6 +16,8 @@ final class ServerProfile {
     var contextTokens: [String: Int] = [:]
     /// The wanted models that were reported to be missing.
     var missing: Set<String> = []
+    /// The wanted models that were reported to be remote.
+    var remote: Set<String> = []
 }
 
 extension ServerPoll {

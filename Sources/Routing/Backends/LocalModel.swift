@@ -155,6 +155,7 @@ public final class LocalModel: Sendable {
             var next = declaration.withLock { $0 }
             next.start = offer
             next.state = observed.state
+            next.path = observed.location.path(declared: next.path)
             next.etaSeconds = observed.etaSeconds
             next.stateReason = observed.reason
             next.walltimeRemainingSeconds = observed.walltimeRemainingSeconds

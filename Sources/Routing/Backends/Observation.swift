@@ -10,6 +10,7 @@ package struct Observation: Sendable, Equatable {
     package var slots: Int?
     package var contextTokens: Int?
     package var abilities = Abilities()
+    package var location = ModelLocation.atServer
     /// Whether the server loads the model on demand; it may be unloaded now or later.
     package var loadsOnRequest = false
     /// Any admitted user's request may start it, unless the site has configured `start`.

@@ -60,11 +60,12 @@ struct OllamaPrompt: Equatable {
 }
 
 extension Router {
-    /// Makes a request's limits hold at Ollama. Returns nil if the request is to be sent.
+    /// Makes a request's labels and limits hold at Ollama. Returns nil if the request is to be sent.
     @inline(never)
     func prepareForOllama(
         _ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer, fields: (any ResponseSink) -> Void
     ) async -> Attempt? {
+        if let refusal = await request.refusalUnlessOnSite(model, at: server, site: me.site) { return .failed(refusal) }
         do throws(RoutingFailure) { try await request.adaptOutputLimitToOllama() } catch { return .failed(error) }
         return await refuseIfCut(request, model, at: server, fields: fields)
     }

@@ -345,6 +345,7 @@ package final class ServerPool: Sendable {
         }
         for other in usable.dropFirst().map(\.observation) {
             combined.contextTokens = [combined.contextTokens, other.contextTokens].compactMap { $0 }.min()
+            combined.location = max(combined.location, other.location)
             combined.abilities.restrict(to: other.abilities)
             combined.adapters = Set(combined.adapters).intersection(other.adapters).sorted()
         }

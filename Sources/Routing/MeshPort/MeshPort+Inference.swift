@@ -92,6 +92,7 @@ extension MeshPort {
             let request = fields.request(
                 inFlight, route, model: model.id, user: user, from: peer, startedAt: exchange.startedAt,
                 now: exchange.worker.loop.now)
+            if !model.served.variant.dataClasses.isEmpty { request.needs.data = forwardedRestrictions(exchange) }
             do throws(HTTPSyntaxError) {
                 if fields.asksToKeep { request.received = try transfer(exchange, of: user, from: peer) }
             } catch {
@@ -293,6 +294,7 @@ extension MeshPort {
             ?? Array(errorBody(failure.message, type: Self.errorType(of: status), code: failure.kind.rawValue).utf8)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             $0.field("Meshnode-History", request.history.text)
+            if failure.kind == .dataPolicy { $0.field("Meshnode-Refused", failure.kind.rawValue) }
             if failure.isOutage { $0.field("Meshnode-Outage", "1") }
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
             $0.field("Meshnode-Load", Self.loadReport(model).text)
