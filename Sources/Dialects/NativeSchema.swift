@@ -22,10 +22,10 @@ package enum NativeSchema {
     ])
     /// Fields that servers read in chat completions, but ignore on their Messages route.
     private static let chatOnlyFields: Set<String> = [
-        "add_generation_prompt", "add_special_tokens", "allowed_token_ids", "bad_words", "chat_template",
+        "add_generation_prompt", "add_special_tokens", "allowed_token_ids", "bad_words",
         "chat_template_kwargs", "continue_final_message", "documents", "frequency_penalty", "grammar", "ignore_eos",
         "include_stop_str_in_output", "json_schema", "logit_bias", "max_completion_tokens", "min_p", "min_tokens",
-        "parallel_tool_calls", "presence_penalty", "priority", "reasoning_effort", "repeat_penalty", "repetition_penalty",
+        "parallel_tool_calls", "presence_penalty", "reasoning_effort", "repeat_penalty", "repetition_penalty",
         "response_format", "seed", "skip_special_tokens", "stop", "stop_token_ids", "structured_outputs",
         "truncate_prompt_tokens", "typical_p",
     ]

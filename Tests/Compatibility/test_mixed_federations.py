@@ -125,6 +125,18 @@ def test_one_current_node_corrects_the_content_type_and_refuses_a_thread(
 
 
 @pytest.mark.parametrize("release", ["f4750146"])
+def test_the_serving_node_screens_the_fields_that_a_release_passes_on(released: pathlib.Path, tmp_path: pathlib.Path):
+    with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
+        model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}
+        with federation(tmp_path, {"entry": {}, "serving": {"models": [model]}}) as (entry, serving):
+            start_together({entry: released, serving: PROGRAM})
+            wait_for("the model is known", lambda: entry.knows("serving", "m"), SECONDS)
+            assert "priority" not in server.received(entry.chat("m", priority=-9)).body
+            refused = entry.chat("m", lora_path="private")
+            assert refused.status_code == 400 and "lora_path" in refused.text, refused.text
+
+
+@pytest.mark.parametrize("release", ["f4750146"])
 def test_connect_corrects_the_content_type_for_the_release(released: pathlib.Path, tmp_path: pathlib.Path):
     with contextlib.closing(RecordingServer(has_native_routes=False)) as server:
         model = {"id": "m", "backend": {"kind": "openai", "url": server.url, "upstreamModel": NAME}}

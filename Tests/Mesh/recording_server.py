@@ -18,6 +18,7 @@ class Received:
     path: str
     content_types: list[str]
     raw: bytes
+    header_names: set[str]
 
     @property
     def body(self) -> dict:
@@ -48,7 +49,7 @@ class RecordingHandler(Handler):
             return self.answer(404, {"detail": "Not Found"})
         if raw == b"{}":
             return self.refuse(400, "Field required: model")
-        received = Received(self.path, self.headers.get_all("Content-Type", []), raw)
+        received = Received(self.path, self.headers.get_all("Content-Type", []), raw, set(map(str.lower, self.headers)))
         self.owner.requests[self.headers["X-Request-Id"]] = received
         if raw.startswith(b"{") and received.body.get("stream"):
             return self.events([chunk("One", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"])

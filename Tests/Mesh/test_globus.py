@@ -67,6 +67,12 @@ def test_every_byte_of_a_body_reaches_the_server(globus_mesh: Mesh, entry, stub:
     assert received == body.replace(b"globus-stub", b'stub-chat","cache_salt":"' + salt)
 
 
+def test_a_task_has_no_priority(globus_mesh: Mesh, entry, stub: Stub):
+    marker = f"globus-queue-{entry.api}"
+    globus_mesh.chat(entry, "globus-stub", marker=marker, priority=-9).raise_for_status()
+    assert b"priority" not in stub.request_with(marker)["body"]
+
+
 def test_the_server_is_told_of_the_trace(globus_mesh: Mesh, entry, stub: Stub):
     trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
     for told, marker in ((trace, "globus-traced"), ("00-none", "globus-untraced"), ("\u00e9", "globus-odd")):
@@ -159,12 +165,13 @@ def test_the_node_of_a_site_dies_and_its_models_stay(start_mesh, real_servers, s
     # Others' word of an offer is not enough.
     wait_for("alpha has spoken with gamma itself", was_spoken_with, 20)
     mesh.kill(mesh.node("gamma"))
-    for _ in range(2):
-        answer = mesh.chat(entry, "globus-away")
+    for number in range(2):
+        answer = mesh.chat(entry, "globus-away", marker=f"submitted-directly-{number}", priority=-9)
         assert answer.status_code == 200, answer.text
         assert answer.headers["x-mesh-site"] == "gamma"
         assert "reason=direct" in answer.headers["x-mesh-route"]
     assert answer.json()["choices"][0]["message"]["content"] == "from the stub"
+    assert b"priority" not in stub.request_with("submitted-directly-0")["body"]
     record = mesh.get(f"/v1/provenance/{answer.headers['x-request-id']}", role="user", node=entry).json()["record"]
     assert (record["site"], record["endpointSite"]) == ("alpha", "gamma")
     # Beta was not named by gamma.

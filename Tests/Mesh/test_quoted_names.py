@@ -43,7 +43,8 @@ FOREIGN = {
     "docs/monitoring.md": ["node S/N is suspect"],
     "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
     "docs/requests.md": ["APIConnectionError"],
-    "docs/security.md": ["nftables"],
+    "docs/security.md": ["--allowed-media-domains", "X-Data-Parallel-Rank", "image_embeds", "media_io_kwargs",
+                         "nftables"],
     "docs/shared-jobs.md": ["OLLAMA_NUM_PARALLEL", "a100.json", "qwen-8b#3"],
 }
 

@@ -252,7 +252,7 @@ struct BatchLine {
         }
         guard let body = members.body else { throw .missing("body", "the request, an object") }
         let bytes = UnsafeRawBufferPointer(rebasing: line[body])
-        do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: []) } catch {
+        do throws(JSONSyntaxError) { scan = try route.scan(bytes, contentTypes: [], isScreened: false) } catch {
             throw BatchFault("invalid_value", parameter: error.field ?? "body", "invalid request body: \(error.reason)")
         }
         guard let model = scan.model, !model.isEmpty else { throw .missing("model", "in the body") }

@@ -299,6 +299,8 @@ enum ResponsesParts {
         // Earlier SDKs send the part as chat completions have it.
         if part["input_audio"] != nil { return part }
         guard let file = part["audio_url"]?.text.flatMap(EmbeddedFile.parts(url:)),
+            // llama.cpp would open a URL that stands in place of the base64.
+            !file.base64.utf8.prefix("https:".count).contains(UInt8(ascii: ":")),
             let format = audioFormats[part["format"]?["type"]?.text ?? file.mediaType]
         else {
             throw ResponsesTranslation.refusal(

@@ -61,6 +61,7 @@ extension InferenceRequest {
         let received = receivedBytes
         let isFromPeer = inFlight.peer != nil
         let isForGroup = isForGroup
+        let hasRemovals = !removals.isEmpty
         let translated = try await withOutline(of: received, known: outlinedBody) {
             (request, memory) throws(RoutingFailure) -> (
                 body: ScannedBody, rewriter: any ResponseRewriter, alternatives: Fallbacks
@@ -75,7 +76,12 @@ extension InferenceRequest {
             } catch {
                 throw RoutingFailure(error)
             }
-            let body = try ScannedBody(translation, capacity: received.count, memory)
+            let body =
+                if hasRemovals {
+                    try ScannedBody(WireJSON.copy(of: translation.chat), memory)
+                } else {
+                    try ScannedBody(translation, capacity: received.count, memory)
+                }
             return (body, translation.rewriter, translation.alternatives)
         }
         guard let translated else { return }
@@ -213,6 +219,7 @@ extension InferenceRequest {
         attempt.form.modelRange = body.model
         attempt.form.saltRange = body.salt
         attempt.form.splices = []
+        attempt.form.removals = body.removals
         if attempt.form.usageSplice != nil { attempt.form.usageSplice = body.usageSplice }
     }
 }
@@ -223,6 +230,7 @@ private struct ScannedBody {
     let model: Range<Int>
     let salt: Range<Int>?
     let usageSplice: BodySplice?
+    let removals: [BodySplice]
 
     init(_ text: consuming TextBuffer, _ reservation: Reservation) throws(RoutingFailure) {
         do throws(MemoryShortage) { generated = try GeneratedBody(text, reservation) } catch { throw RoutingFailure(error) }
@@ -232,9 +240,10 @@ private struct ScannedBody {
         self.model = model
         salt = scan.cacheSalt
         usageSplice = InferenceRequest.usageSplice(scan, generated.bytes)
+        removals = scan.removals
     }
 
-    /// It needs no scan: the request had one, and a translated stream always asks for its usage.
+    /// It needs no scan: the request had one that found nothing to remove, and a translated stream always asks for its usage.
     ///
     /// - Parameter capacity: the expected size.
     init(_ translation: Translation, capacity: Int, _ reservation: Reservation) throws(RoutingFailure) {
@@ -249,6 +258,7 @@ private struct ScannedBody {
         self.model = model
         self.salt = salt
         usageSplice = nil
+        removals = []
     }
 
     private static var failure: RoutingFailure {

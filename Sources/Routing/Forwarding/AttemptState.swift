@@ -16,6 +16,8 @@ struct UpstreamForm {
     /// The whole value of the client's `cache_salt`, and the salt that the server gets instead.
     var saltRange: Range<Int>?
     var salt: String?
+    /// The edits that cut the fields which no server gets. Another node gets them, so that its record covers what the client sent.
+    var removals: [BodySplice] = []
     /// Transformations applied to the response, in order.
     var rewriters: [any ResponseRewriter] = []
 
@@ -24,7 +26,7 @@ struct UpstreamForm {
         var changes = splices
         if let usageSplice { changes = changes.isEmpty ? [usageSplice] : changes.with(usageSplice) }
         if salt != nil, let saltSplice { changes = changes.with(saltSplice) }
-        return changes
+        return removals.isEmpty ? changes : (changes + removals).inOrder
     }
 
     /// All edits to the body, for a receiver that knows the model by a name.

@@ -3,8 +3,8 @@ import Transport
 
 /// Decides which client request headers are forwarded, besides those that this program handles by name.
 ///
-/// This site's own servers get all but credentials and headers added by login proxies, since a server may understand more than this program.
-/// Other sites get only an allowlist, since a client or proxy may add anything to a request.
+/// This site's own servers get all but credentials, headers added by login proxies and those that `ServerFields` removes, since a server may
+/// understand more than this program. Other sites get only an allowlist, since a client or proxy may add anything to a request.
 public struct HeaderForwarding: Sendable, Equatable {
     /// The kind of upstream.
     enum Party {
@@ -26,7 +26,8 @@ public struct HeaderForwarding: Sendable, Equatable {
         if equalsFolded(name, "accept-encoding") { return false }
         switch receiver {
         case .ownServer:
-            return !(Self.isFromLoginProxy(name) || Self.isKey(name)) || Self.isListed(name, in: servers)
+            let isWithheld = Self.isFromLoginProxy(name) || Self.isKey(name) || ServerFields.isRemoved(header: name)
+            return !isWithheld || Self.isListed(name, in: servers)
         case .otherSite:
             return Self.isForAnySite(name) && !Self.isKey(name) || Self.isListed(name, in: sites)
         }

@@ -26,6 +26,8 @@ public final class InferenceRequest {
     public var outlinedBody: OutlinedBody?
     /// Whether a message has an earlier thought of the model.
     private(set) var hasThoughts = false
+    /// What is cut from the received body before a server gets it.
+    private(set) var removals: [BodySplice] = []
     /// What is cut from a task's body before a server gets it.
     var endpointRemoval: Range<Int>?
     /// Where the body has its generation parameters.
@@ -118,6 +120,7 @@ public final class InferenceRequest {
         promptRange = scan.prompt
         parameterRanges = scan.parameters
         hasThoughts = scan.hasThoughts
+        if !scan.removals.isEmpty { removals = scan.removals }
         form.saltRange = scan.cacheSalt
         attempt.form.saltRange = scan.cacheSalt
     }

@@ -185,12 +185,13 @@ extension InferenceRoute {
     /// Extracts from a body what routing needs.
     ///
     /// - Parameter contentTypes: The request's content types; a form must have exactly one.
+    /// - Parameter isScreened: false for JSON that is scanned again before it is sent.
     /// - Throws: If the body is invalid for this route.
     public func scan(
-        _ bytes: UnsafeRawBufferPointer, contentTypes: @autoclosure () -> [String]
+        _ bytes: UnsafeRawBufferPointer, contentTypes: @autoclosure () -> [String], isScreened: Bool = true
     ) throws(JSONSyntaxError) -> InferenceBody {
         if self == .tasks { return try InferenceBody.scanTask(bytes) }
-        guard isForm else { return try InferenceBody.scan(bytes) }
+        guard isForm else { return try InferenceBody.scan(bytes, isScreened: isScreened) }
         let types = contentTypes()
         guard types.count == 1, let boundary = InferenceBody.boundary(of: types[0]) else {
             throw JSONSyntaxError(offset: 0, reason: "this route requires multipart/form-data with a boundary")

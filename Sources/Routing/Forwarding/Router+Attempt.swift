@@ -81,6 +81,7 @@ extension Router {
     @inline(never)
     private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
         request.attempt.model = model
+        if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
         if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
             request.attempt.form.salt = cacheSalt(of: request, in: scope)
         }

@@ -107,7 +107,7 @@ public struct RequestParameters: Sendable, Equatable {
     ///
     /// - Returns: nil if the body is not a request or its parameters are too long for a record.
     public init?(body: UnsafeRawBufferPointer) {
-        guard let scan = try? InferenceBody.scan(body),
+        guard let scan = try? InferenceBody.scan(body, isScreened: false),
             let parameters = InferenceBody.parameters(body, prompt: scan.prompt)
         else { return nil }
         self.init(json: parameters)

@@ -21,7 +21,10 @@ extension [BodySplice] {
     /// These splices plus one more, sorted by position. They must not overlap.
     public func with(_ splice: BodySplice) -> [BodySplice] { (self + [splice]).inOrder }
 
-    public var inOrder: [BodySplice] { sorted { $0.range.lowerBound < $1.range.lowerBound } }
+    /// An insertion comes before an edit that begins at the same place.
+    public var inOrder: [BodySplice] {
+        sorted { ($0.range.lowerBound, $0.range.upperBound) < ($1.range.lowerBound, $1.range.upperBound) }
+    }
 
     /// The size of a body after these splices.
     public func size(of body: UnsafeRawBufferPointer) -> Int { reduce(body.count) { $0 + $1.growth } }

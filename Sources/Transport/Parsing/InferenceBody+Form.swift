@@ -5,6 +5,8 @@ extension InferenceBody {
     /// Maximum number of parts in a form, and maximum size of one part's headers.
     static let maxParts = 256
     static let maxPartHeadBytes = 8192
+    /// Character sets in which a name in ASCII has only one spelling.
+    private static let asciiCharsets = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"]
 
     /// Extracts the multipart boundary (RFC 2046 §5.1.1) from a `Content-Type`; nil if the type is not a form or is ambiguous.
     public static func boundary(of contentType: String) -> String? {
@@ -13,7 +15,10 @@ extension InferenceBody {
         var found: String?
         for part in parts.dropFirst() {
             let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            guard pair[0].trimmedOfSpace.lowercased() == "boundary" else { continue }
+            let name = pair[0].trimmedOfSpace.lowercased()
+            // Servers decode the names of the parts with it.
+            if name == "charset", !asciiCharsets.contains(pair.last.flatMap(unquoted)?.lowercased() ?? "") { return nil }
+            guard name == "boundary" else { continue }
             guard found == nil, pair.count == 2, let value = unquoted(pair[1]), (1...70).contains(value.utf8.count),
                 value.utf8.allSatisfy({ $0 >= 32 && $0 < 127 }), value.last != " "
             else { return nil }
@@ -23,7 +28,7 @@ extension InferenceBody {
     }
 
     /// Scans a form (RFC 7578) for the fields that routing needs, skipping files.
-    /// - Throws: if the form is unterminated, or a scanned field is duplicated or obfuscated.
+    /// - Throws: if the form is unterminated, or a scanned field is duplicated or obfuscated, or `ServerFields` refuses a field.
     public static func scanForm(_ bytes: UnsafeRawBufferPointer, boundary: String) throws(JSONSyntaxError) -> InferenceBody {
         var body = InferenceBody()
         var seen: [String] = []
@@ -41,6 +46,7 @@ extension InferenceBody {
                 }
                 return body
             }
+            let start = at
             while at < bytes.count, bytes[at] == 32 || bytes[at] == 9 { at += 1 }
             guard at + 2 <= bytes.count, bytes[at] == 13, bytes[at + 1] == 10 else {
                 throw JSONSyntaxError(offset: at, reason: "the form is truncated, or a boundary is followed by text")
@@ -49,15 +55,18 @@ extension InferenceBody {
             guard let headEnd = find(Array("\r\n\r\n".utf8), in: bytes, from: at), headEnd - at <= maxPartHeadBytes,
                 let end = find(delimiter, in: bytes, from: headEnd + 2)
             else { throw JSONSyntaxError(offset: at, reason: "the form ends inside a part") }
-            let name = try fieldName(FormPartHead(bytes[head..<headEnd]), at: head)
+            let partHead = FormPartHead(bytes[head..<headEnd])
+            let name = try fieldName(partHead, at: head)
+            let value = min(headEnd + 4, end)..<end
             if name == "model" || name == "stream" {
                 guard !seen.contains(name) else {
                     throw JSONSyntaxError(offset: head, reason: "the field `\(name)` appears twice", field: name)
                 }
                 seen.append(name)
-                try body.record(name, min(headEnd + 4, end)..<end, in: bytes)
+                try body.record(name, value, in: bytes)
             }
             at = end + delimiter.count
+            try body.applyRule(toPart: start..<at, named: name, value, isEncoded: partHead.isEncoded, in: bytes)
         }
         throw JSONSyntaxError(offset: at, reason: "a form may have at most \(maxParts) parts")
     }

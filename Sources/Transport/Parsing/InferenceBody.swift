@@ -42,6 +42,8 @@ public struct InferenceBody: Sendable {
     public internal(set) var firstTurnEnd = 0
     /// Where the generation parameters are.
     public internal(set) var parameters = ParameterRanges()
+    /// The edits that cut the fields which no server gets (`ServerFields`), in order.
+    public internal(set) var removals: [BodySplice] = []
     /// The JSON kind of each scanned field, three bits each; 0 if it is absent or null.
     var kinds: UInt128 = 0
     /// The length to which the server truncates the prompt (`truncate_prompt_tokens`). 0 means the context length (also `truncation`: `auto`);
@@ -106,12 +108,19 @@ extension InferenceBody {
     }
 
     /// Validates a whole body and extracts what routing needs.
+    ///
+    /// - Parameter isScreened: false for a body that is not about to be sent, to which `ServerFields` then does not apply.
     /// - Throws: if the body is not a JSON object, or a scanned field is duplicated, obfuscated or of the wrong type. `null` counts as absent.
-    public static func scan(_ bytes: UnsafeRawBufferPointer) throws(JSONSyntaxError) -> InferenceBody {
-        try scan(bytes, recorder: nil)
+    ///   Also if `ServerFields` refuses a field.
+    public static func scan(_ bytes: UnsafeRawBufferPointer, isScreened: Bool = true) throws(JSONSyntaxError)
+        -> InferenceBody
+    {
+        try scan(bytes, recorder: nil, isScreened: isScreened)
     }
 
-    static func scan(_ bytes: UnsafeRawBufferPointer, recorder: UnsafeMutablePointer<OutlineRecorder>?)
+    static func scan(
+        _ bytes: UnsafeRawBufferPointer, recorder: UnsafeMutablePointer<OutlineRecorder>?, isScreened: Bool = true
+    )
         throws(JSONSyntaxError) -> InferenceBody
     {
         guard bytes.count > 0, let pointer = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else {
@@ -148,10 +157,15 @@ extension InferenceBody {
                     body.firstTurnEnd = walker.userMessageEnd
                     walker.sawUser = false
                     walker.userMessageEnd = 0
+                    if walker.mayNameFile, isScreened, field != .prompt {
+                        try MediaCheck.check(value, walker, field: "\(field.name)")
+                    }
                 case .cacheSalt: body.cacheSalt = value
                 case .streamOptions where kind == .null: body.nullStreamOptions = value
                 default: if kind != .null { try body.record(field, kind, value, walker, bytes) }
                 }
+            } else if try isSpelledUnusually(walker, key) || ServerFields.mayHaveRule(walker, key), isScreened {
+                try body.applyRule(toMember: key, start..<walker.at, walker)
             }
             more = try walker.nextMember()
         }
@@ -178,10 +192,7 @@ extension InferenceBody {
     private static func recognise(
         _ walker: JSONWalker, _ key: Range<Int>, _ seen: UInt32
     ) throws(JSONSyntaxError) -> Field? {
-        guard let field = named(walker, key) else {
-            try rejectObfuscatedKey(walker, key)
-            return nil
-        }
+        guard let field = named(walker, key) else { return nil }
         if seen & (1 &<< UInt32(field.rawValue)) != 0 {
             throw JSONSyntaxError(
                 offset: key.lowerBound, reason: "the field `\(field.name)` appears twice", field: "\(field.name)")
@@ -217,18 +228,21 @@ extension InferenceBody {
         }
     }
 
-    /// Rejects an unknown key that would match a scanned field after unescaping or case folding.
+    /// Whether unescaping or case folding may change an unknown key.
+    ///
+    /// - Throws: if it would then match a scanned field.
     @inline(__always)
-    private static func rejectObfuscatedKey(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
+    private static func isSpelledUnusually(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) -> Bool {
         var suspicious = false
         for at in key {
             let byte = walker.pointer[at]
             if byte == 0x5C || byte &- 65 < 26 || byte >= 0x80 { suspicious = true; break }
         }
-        if suspicious { try rejectObfuscatedKeySlowPath(walker, key) }
+        if suspicious { try rejectObfuscatedKey(walker, key) }
+        return suspicious
     }
 
-    private static func rejectObfuscatedKeySlowPath(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
+    private static func rejectObfuscatedKey(_ walker: JSONWalker, _ key: Range<Int>) throws(JSONSyntaxError) {
         guard key.count <= maxKeyBytes else { return }
         let folded = walker.foldedText(of: key)
         for field in Field.allCases where folded == "\(field.name)" {
@@ -375,7 +389,7 @@ private struct Format: JSONFieldVisitor {
 
 extension JSONWalker {
     /// A key as the most lenient server reads it: unescaped, and in lower case.
-    fileprivate func foldedText(of key: Range<Int>) -> String {
+    func foldedText(of key: Range<Int>) -> String {
         let text = JSONScanner.text(UnsafeRawBufferPointer(start: pointer, count: end), in: key)
         return String(
             text.unicodeScalars.map { scalar -> Character in
@@ -402,6 +416,7 @@ extension JSONWalker {
         } else if isWord(key, "reasoning") || isWord(key, "reasoning_content") {
             sawThought = true
         }
+        if ServerFields.mayNameFile(self, key: key, value: value) { mayNameFile = true }
         // A file's base64 is far longer than the tokens it becomes.
         guard value.count > InferenceBody.embeddedFileBytes else { return }
         if isDataURL(value) || isWord(key, "data") || isWord(key, "file_data") {

@@ -13,6 +13,8 @@ struct JSONWalker {
     var sawImage = false
     var sawAudio = false
     var sawThought = false
+    /// Whether a string that was inspected may name a file, or a key had escapes that could hide one.
+    var mayNameFile = false
     var embeddedBytes = 0
     var embeddedFiles = 0
     /// How many bytes longer the escapes seen so far are than their decoded UTF-8.
@@ -56,6 +58,7 @@ struct JSONWalker {
         guard at < end, pointer[at] == 0x22 else { throw fail("expected a key in double quotes") }
         let before = escapeBytes
         let key = try string()
+        if escapeBytes != before { mayNameFile = true }
         recorder?.pointee.name(key, escapeBytes: escapeBytes &- before)
         skipSpace()
         guard at < end, pointer[at] == 0x3A else { throw fail("expected a colon after the key") }

@@ -15,6 +15,7 @@ enum BodyTarget {
             let root = try require(try? WireJSON.parse(input, limits: .unlimited), "an accepted body is JSON")
             try checkFields(body, bytes, root)
             try checkParameters(body, bytes, root)
+            try checkRemovals(body, bytes, root)
             try checkEdits(try require(members, "an accepted body has members"), root)
         }
     }
@@ -48,6 +49,14 @@ enum BodyTarget {
             let found = try? WireJSON.parse(json.readable, limits: .unlimited)
             try check(found, equals: root.without(InferenceBody.nonParameterKeys), "the parameters are all other members")
         }
+    }
+
+    private static func checkRemovals(_ body: InferenceBody, _ bytes: UnsafeRawBufferPointer, _ root: WireValue) throws {
+        guard body.model != nil else { return }
+        let cut = body.removals.applied(in: bytes)
+        let rest = try require(try? WireJSON.parse(cut, limits: .unlimited), "JSON is left")
+        try check(rest.pairs?.count, equals: (root.pairs?.count ?? 0) - body.removals.count, "each cut is one member")
+        try check(rest["priority"] == nil && rest["lora_path"] == nil, "no server gets a priority or an adapter")
     }
 
     private static func checkEdits(_ members: JSONMembers, _ root: WireValue) throws {

@@ -52,6 +52,15 @@ import Testing
         #expect(!passes(name, to: .otherSite) && !passes(name, to: .ownServer))
     }
 
+    @Test(arguments: [
+        "X-Vllm-Priority", "X-Session-ID", "x-override-priority", "X-Override-Bootstrap-Host", "x-sgl-supernode-peer",
+        "X-SMG-Routing-Key", "X-Conversation-Id",
+    ])
+    func steersAServerOnlyIfConfigured(_ name: String) {
+        #expect(!passes(name, to: .otherSite) && !passes(name, to: .ownServer))
+        #expect(passes(name, to: .ownServer, by: HeaderForwarding(servers: [name.lowercased()])))
+    }
+
     @Test func configuredHeadersAreForwarded() {
         let headers = HeaderForwarding(sites: ["x-own", "x-tool-token"], servers: ["x-remote-user"])
         #expect(passes("X-Own", to: .otherSite, by: headers) && passes("X-TOOL-Token", to: .otherSite, by: headers))

@@ -1,0 +1,169 @@
+/// The request fields and headers with which a client of vLLM, SGLang, llama.cpp or Ollama could get around a node's rules.
+///
+/// They apply whatever the server is, because a node does not always know that. `docs/security.md` has the same table.
+public enum ServerFields {
+    enum Rule: Equatable {
+        /// The server does not get the field. Its answer is the same without it.
+        case removed
+        /// The request is refused, because its answer would not be the one that was asked for. An empty value is only removed.
+        case refused(reason: String)
+        /// The server reads further fields from this object, or from JSON in this string.
+        case container
+        /// The field may have content parts, like `messages`.
+        case parts
+        /// The form field is the address of an image.
+        case formMedia
+    }
+
+    private static let groups: [(rule: Rule, names: [String])] = [
+        (
+            .refused(reason: "chooses weights at the server; omit it, and ask for an adapter by its model name"),
+            ["lora", "lora_path", "upscaling_model_path"]
+        ),
+        (
+            .refused(reason: "makes the server run the client's code; omit it"),
+            ["chat_template", "custom_logit_processor"]
+        ),
+        (
+            .refused(reason: "makes the server connect to another machine; omit it"),
+            ["bootstrap_host", "ec_transfer_params", "kv_transfer_params", "supernode_peer"]
+        ),
+        (.refused(reason: "makes the server write a file; omit it"), ["perf_dump_path"]),
+        (
+            .refused(reason: "continues a session that the server shares between users; send the whole conversation"),
+            ["session_params"]
+        ),
+        // The place in the server's queue, and the slot or worker whose cache is overwritten.
+        (.removed, ["priority", "id_slot", "data_parallel_rank", "routed_dp_rank", "disagg_prefill_dp_rank"]),
+        // Names that all users of a server share.
+        (.removed, ["rid", "request_id", "session_id", "bootstrap_port", "bootstrap_room"]),
+        // How the model is loaded, and whether the server profiles itself.
+        (.removed, ["keep_alive", "options", "profile", "profile_all_stages"]),
+        (
+            .container,
+            [
+                "chat_template_kwargs", "custom_params", "diffusers_kwargs", "mm_processor_kwargs", "vllm_xargs",
+                "extra_args", "extra_body", "extra_json", "extra_params",
+            ]
+        ),
+        (
+            .parts,
+            ["query", "queries", "documents", "items", "text_1", "text_2", "data_1", "data_2", "previous_input_messages"]
+        ),
+        (.formMedia, ["url", "url[]"]),
+    ]
+
+    /// The rule of each top-level field that has one.
+    static let rules = Dictionary(groups.flatMap { group in group.names.map { ($0, group.rule) } }) { first, _ in first }
+
+    /// The names by kind of rule, for the function that works through a batch on a site's files. No node reads those.
+    public static var namesByRule: [String: [String]] {
+        let pairs = groups.compactMap { group -> (String, [String])? in
+            switch group.rule {
+            case .removed: ("removed", group.names)
+            case .refused: ("refused", group.names)
+            case .container: ("containers", group.names)
+            case .parts: ("parts", group.names + ["messages", "input"])
+            case .formMedia: nil
+            }
+        }
+        return Dictionary(pairs + [("signatures", base64Signatures)], uniquingKeysWith: +)
+    }
+
+    /// Every name in `rules` is shorter than this, in bytes.
+    static let nameLimit = 32
+
+    /// For each length, one bit for each name. It spares most other keys the lookup.
+    private static let nameBits = (0..<nameLimit).map { length in
+        rules.keys.map { Array($0.utf8) }.filter { $0.count == length }.reduce(0) { $0 | bit($1[0], $1[length - 1]) }
+    }
+
+    @inline(__always)
+    private static func bit(_ first: UInt8, _ last: UInt8) -> UInt64 { 1 &<< UInt64(first &+ last) }
+
+    /// False if a key in lower case and without escapes certainly has no rule.
+    @inline(__always)
+    static func mayHaveRule(_ walker: JSONWalker, _ key: Range<Int>) -> Bool {
+        guard key.count < nameLimit else { return false }
+        return nameBits[key.count] & bit(walker.pointer[key.lowerBound], walker.pointer[key.upperBound &- 1]) != 0
+    }
+
+    // MARK: Media
+
+    /// What a value within a prompt is to a server.
+    enum Place {
+        /// Messages or content parts.
+        case parts
+        /// The `source` of a block in Anthropic's API.
+        case source
+        /// The address of an image, a sound or a video, or an object with one.
+        case media
+        /// Base64, in whose place llama.cpp also takes a URL.
+        case inlineMedia
+        /// Anything else, such as the arguments of a tool.
+        case other
+
+        func place(ofMember name: String) -> Place {
+            switch (self, name) {
+            case (.parts, "content"), (.parts, "output"), (.source, "content"): .parts
+            case (.parts, "source"): .source
+            case (.parts, "image"), (.parts, "video"), (.parts, "input_audio"), (.parts, "input_video"): .media
+            case (.parts, "image_url"), (.parts, "audio_url"), (.parts, "video_url"): .media
+            case (.source, "url"), (.media, "url"): .media
+            case (.media, "data"): .inlineMedia
+            default: .other
+            }
+        }
+    }
+
+    /// False if a string under this key, which has no escapes, is certainly not the name of a file. Only `Place` can tell that it is one.
+    @inline(__always)
+    static func mayNameFile(_ walker: JSONWalker, key: Range<Int>, value: Range<Int>) -> Bool {
+        let isMediaKey: Bool
+        switch key.count {
+        case 3: isMediaKey = walker.isWord(key, "url")
+        case 4:
+            guard walker.isWord(key, "data") else { return false }
+            let first = walker.pointer[value.lowerBound]
+            return first | 0x20 == UInt8(ascii: "f") || first == UInt8(ascii: "\\")
+        case 5: isMediaKey = walker.isWord(key, "image") || walker.isWord(key, "video")
+        case 9: isMediaKey = walker.isWord(key.dropFirst(5), "_url")
+        case 11: isMediaKey = walker.isWord(key, "input_audio") || walker.isWord(key, "input_video")
+        default: return false
+        }
+        return isMediaKey
+            && !hasMediaScheme(UnsafeRawBufferPointer(start: walker.pointer + value.lowerBound, count: value.count))
+    }
+
+    /// The base64 with which files begin: JPEG, PNG, GIF, RIFF (WebP, WAV), BMP, MP3, FLAC, Ogg, MP4 and WebM.
+    private static let base64Signatures = [
+        "/9j/", "iVBOR", "R0lGOD", "UklGR", "Qk", "SUQz", "ZkxhQ", "T2dnU", "AAAA", "GkXf",
+    ]
+
+    @inline(never)
+    private static func hasMediaScheme(_ address: some Sequence<UInt8>) -> Bool {
+        address.starts(with: "data:".utf8) || address.starts(with: "https://".utf8) || address.starts(with: "http://".utf8)
+    }
+
+    /// Whether a server could open a file of its own for this text. SGLang takes any path, and like llama.cpp also base64 without `data:`.
+    static func namesFile(_ text: String, at place: Place) -> Bool {
+        let start = String(decoding: text.utf8.prefix(16), as: UTF8.self).lowercased().utf8
+        if place == .inlineMedia { return start.starts(with: "file:".utf8) }
+        guard place == .media, !hasMediaScheme(text.utf8) else { return false }
+        // To SGLang, a scheme in upper case is the name of a directory.
+        if hasMediaScheme(start) { return text.utf8.firstRange(of: "/..".utf8) != nil }
+        if text.utf8.contains(where: { $0 == UInt8(ascii: ".") || $0 == UInt8(ascii: ":") }) { return true }
+        return text.utf8.contains(UInt8(ascii: "/")) && !base64Signatures.contains { text.utf8.starts(with: $0.utf8) }
+    }
+
+    // MARK: Headers
+
+    /// Whether a header sets a priority, a session or another machine's address at a server.
+    public static func isRemoved(header name: UnsafeRawBufferPointer) -> Bool {
+        guard beginsFolded(name, "x-") else { return false }
+        // The first two are vLLM's, the last is llama.cpp's, and the others are SGLang's.
+        return equalsFolded(name, "x-vllm-priority") || equalsFolded(name, "x-session-id")
+            || beginsFolded(name, "x-override-") || equalsFolded(name, "x-sgl-supernode-peer")
+            || equalsFolded(name, "x-smg-routing-key") || equalsFolded(name, "x-conversation-id")
+    }
+}
