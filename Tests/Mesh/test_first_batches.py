@@ -92,6 +92,24 @@ def test_a_file_is_worked_through_and_its_result_is_json(batches: Batches):
     wait_for("it is in the books", lambda: used(batches) >= result["total_tokens"], END_SECONDS)
 
 
+def test_the_rules_for_fields_apply_to_its_lines(batches: Batches):
+    def message(part: dict) -> dict:
+        return {"messages": [{"role": "user", "content": [part]}]}
+
+    refused = [{"lora_path": "private"}, {"chat_template_kwargs": {"chat_template": "{{ 1 }}"}},
+               message({"type": "image_url", "image_url": {"url": "/weights/scan.png"}}),
+               message({"type": "input_audio", "input_audio": {"data": "file://talk.wav"}})]
+    source = batches.file("steering", 1)
+    line = json.loads(source.read_text())
+    source.write_text("\n".join(json.dumps(line | {"custom_id": str(number), "body": line["body"] | fields})
+                                for number, fields in enumerate([*refused, {"lora_path": None, "priority": 1}])))
+    batch = wait_for("it is begun", lambda: batches.begin(source).json().get("batch_id"), END_SECONDS)
+    batches.wait(batch, "completed")
+    result = batches.call("GET", f"/v1/batches/{batch}/result").json()
+    assert result["num_responses"] == 1
+    assert pathlib.Path(result["errors_file"]).read_text().count("invalid_line") == len(refused)
+
+
 def test_limits_hold_and_who_asked_has_it_in_their_books(batches: Batches):
     source = batches.file("limited", 20)
     first = wait_for("it is begun", lambda: (found := batches.begin(source, model="small")).status_code != 503 and found, END_SECONDS)

@@ -5,6 +5,7 @@ import Gossip
 import Host
 import Routing
 import Storage
+import Transport
 import Trust
 
 /// Manages the batches that this node runs as functions on its site's Globus Compute endpoints.
@@ -199,6 +200,7 @@ extension SiteBatches {
                 "url": .string(target.callbackURL + reportPath + "\(id)"), "token": .string(secret),
                 "ca": text(target.callbackCA), "proxy": text(target.callbackProxy),
             ])
+            let fields = ServerFields.namesByRule.map { rule, names in WirePair(rule, .list(names.map { .string($0) })) }
             payload.append(
                 WirePair(
                     "meshnode",
@@ -206,7 +208,7 @@ extension SiteBatches {
                         "version": .integer(1), "server": (try? WireJSON.parse(target.serverJSON)) ?? .null,
                         "directories": .list(target.paths.directories(of: username).map { .string($0) }),
                         "roots": .list(target.paths.roots(of: username).map { .string($0) }),
-                        "callback": callback,
+                        "callback": callback, "fields": .dictionary(fields),
                     ])))
         }
         return TaskArguments.encode(arguments: [.dictionary(payload)])

@@ -6,7 +6,10 @@ The order is what FIRST's batch function gets, and a member of our own beside it
      "batch_id": "<uuid>", "username": "<whose it is>",
      "meshnode": {"version": 1, "directories": ["/path", ...] or [] where the site names none, "roots": ["/path", ...],
                   "server": {"url": "http://127.0.0.1:8000", "keyEnvironment": "NAME" | null, "caFile": "/path" | null} | null,
-                  "callback": {"url": "https://node/...", "token": "<secret>", "ca": "PEM" | null, "proxy": "http://..." | null}}}
+                  "callback": {"url": "https://node/...", "token": "<secret>", "ca": "PEM" | null, "proxy": "http://..." | null},
+                  "fields": {"removed": [NAME, ...], "refused": [...], "containers": [...], "parts": [...], "signatures": [...]}}}
+
+`fields` has the node's rules for the fields of a request (ServerFields.swift), which apply to each line.
 
 `roots` has for each of the directories the part of it that no user can replace. Links in that part are followed; a link behind it
 could lead to the directory of another user.
@@ -45,6 +48,7 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
     callback, model, username = own.get("callback"), parameters["model"], order.get("username")
     directories: list[str] = own.get("directories") or []
     roots: list[str] = own.get("roots") or directories
+    rules: dict[str, list[str]] = own.get("fields") or {}
     began = time.monotonic()
     lock, stopped = threading.Lock(), threading.Event()
     counts = {"lines": 0, "done": 0, "failed": 0, "input_tokens": 0, "output_tokens": 0}
@@ -223,6 +227,43 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             except (OSError, subprocess.TimeoutExpired):
                 pass
 
+    def check_fields(fields: Any) -> None:
+        """ValueError if a body, or an object or JSON text from which a server reads further fields, has a refused one."""
+        if isinstance(fields, str) and "{" in fields:
+            fields = json.loads(fields)
+        for name, value in fields.items() if isinstance(fields, dict) else ():
+            if name in rules.get("refused", ()) and value and value != [None]:
+                raise ValueError("the field `%s` is not passed to the server; omit it" % name)
+            if name in rules.get("containers", ()):
+                check_fields(value)
+
+    def names_file(address: str) -> bool:
+        if address.startswith(("data:", "https://", "http://")):
+            return False
+        is_base64 = "/" not in address or address.startswith(tuple(rules["signatures"]))
+        return not is_base64 or "." in address or ":" in address
+
+    def check_media(value: Any, is_media: bool = False) -> None:
+        """ValueError if a server could read one of its own files for these messages or content parts."""
+        if is_media and isinstance(value, str) and names_file(value):
+            raise ValueError("the body has media that could be a file of the server; send a data: URL or an https: URL")
+        for item in value if isinstance(value, list) else ():
+            check_media(item, is_media)
+        media = ("url", "data") if is_media else (
+            "image", "video", "image_url", "audio_url", "video_url", "input_audio", "input_video")
+        for name, member in value.items() if isinstance(value, dict) else ():
+            is_inline = name == "data" and not str(member).startswith("file:")
+            if name in ("content", "output") or name in media and not is_inline:
+                check_media(member, name in media)
+
+    def screen(body: dict[str, Any]) -> dict[str, Any]:
+        """The body without the fields that no server gets; ValueError if it is refused."""
+        check_fields(body)
+        for name in rules.get("parts", ()):
+            check_media(body.get(name))
+        withheld = rules.get("removed", []) + rules.get("refused", [])
+        return {name: value for name, value in body.items() if name not in withheld}
+
     def read(line: str, seen: set[str]) -> tuple[str, str, bytes]:
         """The parts of a line that can be asked; ValueError with what is wrong otherwise."""
         request = json.loads(line)
@@ -237,7 +278,7 @@ def meshnode_batch(order: "dict[str, Any]") -> "dict[str, Any]":
             raise ValueError("the url is none that batches can ask")
         if not isinstance(body, dict):
             raise ValueError("the body is no object")
-        return name, url, json.dumps(dict(body, model=model, stream=False)).encode()
+        return name, url, json.dumps(dict(screen(body), model=model, stream=False)).encode()
 
     def ask(
         server: dict[str, Any], connection: http.client.HTTPConnection, url: str, body: bytes
