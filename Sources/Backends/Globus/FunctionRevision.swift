@@ -4,6 +4,7 @@ enum FunctionFeature: String, Sendable {
     case serverFailures = "the reason why a server did not start"
     case ownJobs = "telling the account's jobs from those of others"
     case fileIsolation = "keeping users from each other's files"
+    case fieldRules = "keeping fields that steer a server from it"
     case sharedJobs = "shared jobs"
     case shorterJobs = "shortened walltimes"
     case avoidedHosts = "avoiding faulty hosts"
@@ -59,6 +60,7 @@ extension FunctionRevision {
                 "d7482b8ea21977adc08a4dc19f770eddcde2f98ef4a30e2e867be0e1dc59cf34",
                 "d9966033c4b5b1dc6e6660e2e708e3903f00fe679ffa3cf6296f83e7be7e24af"
             )),
+        Self(adds: [.fieldRules]),
     ]
 
     static let jobs = [
