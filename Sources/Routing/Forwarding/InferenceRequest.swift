@@ -38,8 +38,8 @@ public final class InferenceRequest {
     public var project: String?
     public var isStream = false
     public var priority = Priority.interactive
-    /// Whether the request may queue for a slot. If not, it is rejected and retried by its sender. Batch lines work this way and are spread over
-    /// all free slots, local or not.
+    /// Whether the request may queue for a slot. If not, it is rejected and retried by its sender. Stored work does that, and the lines of
+    /// batches are then spread over all free slots, local or not.
     public var mayWait = true
     /// Whether this node retries after a given failure, which the user then does not see. Set for batch lines.
     package var isRetried: ((RoutingFailure, AttemptHistory) -> Bool)?

@@ -144,7 +144,7 @@ extension Router {
     @inline(never)
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
         policies.apply(to: &request.needs, model: routes.id)
-        if !request.mayWait, request.needs.policy == .best { request.needs.policy = .spread }
+        if !request.mayWait, request.priority == .batch, request.needs.policy == .best { request.needs.policy = .spread }
         var progress = Progress(request.inFlight.spareTrail.take() ?? TrailSlot())
         progress.receipt.begin(
             requestID: request.id, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
