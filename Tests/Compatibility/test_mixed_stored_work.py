@@ -60,6 +60,15 @@ def test_a_table_is_read_and_retried_through_the_other_node(pair: list[Member]):
     assert rows_of(result_of(entry.client, retry)) == [["text", "answer", "error"], ["Hello.", ANSWER, ""]]
 
 
+def test_a_table_that_must_stay_on_site_is_not_retried_through_the_other_node(pair: list[Member]):
+    entry, owner = pair
+    cut = create(owner.client, "text\nHello.\n", model=f"at-{owner.site}", prompt="{text}",
+                 parameters={"stub_choice": {"finish_reason": "length"}}, headers={"Mesh-Data-Class": "phi"})
+    result_of(owner.client, cut)
+    retry = entry.client.post(f"/v1/batches/{cut.json()['id']}/retry", json={"model": f"at-{entry.site}"})
+    assert (retry.status_code, retry.json()["error"]["code"]) == (403, "data_policy_refused")
+
+
 def test_a_background_response_is_read_and_continued_through_the_other_node(pair: list[Member]):
     entry, owner = pair
     body = {"model": f"at-{entry.site}", "input": "Hello."}
