@@ -208,6 +208,7 @@ struct BatchDriver: Sendable {
     {
         let lane = BatchLane(job: job, run: run, manager: manager, api: api, destination: destination)
         let alarm = Alarm(loop: context.loop)
+        let neverCancelled = RequestCancellation(loop: context.loop)
         let hasEnded = run.isStopped || run.isComplete || context.loop.now >= deadline
         guard hasEnded || manager.waitingRoom.admit(job, to: destination, api) else {
             let wait = BatchWait(.noFreeSlot, "earlier work is waiting for a slot of \(destination.model)")
@@ -219,7 +220,7 @@ struct BatchDriver: Sendable {
         var reviewedAt = context.loop.now
         run.setSlots(slots)
         while !(run.isComplete && run.isIdle) {
-            if context.loop.now > reviewedAt &+ Self.reviewIntervalNanoseconds {
+            if context.loop.now >= reviewedAt &+ Self.reviewIntervalNanoseconds {
                 reviewedAt = context.loop.now
                 run.setSlots(slots)
                 report(run.wait(outage: outage, now: reviewedAt))
@@ -239,7 +240,11 @@ struct BatchDriver: Sendable {
             }
             while run.begin(now: context.loop.now) { manager.nextWorker().spawn { await lane.run($0) } }
             job.sampleSpeed(now: context.loop.now)
-            await alarm.sleep(nanoseconds: Self.tickNanoseconds)
+            if let laneEnd = run.nextLaneEnd() {
+                _ = await laneEnd.wait(for: neverCancelled, deadline: context.loop.now &+ Self.reviewIntervalNanoseconds)
+            } else {
+                await alarm.sleep(nanoseconds: Self.tickNanoseconds)
+            }
         }
         return nil
     }

@@ -98,6 +98,8 @@ final class BatchRun: Sendable {
         var isStopped = false
         /// Whether another owner has taken over the batch.
         var isTakenOver = false
+        /// What the driver waits on while all lines are in flight.
+        var laneEnd: OneShotWaiter?
     }
 
     /// Maximum number of lines, and of bytes, per read.
@@ -168,7 +170,22 @@ final class BatchRun: Sendable {
     /// - Parameter slots: the total slots that sites advertise now.
     func setSlots(_ slots: Int) { state.withLock { $0.limiter.setSlots(slots) } }
 
-    func end() { state.withLock { $0.limiter.end() } }
+    func end() {
+        let waiter = state.withLock { state in
+            state.limiter.end()
+            return state.laneEnd.take()
+        }
+        waiter?.grant()
+    }
+
+    /// If every open line is in flight, nothing needs to be done before a lane ends. Then this returns a waiter that is granted at that time.
+    func nextLaneEnd() -> OneShotWaiter? {
+        state.withLock { state in
+            guard state.limiter.running > 0, state.inFlight.count == state.remaining else { return nil }
+            state.laneEnd = OneShotWaiter()
+            return state.laneEnd
+        }
+    }
 
     /// What a lane does next.
     func next(now: UInt64) -> Step {
