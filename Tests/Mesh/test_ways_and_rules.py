@@ -6,7 +6,7 @@ import dataclasses
 import pytest
 from cells import Cell
 from processes import wait_for
-from ruled_sites import CONFINED, FAR, GONE, HOME, SECONDS, SHAREABLE, STORE, RuledSites, succeeded
+from ruled_sites import CONFINED, FAR, HOME, SECONDS, SHAREABLE, STORE, RuledSites, succeeded
 from rules import RULES, assert_confined, await_usage, labelled, limited_to
 from ways_in import WAYS
 
@@ -72,8 +72,6 @@ def results(request, sites):
     selected = [
         item.callspec.params["name"] for item in request.session.items if getattr(item, "function", None) is test_cell
     ]
-    # Direct submission gives up on an endpoint that has started no task for five seconds, so its cells run together.
-    selected.sort(key=lambda name: CELLS[name][0].runs_at != GONE)
     with concurrent.futures.ThreadPoolExecutor(CONCURRENT_CELLS) as threads:
         return {name: threads.submit(run_cell, sites, *CELLS[name]) for name in selected}
 

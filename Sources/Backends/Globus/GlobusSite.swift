@@ -86,12 +86,14 @@ package final class GlobusSite: Sendable {
     /// The offer that lets other sites use the endpoint directly while this site's nodes are down.
     func offer(_ model: ModelConfiguration, _ globus: GlobusComputeBackend) -> DirectOffer? {
         guard let direct = globus.direct else { return nil }
-        return DirectOffer(
+        var offer = DirectOffer(
             entrySites: direct.entrySites, maxAgeSeconds: direct.maxAgeSeconds, endpoint: globus.endpoint, function: "",
             style: globus.style.rawValue, server: Self.serverJSON(globus), upstreamModel: globus.upstreamModel ?? model.id,
             endpointConfig: globus.endpointConfig, resourceSpecification: globus.resourceSpecification,
             userRuntime: globus.userRuntime, deadlineSeconds: globus.deadlineSeconds,
             slots: globus.slots ?? Self.directSlots)
+        if globus.startSeconds != GlobusComputeBackend.initial.startSeconds { offer.startSeconds = globus.startSeconds }
+        return offer
     }
 
     private static let directSlots = 8
@@ -115,6 +117,10 @@ package final class GlobusSite: Sendable {
         settings.resourceSpecification = offer.resourceSpecification
         settings.userRuntime = offer.userRuntime
         settings.deadlineSeconds = min(max(offer.deadlineSeconds, 1), 86_400)
+        if let seconds = offer.startSeconds {
+            let range = GlobusComputeBackend.startSecondsRange
+            settings.startSeconds = min(max(seconds, range.lowerBound), range.upperBound)
+        }
         let log = log
         let backend = GlobusBackend(
             settings: settings, function: offer.function, service: service, callbacks: callbacks,

@@ -96,6 +96,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
     package var deadlineSeconds = 3600.0
     /// How long a submitted task may take to reach an idle worker.
     var startSeconds = 5.0
+    static let startSecondsRange = 1.0...600
     /// The endpoint's `max_idletime`.
     package var jobIdleSeconds = 120.0
     /// JSON objects for templated endpoints and engines.
@@ -154,7 +155,8 @@ extension GlobusComputeBackend: ConfigurationSection {
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         table.seconds("deadlineSeconds", &deadlineSeconds, in: Self.deadlineSecondsRange)
-        table.written(if: startSeconds != Self.initial.startSeconds).seconds("startSeconds", &startSeconds, in: 1...600)
+        table.written(if: startSeconds != Self.initial.startSeconds).seconds(
+            "startSeconds", &startSeconds, in: Self.startSecondsRange)
         table.written(if: jobIdleSeconds != Self.initial.jobIdleSeconds)
             .seconds("jobIdleSeconds", &jobIdleSeconds, in: 1...31_536_000)
         table.json("endpointConfig", &endpointConfig)

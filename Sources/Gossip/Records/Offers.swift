@@ -95,6 +95,8 @@ public struct DirectOffer: Codable, Sendable, Hashable {
     public var userRuntime: String?
     /// Maximum time from a task's submission to its completion.
     public var deadlineSeconds: Double
+    /// How long a task may take to reach an idle worker; nil for the default.
+    public var startSeconds: Double?
     /// Concurrent requests that the site expects from one entry node.
     public var slots: Int
 
