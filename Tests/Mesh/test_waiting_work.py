@@ -1,4 +1,4 @@
-"""Background responses and batches that cannot run: what they hold meanwhile, and that each still ends when it should."""
+"""Background responses and batches that cannot run: what they hold meanwhile, and that each still ends."""
 
 import concurrent.futures
 import contextlib
@@ -55,7 +55,9 @@ def stalled(tmp_path):
 
 def start_response(node, token=USER, headers=None):
     body = {"model": "m", "input": "Hi.", "background": True, "max_output_tokens": 16}
-    return "/v1/responses/" + node.call(token, "/v1/responses", headers=headers, json=body).raise_for_status().json()["id"]
+    return (
+        "/v1/responses/" + node.call(token, "/v1/responses", headers=headers, json=body).raise_for_status().json()["id"]
+    )
 
 
 def start_batch(node):
@@ -119,7 +121,9 @@ def test_it_ends_in_the_middle_of_the_queue_when_cancelled_deleted_late_or_block
     assert stalled.call(USER, deleted).status_code == 404
 
     def carols():
-        return [batch for batch in show(stalled, "/mesh/batches", TOKENS["operator"])["data"] if batch["user"] == "carol"]
+        return [
+            batch for batch in show(stalled, "/mesh/batches", TOKENS["operator"])["data"] if batch["user"] == "carol"
+        ]
 
     assert carols()
     stalled.run("block", "user", "carol", "--reason", "a test")
