@@ -185,7 +185,7 @@ extension BatchesCapability {
             return .refusal(404, "batch_not_found", "you have no batch \(query.id): it does not exist or has expired")
         }
         if query.verb != .delete,
-            let refusal = refusal(toRelease: "this batch", job.manifest.terms.label, job.manifest.owner, requester)
+            let refusal = refusal(toRelease: "this batch", job.manifest.label(in: job.state), job.manifest.owner, requester)
         {
             return refusal
         }

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import dataclasses
+import json
 
 import pytest
 from cells import Cell
@@ -112,6 +113,27 @@ def test_a_tied_task_does_not_move_through_a_group(sites, name):
     trial = cell.trial(cell.anyone)
     trial.assert_refused("site_required|this model fails|mesh_upstream_failed")
     trial.assert_only_at(HOME)
+
+
+@pytest.mark.parametrize(("label", "status"), [(SHAREABLE, 200), (CONFINED, 403)])
+def test_a_batchs_results_have_the_label_of_a_response_that_a_line_continues(sites, label, status):
+    elsewhere = sites.user("anyone")
+    user = elsewhere.at(sites.by_site[STORE])
+    body = {"model": f"{STORE}-chat", "input": "Hello."}
+    earlier = succeeded(labelled(user, label).post("/v1/responses", body | {"store": True}))["id"]
+    line = {
+        "custom_id": "1",
+        "method": "POST",
+        "url": "/v1/responses",
+        "body": body | {"previous_response_id": earlier},
+    }
+    file = succeeded(
+        user.request("POST", "/v1/files", data={"purpose": "batch"}, files={"file": json.dumps(line).encode()})
+    )
+    order = {"input_file_id": file["id"], "endpoint": "/v1/responses", "completion_window": "24h"}
+    batch = succeeded(user.post("/v1/batches", order))["id"]
+    results = wait_for("the results", lambda: succeeded(user.get(f"/v1/batches/{batch}"))["output_file_id"], SECONDS)
+    assert elsewhere.get(f"/v1/files/{results}/content").status_code == status
 
 
 def test_a_cancelled_response_has_ended(sites):

@@ -110,6 +110,7 @@ extension NodeAPI {
         defer { withExtendedLifetime(stored) {} }
         // The labels of the earlier turns still apply to the conversation.
         let label = stored.reduce(DataLabel()) { $0.combined(with: $1.label) }
+        call.lineAttempt?.inheritedLabel = label
         if !label.isEmpty { try draft.narrow(at: self) { $0.narrow(by: label) } }
         let (limit, memory) = (settings.bodyLimit, call.client.memory)
         let total = referenced.reduce(size + (earlier?.list.count ?? 0)) { $0 + $1.count }

@@ -1,4 +1,5 @@
 import Routing
+import Storage
 
 /// How to proceed with a batch line after an attempt.
 package enum BatchLineOutcome: Equatable, Sendable {
@@ -49,6 +50,8 @@ package enum BatchLineOutcome: Equatable, Sendable {
 package final class BatchLineAttempt {
     /// Whether the line is queued if no slot is free. Otherwise it is rejected, and sent again later.
     package var mayQueue = false
+    /// The label of the stored responses that the line continues or refers to. Its result has that label too.
+    package internal(set) var inheritedLabel = DataLabel()
     /// What the router begins with.
     private(set) var history = AttemptHistory.initial
     private let attemptsLeft: Int

@@ -47,8 +47,8 @@ struct BatchDriver: Sendable {
     }
 
     /// - Returns: the lines that have no result yet.
-    private func prepare(_ context: WorkerContext, then onPrepared: () -> Void) async throws(StorageError) -> [BatchInput
-        .Position]
+    private func prepare(_ context: WorkerContext, then onPrepared: () -> Void)
+        async throws(StorageError) -> [BatchInput.Position]
     {
         defer { onPrepared() }
         let progress = try await retrying(context) { () async throws(StorageError) in
@@ -296,7 +296,9 @@ struct BatchDriver: Sendable {
 
     /// Persists the current state, including changes made by others.
     private func write(_ context: WorkerContext) async throws(StorageError) {
-        try await write(job.state, context)
+        let status = job.state.status
+        try await retrying(context) { () async throws(StorageError) in try await manager.store.write(job) }
+        job.didWrite(status)
         publishProgress()
     }
 

@@ -83,6 +83,9 @@ struct BatchLane: Sendable {
             let response = try await BatchCaller(job: job, api: api).send(
                 line, work.text, as: attempt, neededSlots: neededSlots, on: context
             ) { [run] in run.isWanted(work) }
+            guard await keep(attempt.inheritedLabel) else {
+                return BatchRun.Ending(outcome: .outage, wait: BatchWait(.disk, diskProblem))
+            }
             var outcome = attempt.outcome ?? response.verdict
             if outcome == .broken, attempt.isExhausted { outcome = .failed }
             let error = response.error
@@ -112,6 +115,17 @@ struct BatchLane: Sendable {
         }
     }
 
+    private var diskProblem: String { "node \(api.router.me) cannot write the results to its disk" }
+
+    /// Adds a label to the batch. It must be on disk before any result that has it.
+    ///
+    /// - Returns: false if it cannot be written now.
+    private func keep(_ label: DataLabel) async -> Bool {
+        guard !label.isEmpty else { return true }
+        job.change { $0.inheritedLabel = ($0.inheritedLabel ?? DataLabel()).combined(with: label) }
+        return (try? await manager.store.write(job)) != nil
+    }
+
     /// A table's row also fails if its answer is cut, or lacks the form that was asked for.
     private func tableError(in result: [UInt8]) async -> String? {
         guard let task = job.manifest.table?.task else { return nil }
@@ -138,7 +152,7 @@ struct BatchLane: Sendable {
                     }
                     if !hasLogged { api.log.warning("cannot write the results of \(job.id), retrying: \(error.message)") }
                     hasLogged = true
-                    run.setDiskObstacle("node \(api.router.me) cannot write the results to its disk")
+                    run.setDiskObstacle(diskProblem)
                     await alarm.sleep(nanoseconds: 1_000_000_000)
                 }
             }

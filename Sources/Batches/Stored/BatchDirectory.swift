@@ -145,8 +145,8 @@ final class BatchOwnership {
     /// What this owner has written so far.
     private(set) var segment: BatchSegment
     var epoch: Int { segment.epoch }
-    /// Whether this owner has written a final state.
-    private(set) var hasEnded = false
+    /// The state that this owner has last written since it took over.
+    private(set) var writtenState: BatchState?
 
     /// The progress of a batch at the time of takeover.
     struct Progress: Sendable {
@@ -237,7 +237,7 @@ final class BatchOwnership {
 
     func write(_ state: BatchState) throws(StorageError) {
         try directory.write(state, epoch: epoch)
-        hasEnded = state.status.isFinal
+        writtenState = state
     }
 }
 

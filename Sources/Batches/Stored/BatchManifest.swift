@@ -40,6 +40,9 @@ struct BatchManifest: Sendable, Equatable {
 
     /// When the completion window ends, in seconds since 1970.
     var expiresAt: UInt64 { createdAt + windowSeconds }
+
+    /// The label of the batch and its results.
+    func label(in state: BatchState) -> DataLabel { terms.label.combined(with: state.inheritedLabel ?? DataLabel()) }
 }
 
 /// The members of the terms stand beside the others, where nodes of every release that take over a batch look for them.

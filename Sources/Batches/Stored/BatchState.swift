@@ -1,3 +1,5 @@
+import Storage
+
 /// The progress of a batch, which its owner writes to the epoch's `state.json` on every change.
 struct BatchState: Codable, Sendable, Equatable {
     private(set) var status = BatchStatus.validating
@@ -9,6 +11,8 @@ struct BatchState: Codable, Sendable, Equatable {
     var model: String?
     /// The site whose files its tasks name. They never run at another.
     var tiedSite: String?
+    /// The label of the stored responses that its lines have used, if they had one.
+    var inheritedLabel: DataLabel?
     /// Number of requests without a result when the batch expired; nil if it has not expired.
     var unanswered: Int?
     /// Validation errors in the input.

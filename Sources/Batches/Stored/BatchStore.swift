@@ -122,11 +122,12 @@ actor BatchStore {
 
     func write(_ id: String, _ state: BatchState) throws(StorageError) { try owner(id).write(state) }
 
-    /// Writes a batch's state for anyone but its driver. The state is read here, so that it cannot replace a later one. Nor does it replace a
+    /// Writes a batch's current state, if it has changed. The state is read here, so that it cannot replace a later one. Nor does it replace a
     /// final state, which is on disk before it is in the job.
     func write(_ job: BatchJob) throws(StorageError) {
         let ownership = try owner(job.id)
-        if !ownership.hasEnded { try ownership.write(job.state) }
+        let state = job.state
+        if state != ownership.writtenState, ownership.writtenState?.status.isFinal != true { try ownership.write(state) }
     }
 
     /// - Throws: `.taken` if the batch has a new owner.
@@ -167,7 +168,7 @@ actor BatchStore {
             let file = StoredFile(
                 id: resultFile.id, owner: owner, name: "\(manifest.id)_\(kind).jsonl", purpose: "batch_output",
                 createdAt: state.time(of: .finalizing) ?? state.time(of: state.status) ?? manifest.createdAt,
-                expiresAt: expiresAt, bytes: parts.bytes, label: manifest.terms.label)
+                expiresAt: expiresAt, bytes: parts.bytes, label: manifest.label(in: state))
             await files.add(file, parts)
         }
         // A table's rows are hidden from users' lists, but take their space and expire with the results.
@@ -176,7 +177,7 @@ actor BatchStore {
         }
         let file = StoredFile(
             id: table.file, owner: manifest.owner, name: "", purpose: StoredFile.copyPurpose, createdAt: manifest.createdAt,
-            expiresAt: expiresAt, bytes: rows.bytes, label: manifest.terms.label)
+            expiresAt: expiresAt, bytes: rows.bytes, label: manifest.label(in: state))
         await files.add(file, [rows])
     }
 
