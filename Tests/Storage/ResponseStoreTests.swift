@@ -48,7 +48,7 @@ private func contents(of folder: Folder) -> String {
         #expect(try await store.save("a"))
         let again = try open(folder)
         let found = try await again.find("a", now: 1_000_000)
-        #expect(found?.owner == response("a").owner && found?.dataClasses == ["phi", "cui"])
+        #expect(found?.owner == response("a").owner && found?.label == response("a").label)
         #expect(try await again.text(.response, of: "a") == "{}")
         #expect(try await again.text(.input, of: "a") == "[]")
         #expect(try await again.find("b", now: 1_000_000) == nil)
