@@ -136,7 +136,7 @@ def test_the_label_applies_to_a_table(user, node, tmp_path):
     user.sees("No site takes data labelled phi")
     sent = len(node.server.generated)
     user.click("Try 1 row")
-    user.sees("phi", within=".trial td:nth-child(2)")
+    user.sees("does not accept data of the class phi")
     assert len(node.server.generated) == sent
 
 
