@@ -13,6 +13,9 @@ package struct Readiness: Sendable {
     let expectsOthers: Bool
     package let startedAt = mesh_monotonic_ns()
 
+    /// Whether the first routing table has been built. Until then the node's own models would seem not to exist.
+    package var knowsOwnModels: Bool { router.view !== RoutingView.empty }
+
     /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
     package var awaitsCatalogs: Bool {
         guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }

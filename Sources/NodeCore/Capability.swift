@@ -7,7 +7,7 @@ import Transport
 
 /// A feature of the node, such as batches or quotas. Each is a module that imports no other capability.
 ///
-/// The node calls `register`, opens its ports, and calls `start`; at the end `beginShutdown`, and `stop` once all are idle. All of them are
+/// The node calls `register` and `start`, and then opens its ports; at the end `beginShutdown`, and `stop` once all are idle. All of them are
 /// called on the main thread, in the order of the node's list.
 package protocol Capability: Sendable {
     var node: NodeContext { get }

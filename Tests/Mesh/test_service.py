@@ -1,6 +1,7 @@
 """A node as a service: told to reload, restarted under load while somebody else holds its port, and watched by its manager."""
 
 import contextlib
+import http.client
 import json
 import pathlib
 import signal
@@ -223,6 +224,22 @@ def test_restarts_under_load_refuse_nobody(place: Place):
 def serving_held(place: Place, prefix: list[str]) -> Iterator[subprocess.Popen]:
     with serving(place.configuration, prefix=prefix, descriptors=[int(prefix[-1])]) as (process, _):
         yield process
+
+
+def test_the_first_requests_find_the_nodes_own_models(place: Place):
+    """This node waits for no server and no peer, and the requests are there before it starts."""
+    model = {"id": "attached", "backend": {"kind": "job", "scheduler": "none"}}
+    place.configuration.write_text(json.dumps({**place.settings, "models": [model], "loops": 4}))
+    with held_port(place) as prefix:
+        for _ in range(10):
+            clients = [http.client.HTTPConnection(place.api.removeprefix("http://"), timeout=60) for _ in range(8)]
+            for client in clients:
+                client.request("GET", "/v1/models", headers=place.headers("user"))
+            with serving_held(place, prefix):
+                lists = [json.load(client.getresponse())["data"] for client in clients]
+            for client in clients:
+                client.close()
+            assert [[entry["id"] for entry in listed] for listed in lists] == [["attached"]] * len(clients)
 
 
 def test_a_held_socket_must_be_safe(place: Place):

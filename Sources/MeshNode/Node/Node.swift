@@ -84,13 +84,14 @@ final class Node {
         ports.register(in: &registry)
         reloads.register(in: &registry)
         let server = APIServer(api, registry)
-        let meshService = ports.openMesh(
-            parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes),
-            securedBy: node.trust.serverTLS)
+        let meshPort = parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes)
+        for capability in capabilities { capability.start() }
+        let meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
-        ports.openAPI(server, of: api, once: { list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline })
-        for capability in capabilities { capability.start() }
+        ports.openAPI(server, of: api) {
+            node.api.readiness.knowsOwnModels && (list.backends.hasProbedAllBackends || mesh_monotonic_ns() > deadline)
+        }
         for warning in stateWarnings { log.warning(warning) }
         announceAddress()
         list.mesh.maintainLinks(meshService)
