@@ -80,7 +80,7 @@ class Trial:
         self.assert_ran_once(outcome.result())
 
     def assert_not_repeated_after(self, action: Callable[[], None]) -> None:
-        """The first attempt fails after the action. Without that, the node would try again."""
+        """The first request fails after the action. Without that, the node would send another."""
         outcome = self.start_held()
         action()
         self.text.released.set()

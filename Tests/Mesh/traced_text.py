@@ -32,6 +32,9 @@ class Text:
     released: threading.Event = dataclasses.field(default_factory=threading.Event)
     #: How many of those the node has given up, by closing their connection.
     abandoned_requests: int = 0
+    #: The ids of those that the server has failed. A request may fail over to the same server, and then fails again.
+    #: That is no new arrival: only a new request must pass the rules again.
+    failed_request_ids: set[str] = dataclasses.field(default_factory=set)
 
 
 class TracingServer(StandIn):
@@ -57,6 +60,8 @@ class TracingHandler(Handler):
         if not found:
             return self.reply(Text("Nothing."), raw)
         text = self.owner.texts[found[0].decode()]
+        if self.headers["X-Request-Id"] in text.failed_request_ids:
+            return self.refuse(500, "this request fails again")
         is_held = text.held_at == self.owner.site and text.arrivals.count(self.owner.site) < text.held_requests
         text.arrivals.append(self.owner.site)
         if is_held:
@@ -71,6 +76,8 @@ class TracingHandler(Handler):
                 text.abandoned_requests += 1
                 self.close_connection = True
                 return
+        if request_id := self.headers["X-Request-Id"]:
+            text.failed_request_ids.add(request_id)
         self.refuse(500, "this attempt fails")
 
     def reply(self, text: Text, raw: bytes) -> None:
