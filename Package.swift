@@ -59,8 +59,8 @@ func capability(
 
 func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
     .testTarget(
-        name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies, path: "Tests/\(name)",
-        exclude: data, swiftSettings: unoptimized)
+        name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies,
+        path: "Tests/Unit/\(name)", exclude: data, swiftSettings: unoptimized)
 }
 
 let package = Package(
@@ -132,12 +132,13 @@ let package = Package(
             name: "LimitsBenchmark", dependencies: ["Routing", "Gossip", "CAllocations"], path: "Benchmarks/LimitsBenchmark",
             swiftSettings: settings),
 
-        .target(name: "TestEnvironment", path: "Tests/Environment", publicHeadersPath: "."),
-        .target(name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Support", swiftSettings: unoptimized),
+        .target(name: "TestEnvironment", path: "Tests/Unit/Environment", publicHeadersPath: "."),
+        .target(
+            name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Unit/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
         .testTarget(
-            name: "FuzzTests", dependencies: ["Batches", "Configuration", "TestSupport"], path: "Tests/Fuzz",
+            name: "FuzzTests", dependencies: ["Batches", "Configuration", "TestSupport"], path: "Tests/Unit/Fuzz",
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [

@@ -1,4 +1,4 @@
-"""Fields and headers that would steer a server, on each way to it. Tests/Transport has every name and spelling."""
+"""Fields and headers that would steer a server, on each way to it. Tests/Unit/Transport has every name and spelling."""
 
 import json
 from collections.abc import Iterator

@@ -30,7 +30,7 @@ func shipped(_ name: String) throws -> String {
     var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
     try #require(realpath(#filePath, &buffer) != nil)
     let file = String(decoding: buffer.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-    return file.split(separator: "/").dropLast(4).reduce("") { "\($0)/\($1)" } + "/topology/\(name)"
+    return file.split(separator: "/").dropLast(5).reduce("") { "\($0)/\($1)" } + "/topology/\(name)"
 }
 
 /// Every scenario of /topology, sorted.
