@@ -81,3 +81,10 @@ public enum Timestamp {
         return UInt64(clamping: midnight + (hour * 60 + minute - offsetMinutes) * 60 + second) * 1000 + UInt64(thousandths)
     }
 }
+
+/// Seconds since 1970.
+package func wallSeconds() -> UInt64 {
+    var now = timespec()
+    clock_gettime(CLOCK_REALTIME, &now)
+    return UInt64(clamping: now.tv_sec)
+}

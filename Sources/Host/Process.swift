@@ -66,6 +66,3 @@ package final class Flag: Sendable {
 }
 
 package func nanoseconds(_ seconds: Double) -> UInt64 { UInt64(max(0, seconds) * 1e9) }
-
-/// Seconds since 1970.
-package func wallSeconds() -> UInt64 { mesh_realtime_ns() / 1_000_000_000 }

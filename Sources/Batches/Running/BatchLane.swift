@@ -1,4 +1,5 @@
 import API
+import Base
 import Dialects
 import Gossip
 import Host

@@ -1,4 +1,5 @@
 import Backends
+import Base
 import Configuration
 import FirstAPI
 import Globus

@@ -138,7 +138,7 @@ package actor MeshShell {
     }
 
     package var now: Instant { Instant(nanoseconds: mesh_monotonic_ns()) }
-    var wallSeconds: UInt64 { Host.wallSeconds() }
+    var wallSeconds: UInt64 { Base.wallSeconds() }
 
     /// Starts gossip and returns immediately.
     ///

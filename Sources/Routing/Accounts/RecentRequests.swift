@@ -125,7 +125,7 @@ public final class RecentRequests: Sendable {
             guard state.series.count < Self.seriesLimit || state.series[key] != nil else { return }
             change(&state.series[key, default: Series()].minutes[state.minute, default: Minute()])
             guard let reason else { return }
-            let since = state.series[key]?.lastFailure?.since ?? Router.nowSeconds
+            let since = state.series[key]?.lastFailure?.since ?? wallSeconds()
             state.series[key]?.lastFailure = (String(reason.unicodeScalars.prefix(RequestCounts.reasonScalars)), since)
         }
     }

@@ -99,7 +99,7 @@ public final class LocalModel: Sendable {
 
     public var variant: Variant { served.variant }
     /// Whether the retirement date has passed. Nodes that do not support these dates still request the model.
-    var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= Router.nowSeconds } ?? false }
+    var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= wallSeconds() } ?? false }
 
     /// `variant` as an object that records share.
     var served: ServedVariant { current.withLock { $0 } }

@@ -178,7 +178,7 @@ public final class BlockSet: Sendable {
     /// Whether a blocked user has a request in flight on a worker.
     public func hasUsersRequest(on worker: WorkerContext) -> Bool {
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
-        return registry.requests.contains { user(of: $0.user, nowSeconds: Router.nowSeconds) != nil }
+        return registry.requests.contains { user(of: $0.user, nowSeconds: wallSeconds()) != nil }
     }
 
     // MARK: Published catalog
@@ -261,7 +261,7 @@ extension Router {
     private func endRequests(matching blocks: BlockSet, on worker: WorkerContext) async {
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
         var ended: [(request: InFlightRequest, serial: Int)] = []
-        for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: Self.nowSeconds) {
+        for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: wallSeconds()) {
             ended.append((request, request.serial))
         }
         guard !ended.isEmpty else { return }
@@ -281,9 +281,6 @@ extension Router {
 
     /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
     private static let gracePeriodNanoseconds: UInt64 = 4_000_000_000
-
-    /// Seconds since 1970.
-    static var nowSeconds: UInt64 { mesh_realtime_ns() / 1_000_000_000 }
 
     /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
     @inline(never)

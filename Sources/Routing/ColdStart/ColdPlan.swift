@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Planning
 
@@ -144,7 +145,7 @@ struct ColdWait {
         var extended = failure
         extended.message += "; asked to start it: " + refusals.joined(separator: "; ")
         if refusals.allSatisfy({ $0.hasSuffix(Planner.budgetRefusalEnding) }) {
-            let untilTomorrow = Int(86_400 - Router.nowSeconds % 86_400)
+            let untilTomorrow = Int(86_400 - wallSeconds() % 86_400)
             extended.retryAfterSeconds = min(untilTomorrow, RoutingFailure.noneRunningRetrySeconds.upperBound)
         }
         return extended

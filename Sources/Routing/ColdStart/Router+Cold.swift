@@ -190,7 +190,7 @@ extension Router {
 
     /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
     public func mayStart(_ model: String) -> Bool {
-        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: Self.nowSeconds) == nil
+        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: wallSeconds()) == nil
     }
 
     /// Asks a candidate to start a model.

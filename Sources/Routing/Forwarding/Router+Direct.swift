@@ -77,7 +77,7 @@ extension Router {
         directUses.record(
             DirectUse(
                 requestID: request.requestID, user: request.user, model: direct.candidate.variant.id,
-                at: Self.nowSeconds), of: direct.node.site)
+                at: wallSeconds()), of: direct.node.site)
         return attempt
     }
 }

@@ -88,11 +88,11 @@ extension Router {
 
     /// In seconds since 1970; nil unless the candidate's node is in its announced maintenance.
     private func endOfMaintenance(at candidate: Candidate) -> UInt64? {
-        guard let maintenance = view.mesh[candidate.node]?.identity?.maintenance, maintenance.contains(Self.nowSeconds)
+        guard let maintenance = view.mesh[candidate.node]?.identity?.maintenance, maintenance.contains(wallSeconds())
         else {
             return nil
         }
-        return maintenance.until.flatMap { $0 < Self.nowSeconds + Self.maxMaintenanceSeconds ? $0 : nil }
+        return maintenance.until.flatMap { $0 < wallSeconds() + Self.maxMaintenanceSeconds ? $0 : nil }
     }
 
     /// A peer may announce any end.
@@ -101,7 +101,7 @@ extension Router {
     private func retrySeconds(for candidate: Candidate) -> Int {
         let range = RoutingFailure.noneRunningRetrySeconds
         guard let end = endOfMaintenance(at: candidate) else { return range.lowerBound }
-        return min(max(Int(end) - Int(Self.nowSeconds), range.lowerBound), range.upperBound)
+        return min(max(Int(end) - Int(wallSeconds()), range.lowerBound), range.upperBound)
     }
 
     /// Whether waiting for a candidate that is down may help. If running ones cannot serve the request, it has to be known to do better.

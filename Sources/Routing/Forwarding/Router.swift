@@ -301,7 +301,7 @@ extension Router {
     func checkBlocks(_ request: InferenceRequest) -> RoutingFailure? {
         request.needs.blocks = blocks.current
         guard let blocks = request.needs.blocks else { return nil }
-        request.needs.nowSeconds = Self.nowSeconds
+        request.needs.nowSeconds = wallSeconds()
         request.inFlight.setTarget(to: nil)
         guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
             let block = request.inFlight.endingBlock

@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Transport
 
@@ -150,7 +151,7 @@ extension Router {
         request.inFlight.setTarget(to: flight.candidate.node)
         request.beginAttempt(at: flight.candidate)
         // A block that was set while this was the second attempt has not been applied to it yet.
-        if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: Self.nowSeconds) }
+        if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: wallSeconds()) }
         var call = UpstreamCall(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
         defer { flight.candidate.load.ended(reported: call.isLoadReported) }
         let site = flight.candidate.node.siteName

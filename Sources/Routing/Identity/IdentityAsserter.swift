@@ -203,7 +203,7 @@ extension Router {
         guard let asserter, let user = request.needs.user else { return nil }
         return asserter.assertion(
             of: user.identity, for: candidate.node.siteName, rules: candidate.variant.access, project: request.project,
-            endUser: user.endUser, nowSeconds: Self.nowSeconds, link: stream.contextName)
+            endUser: user.endUser, nowSeconds: wallSeconds(), link: stream.contextName)
     }
 
     /// The failure for a response that says the site's operator has blocked this node, the user or the model.

@@ -88,7 +88,7 @@ public struct LinkWarmer: Sendable {
     }
 
     private func isBlocked(_ node: NodeID) -> Bool {
-        router.blocks.current?.peer(node, nowSeconds: Router.nowSeconds) != nil
+        router.blocks.current?.peer(node, nowSeconds: wallSeconds()) != nil
     }
 
     private func entry(of link: MeshLink, _ state: State) -> Entry {

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Dialects
 import Gossip
@@ -19,7 +20,7 @@ extension MeshPort {
         _ exchange: HTTPExchange, to model: LocalModel, from peer: NodeID, link: LinkedFederation? = nil
     ) async -> Admission {
         let served = model.served
-        let nowSeconds = Router.nowSeconds
+        let nowSeconds = wallSeconds()
         let user: RequestUser?
         do throws(IdentityRefusal) {
             if served.variant.highAssurance {
@@ -48,7 +49,7 @@ extension MeshPort {
 
     /// Verifies the user of a peer's request that is not for a model.
     func admitUser(_ exchange: HTTPExchange, from peer: NodeID) async -> Admission {
-        let nowSeconds = Router.nowSeconds
+        let nowSeconds = wallSeconds()
         do throws(IdentityRefusal) {
             guard let user = try identify(exchange, peer, nowSeconds) else { throw .missing }
             let block = router.blocks.current?.matchingBlock(
@@ -111,7 +112,7 @@ extension MeshPort {
     /// Whether a block applies to a peer's request. Call this after registering the request, so that later blocks find it.
     func isBlocked(_ inFlight: InFlightRequest) -> Bool {
         guard let blocks = router.blocks.current else { return false }
-        inFlight.applyBlocks(blocks, me: router.me, nowSeconds: Router.nowSeconds)
+        inFlight.applyBlocks(blocks, me: router.me, nowSeconds: wallSeconds())
         return inFlight.isEndedByBlock
     }
 

@@ -138,7 +138,7 @@ public final class MeshPort: HTTPHandler {
     /// Returns whether the peer is blocked and was refused.
     @inline(never)
     private func refuse(_ exchange: HTTPExchange, _ peer: NodeID, ifAmong blocks: BlockSet) async -> Bool {
-        guard let block = blocks.peer(peer, nowSeconds: Router.nowSeconds) else { return false }
+        guard let block = blocks.peer(peer, nowSeconds: wallSeconds()) else { return false }
         exchange.closesAfter = true
         refusals(peer, "a request: \(block.subject) is blocked")
         await refuse(exchange, block, nil)

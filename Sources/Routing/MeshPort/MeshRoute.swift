@@ -79,7 +79,7 @@ extension Router {
         reservation: Reservation? = nil, deadline: UInt64,
         _ worker: WorkerContext
     ) async throws(TransportError) -> BufferedHTTPResponse {
-        if let block = blocks.current?.matchingBlock(sendingTo: node, nowSeconds: Self.nowSeconds) {
+        if let block = blocks.current?.matchingBlock(sendingTo: node, nowSeconds: wallSeconds()) {
             throw TransportError(.connectionLost, block.message(at: me))
         }
         guard let upstream = view.upstream(of: node) else {
@@ -92,7 +92,7 @@ extension Router {
             identify: { stream -> [(StaticString, String)] in
                 guard
                     let token = asserter?.assertion(
-                        of: user.identity, for: node.siteName, rules: [], endUser: user.endUser, nowSeconds: Self.nowSeconds,
+                        of: user.identity, for: node.siteName, rules: [], endUser: user.endUser, nowSeconds: wallSeconds(),
                         link: stream.contextName)
                 else { return [] }
                 return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Gossip
 import Planning
@@ -88,7 +89,7 @@ extension Router {
     ) {
         var (state, candidates) = (FederationState(), [Candidate]())
         guard let routes = view.routes[model], routes.id == model else { return (state, candidates) }
-        let (blocks, now) = (blocks.current, Self.nowSeconds)
+        let (blocks, now) = (blocks.current, wallSeconds())
         func isHeard(_ node: NodeID) -> Bool { node == me || blocks?.matchingBlock(sendingTo: node, nowSeconds: now) == nil }
         for candidate in routes.candidates where candidate.isOwn && isHeard(candidate.node) {
             guard !candidate.isDraining, candidate.state != .disconnected, candidate.state != .maintenance else {

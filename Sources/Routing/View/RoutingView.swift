@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Transport
 
@@ -257,7 +258,7 @@ public struct RoutingViewBuilder {
     }
 
     private mutating func direct(_ node: NodeView, _ variant: Variant, _ vouching: Vouching) -> DirectRoute? {
-        if variant.isRetired(nowSeconds: Router.nowSeconds) { return nil }
+        if variant.isRetired(nowSeconds: wallSeconds()) { return nil }
         // Use the time of our own last exchange with the node. Records relayed by others may be arbitrarily old.
         guard let offer = node.directOffer(of: variant, to: me.site), let exchangedAt = node.exchangedAt else { return nil }
         let key = LoadKey(node: node.id, model: variant.id)
@@ -309,7 +310,7 @@ private struct RouteTable {
 
     mutating func add(_ candidate: Candidate, _ target: RouteTarget) {
         let id = candidate.variant.id
-        if candidate.variant.isRetired(nowSeconds: Router.nowSeconds) {
+        if candidate.variant.isRetired(nowSeconds: wallSeconds()) {
             for name in [id] + candidate.variant.aliases where retired[name]?.count ?? 0 < Shortlist.maxCandidates {
                 retired[name, default: []].append(candidate)
             }

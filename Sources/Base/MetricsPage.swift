@@ -1,4 +1,3 @@
-import Base
 import Synchronization
 
 /// Writes a node's metrics in a Prometheus exposition format, one metric family at a time.
@@ -143,7 +142,7 @@ public struct HistogramCounts: Sendable, Equatable {
         counts = Array(repeating: 0, count: bounds.count + 1)
     }
 
-    mutating func add(_ value: Double, times: Int = 1) {
+    public mutating func add(_ value: Double, times: Int = 1) {
         counts[bounds.firstIndex { value <= $0 } ?? bounds.count] += times
         sum += value * Double(times)
     }

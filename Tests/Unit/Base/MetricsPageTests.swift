@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Routing
+@testable import Base
 
 @Suite("Metrics pages")
 struct MetricsPageTests {
