@@ -138,7 +138,7 @@ extension ReceiptTrail {
             $0.field("site", site)
             $0.field("reason", reason?.rawValue)
             $0.field("tries", tries)
-            $0.field("outcome", String(outcome.prefix(Self.maxOutcomeCharacters)))
+            $0.field("outcome", String(outcome.text.prefix(Self.maxOutcomeCharacters)))
         }
     }
 }

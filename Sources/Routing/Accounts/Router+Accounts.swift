@@ -260,21 +260,20 @@ extension Router {
         let isRetried = failure.map { request.didFallBack || request.isRetried?($0, request.history) == true } ?? false
         if let failure {
             if failure.kind == .clientGone {
-                progress.receipt.outcome =
-                    progress.taskKeepsRunning ? "clientGone: the task runs on at the endpoint" : "clientGone"
+                progress.receipt.outcome = .clientGone(taskKeepsRunning: progress.taskKeepsRunning)
                 counters.clientsGone.increment()
             } else if isRetried {
-                progress.receipt.outcome = "retried: \(failure.message)"
+                progress.receipt.outcome = .retried(failure.message)
                 if !request.didFallBack { counters.batchRetries.increment() }
             } else {
-                progress.receipt.outcome = "failed: \(failure.message)"
+                progress.receipt.outcome = .failed(failure.message)
                 counters.failed.increment()
                 if failure.isMeshFault {
                     recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
                 }
             }
         } else if progress.receipt.wasInterrupted, !request.inFlight.isBlocked, !progress.isInterruptedByRequest {
-            recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome)
+            recordFailure(request, routes, at: progress.receipt.site, progress.receipt.outcome.text)
         }
         if !isRetried || !request.inFlight.parts.isEmpty { account(for: request, routes, failure, progress.slot) }
         if isTracing, let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }

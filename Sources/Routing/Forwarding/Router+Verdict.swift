@@ -69,7 +69,7 @@ extension Router {
         let verdict = judge(attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
         if request.history.crashes.isSuspect { clearSuspicion(of: request) }
-        progress.receipt.outcome = "answered"
+        progress.receipt.outcome = .answered
         counters.answered.increment()
         guard placement.index != nil else {
             counters.ranDirectly.increment()
@@ -141,7 +141,7 @@ extension Router {
 
     /// Records that the client got only part of its response.
     func recordInterruption(_ broken: StreamBreak, _ progress: inout Progress) {
-        progress.receipt.outcome = "interrupted: \(broken.summary)"
+        progress.receipt.outcome = .interrupted(broken.summary)
         progress.isInterruptedByRequest = broken.isRefusal
         counters.interrupted.increment()
     }

@@ -170,7 +170,7 @@ extension ReceiptTrail {
     }
 
     private var textBytes: Int {
-        marks.indices.reduce(outcome.utf8.count) { sum, index in
+        marks.indices.reduce(outcome.text.utf8.count) { sum, index in
             switch marks[index].ended {
             case .failed(let reason), .interrupted(let reason): sum + reason.utf8.count
             default: sum

@@ -44,6 +44,29 @@ public struct ReceiptTrail: Sendable {
         }
     }
 
+    /// How the whole request has ended.
+    public enum Outcome: Sendable, Equatable {
+        case pending, answered
+        case clientGone(taskKeepsRunning: Bool)
+        /// It has failed, and this node sends it again or to another model.
+        case retried(String)
+        case failed(String)
+        case interrupted(String)
+
+        /// The value of `Receipt.outcome`.
+        public var text: String {
+            switch self {
+            case .pending: ""
+            case .answered: "answered"
+            case .clientGone(taskKeepsRunning: false): "clientGone"
+            case .clientGone(taskKeepsRunning: true): "clientGone: the task runs on at the endpoint"
+            case .retried(let reason): "retried: \(reason)"
+            case .failed(let reason): "failed: \(reason)"
+            case .interrupted(let reason): "interrupted: \(reason)"
+            }
+        }
+    }
+
     /// Maximum number of selections recorded per request. It exceeds what one attempt plan can make.
     static let maxMarks = 32
 
@@ -67,7 +90,7 @@ public struct ReceiptTrail: Sendable {
     public var reason: RouteReason?
     public var tries = 0
     public var bounces = 0
-    public var outcome = ""
+    public var outcome = Outcome.pending
     var isShared = false
     var marks: ContiguousArray<Mark> = []
     /// One load sample per candidate for each mark.
@@ -126,7 +149,7 @@ public struct ReceiptTrail: Sendable {
         reason = nil
         tries = 0
         bounces = 0
-        outcome = ""
+        outcome = .pending
         isShared = false
         marks.removeFew()
         samples.removeFew()
@@ -179,14 +202,13 @@ public struct ReceiptTrail: Sendable {
     /// Whether the receipt is worth keeping: the request failed, broke, was continued, was hedged, was rejected more than once, or had a failed
     /// attempt.
     var isNoteworthy: Bool {
-        if bounces > 1 || reason == .continued || outcome != "answered" && (outcome.hasPrefix("failed") || wasInterrupted) {
-            return true
-        }
+        if case .failed = outcome { return true }
+        if bounces > 1 || reason == .continued || wasInterrupted { return true }
         return marks.indices.contains { if case .failed? = marks[$0].ended { true } else { marks[$0].isHedge } }
     }
 
     /// Whether the response broke after its first byte.
-    var wasInterrupted: Bool { outcome != "answered" && outcome.hasPrefix("interrupted") }
+    var wasInterrupted: Bool { if case .interrupted = outcome { true } else { false } }
 }
 
 extension ReceiptTrail.End {
@@ -210,7 +232,7 @@ extension ReceiptTrail {
     public func receipt(_ choice: Choice, whole: Bool = true) -> Receipt {
         Receipt(
             id: id, requestID: requestID, at: at / 1_000_000, model: model, user: user, entry: "\(entry)", site: site,
-            reason: reason, tries: tries, bounces: bounces, outcome: outcome, candidates: candidateSnapshots(choice),
+            reason: reason, tries: tries, bounces: bounces, outcome: outcome.text, candidates: candidateSnapshots(choice),
             idempotency: isShared ? "node" : nil, decision: whole ? decision(choice) : nil)
     }
 

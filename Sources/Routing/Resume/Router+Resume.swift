@@ -110,7 +110,7 @@ extension Router {
             try await request.sink.write(array: Array("data: [DONE]\n\n".utf8))
             try await request.sink.finishResponse()
         } catch { return .clientGone }
-        progress.receipt.outcome = "answered"
+        progress.receipt.outcome = .answered
         counters.answered.increment()
         return nil
     }

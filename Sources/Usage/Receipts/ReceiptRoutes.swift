@@ -153,7 +153,7 @@ extension ReceiptStore.Filter {
         if let model, trail.model != model { return false }
         if let site, !trail.triedSites.contains(site) { return false }
         if let reason, trail.reason?.rawValue != reason { return false }
-        if let outcome, Receipt.kind(ofOutcome: trail.outcome) != outcome { return false }
+        if let outcome, Receipt.kind(ofOutcome: trail.outcome.text) != outcome { return false }
         if let since, trail.at / 1_000_000 < since { return false }
         return true
     }

@@ -30,7 +30,7 @@ import Testing
         trail.tries = 2
         trail.site = "alpha"
         trail.reason = second?.reason
-        trail.outcome = "answered"
+        trail.outcome = .answered
         trail.ended(.answered, now: 4_250_000_000)
         var receipt = trail.receipt(Choice())
         edit(&receipt)

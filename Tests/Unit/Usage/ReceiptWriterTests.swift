@@ -58,7 +58,7 @@ import Testing
             trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "it died")), now: 60_500_000_000)
             attemptPlan.failed(step.index)
         }
-        trail.outcome = "answered"
+        trail.outcome = .answered
         return trail
     }
 

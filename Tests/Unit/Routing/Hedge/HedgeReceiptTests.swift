@@ -86,7 +86,7 @@ import Transport
                 progress.attemptPlan.failed(next.index)
             }
         }
-        progress.receipt.outcome = "answered"
+        progress.receipt.outcome = .answered
         let receipt = progress.receipt.receipt(choice)
         let decision = try #require(receipt.decision)
         #expect(decision.replaysTheSame)

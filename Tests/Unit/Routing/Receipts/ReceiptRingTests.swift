@@ -21,7 +21,8 @@ import Testing
 
     @discardableResult
     private func add(
-        _ ring: ReceiptRing, _ name: String, _ candidates: [Candidate] = [], outcome: String = "answered", user: String = "u"
+        _ ring: ReceiptRing, _ name: String, _ candidates: [Candidate] = [], outcome: ReceiptTrail.Outcome = .answered,
+        user: String = "u"
     ) -> ReceiptTrail {
         var trail = ReceiptTrail()
         trail.begin(
@@ -89,7 +90,7 @@ import Testing
         #expect(held.count == ring.size.count && held.count > 2 && held.count < 50)
         #expect(held.map(\.requestID) == (0..<held.count).map { "r\(599 - $0)" })
         // One that is too large by itself is there all the same: it is the latest.
-        add(ring, "large", candidates(64), outcome: "failed: " + String(repeating: "x", count: 300_000))
+        add(ring, "large", candidates(64), outcome: .failed(String(repeating: "x", count: 300_000)))
         #expect(ring.latest(10).trails.map(\.requestID) == ["large"])
         add(ring, "small")
         #expect(ring.latest(10).trails.map(\.requestID) == ["small"])
@@ -133,8 +134,8 @@ import Testing
             onPersist.withLock { $0.append("\(trail.requestID) \(trail.id) \(trail.candidates.count)") }
         }
         add(ring, "good", candidates(3))
-        add(ring, "bad", candidates(3), outcome: "failed: why")
-        add(ring, "cut", candidates(3), outcome: "interrupted: why")
+        add(ring, "bad", candidates(3), outcome: .failed("why"))
+        add(ring, "cut", candidates(3), outcome: .interrupted("why"))
         #expect(onPersist.withLock { $0 } == ["bad 2 3", "cut 3 3"])
     }
 

@@ -43,7 +43,7 @@ import Testing
         trail.tries = 2
         trail.site = "s\(second.index)"
         trail.reason = second.reason
-        trail.outcome = "answered"
+        trail.outcome = .answered
         trail.ended(.answered, now: 1_500_002_000)
         let receipt = trail.receipt(Choice())
         #expect(receipt.at == 1_764_083_176_123 && receipt.entry == "here/h1" && receipt.reason == .failover)
@@ -72,7 +72,7 @@ import Testing
         var trail = startedTrail(candidates(2) { _ in .dead })
         var attemptPlan = AttemptPlan()
         #expect(step(&trail, &attemptPlan) == nil)
-        trail.outcome = "failed: no site is currently running m"
+        trail.outcome = .failed("no site is currently running m")
         let json = try #require(trail.receipt(Choice(), whole: false).json)
         let object = try #require(try JSONSerialization.jsonObject(with: Data(json.utf8)) as? [String: Any])
         #expect(
@@ -101,17 +101,17 @@ import Testing
     @Test func onlyTroubledRequestsAreNoteworthy() {
         func trail(_ edit: (inout ReceiptTrail) -> Void) -> ReceiptTrail {
             var trail = ReceiptTrail()
-            trail.outcome = "answered"
+            trail.outcome = .answered
             edit(&trail)
             return trail
         }
         #expect(!trail { _ in }.isNoteworthy)
         #expect(!trail { $0.bounces = 1 }.isNoteworthy)
-        #expect(!trail { $0.outcome = "clientGone" }.isNoteworthy)
+        #expect(!trail { $0.outcome = .clientGone(taskKeepsRunning: false) }.isNoteworthy)
         #expect(trail { $0.bounces = 2 }.isNoteworthy)
         #expect(trail { $0.reason = .continued }.isNoteworthy)
-        #expect(trail { $0.outcome = "failed: why" }.isNoteworthy)
-        #expect(trail { $0.outcome = "interrupted: why" }.isNoteworthy)
+        #expect(trail { $0.outcome = .failed("why") }.isNoteworthy)
+        #expect(trail { $0.outcome = .interrupted("why") }.isNoteworthy)
     }
 
     @Test func marksAreCappedAndTheDecisionStaysValid() {

@@ -112,7 +112,7 @@ struct Situation {
             trail.ended(end, now: now)
             switch end {
             case .answered:
-                trail.outcome = "answered"
+                trail.outcome = .answered
                 return trail
             case .refused where !step.queues:
                 trail.bounces += 1
@@ -125,7 +125,7 @@ struct Situation {
             let other = candidates[Int(random.next() % UInt64(candidates.count))]
             reportLoad(other)
         }
-        trail.outcome = "failed: nothing was left"
+        trail.outcome = .failed("nothing was left")
         // A few go on, among others and anew: after a cold start, or with a broken answer.
         if random.next() % 3 == 0 {
             let others = Array(candidates.shuffled(using: &random).prefix(Int(random.next() % 5) + 1))
