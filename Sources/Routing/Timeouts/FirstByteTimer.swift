@@ -1,0 +1,119 @@
+import Gossip
+import Transport
+
+extension Router {
+    /// Sets up the wait for the first byte of a response.
+    ///
+    /// - Parameters:
+    ///   - time: The candidate's statistics.
+    ///   - queues: Whether the request may be queued there first.
+    @inline(never)
+    func firstByteWait(
+        _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
+    ) -> FirstByteWait {
+        let finalDeadline = min(now &+ timeouts.firstByte, request.deadline)
+        let tokens = request.needs.promptTokens
+        var deadline = finalDeadline
+        var patientDeadline = request.deadline
+        if request.attempt.hasAlternative || request.attempt.hasOtherServer || request.attempt.failedServers != nil {
+            deadline = min(
+                now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
+            patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
+        }
+        // A queued request says little about the server, and one from another node has no prompt estimate.
+        let isStreamSample = request.isStream && !queues && tokens > 0
+        let isNonStreamedSample = !request.isStream && !queues && tokens > 0
+        return FirstByteWait(
+            time: isStreamSample ? time : nil, nonStreamed: isNonStreamedSample ? time : nil, promptTokens: tokens,
+            answerTokens: request.needs.answerTokens, hasAlternative: request.attempt.hasAlternative, startedAt: now,
+            deadline: deadline, patientDeadline: patientDeadline, finalDeadline: finalDeadline)
+    }
+
+    /// How long a live server may work before its first byte, beyond the usual timeout, in nanoseconds.
+    private func generationTime(of request: InferenceRequest) -> UInt64 {
+        let reading = FirstByteRule.readingTime(of: request.needs.promptTokens)
+        guard !request.isStream else { return reading }
+        guard request.route.generatesText, let tokens = request.outputLimit else { return .max }
+        return reading + UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken
+    }
+
+    /// The first-byte timeout of a request at a candidate, in nanoseconds.
+    private func firstByteTimeout(with time: FirstByteTime, _ request: InferenceRequest, queueTime: UInt64) -> UInt64 {
+        request.isStream
+            ? FirstByteRule().firstByteTimeout(
+                time.measured, promptTokens: request.needs.promptTokens, queueTime: queueTime,
+                configured: timeouts.firstByte)
+            : FirstByteRule.nonStreamed.firstByteTimeout(
+                time.measuredNonStreamed,
+                promptTokens: max(min(request.outputLimit ?? .max, 4096), request.needs.answerTokens),
+                queueTime: queueTime, configured: timeouts.firstByte)
+    }
+
+    /// After a client's deadline passed without a byte: whether the candidate was silent for longer than its own timeout. A short client deadline
+    /// does not count against it.
+    func wasSilent(_ candidate: Candidate, _ request: InferenceRequest, startedAt: UInt64, queues: Bool, now: UInt64)
+        -> Bool
+    {
+        let silence = now &- min(startedAt, now)
+        let timeout = firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? timeouts.queue : 0)
+        return silence > timeout && (silence - timeout > generationTime(of: request) || !isAlive(request))
+    }
+
+    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
+    func hasAlternative(
+        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ attempts: AttemptPlan, now: UInt64
+    ) -> Bool {
+        let variant = candidates[index].variant
+        guard variant.state == .running,
+            // A peer's first task may have to wait for a cluster node.
+            variant.backend != "globusCompute" || candidates[index].isLocal
+                || candidates[index].load.firstByte.measured.count > 0,
+            attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
+        else { return false }
+        return candidates.indices.contains { other in
+            other != index && attempts.failed & (1 << UInt64(other)) == 0
+                && choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
+        }
+    }
+
+    /// The next deadline of a wait that has timed out.
+    ///
+    /// - Throws: `error` if the wait ends.
+    @inline(never)
+    func extend(_ wait: FirstByteWait, of request: InferenceRequest, after error: TransportError) throws(TransportError)
+        -> UInt64
+    {
+        let now = request.loop.now
+        guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true else { throw error }
+        let mayRetry = retries.hasRetry(now: now)
+        if let failed = request.attempt.failedServers, let server = request.inFlight.server,
+            request.attempt.model?.pool?.hasTrustedServer(besides: failed + [server]) == true
+        {
+            request.attempt.hasOtherServer = true
+        }
+        if request.attempt.hasOtherServer, request.inFlight.waitsAtHungServer(wait, now: now), mayRetry { throw error }
+        guard
+            let deadline = wait.extended(
+                isAlive: isAlive(request), mayRetry: mayRetry, clientDeadline: request.deadline, now: now)
+        else { throw error }
+        return deadline
+    }
+
+    /// Whether the server of the current attempt answers its health checks, as far as this node knows.
+    private func isAlive(_ request: InferenceRequest) -> Bool {
+        if let model = request.attempt.model {
+            return model.lastState == .running && request.inFlight.server?.isDown(for: model) != true
+        }
+        let target = request.inFlight.target
+        return view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
+    }
+
+    /// Records a first-byte timeout and returns its failure.
+    @inline(never)
+    func firstByteTimeoutFailure(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
+        wait.recordTimeout(now: now)
+        counters.firstBytesLate.increment()
+        let seconds = Double((now - min(wait.startedAt, now)) / 100_000_000) / 10
+        return RoutingFailure(.unreachable, status: 504, "site \(site) sent no first byte within \(seconds) s")
+    }
+}
