@@ -85,19 +85,19 @@ let package = Package(
         module("Trust", ["Base", "COpenSSL"]),
         module("Gossip"),
         module("Planning", ["Base", "Gossip"]),
+        module("Selection", ["Base", "Gossip"], optimized + unchecked),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
         module(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"]),
-        module(
-            "Routing", ["Base", "Dialects", "Gossip", "Planning", "Transport", "Trust", "CLinux"], optimized + unchecked),
+        module("Routing", ["Dialects", "Planning", "Selection", "Trust"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
             resources: [.embedInCode("Globus/worker.py"), .embedInCode("Globus/scheduler.py")], optimizedInReleases),
-        module("Simulation", ["Gossip", "Routing"]),
+        module("Simulation", ["Planning", "Selection"]),
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
         module("API", ["Routing", "Host"], optimizedInReleases + unchecked),
@@ -126,7 +126,7 @@ let package = Package(
 
         .target(name: "CAllocations", path: "Benchmarks/CAllocations"),
         .executableTarget(
-            name: "ChoiceBenchmark", dependencies: ["Routing", "Gossip", "CAllocations"], path: "Benchmarks/ChoiceBenchmark",
+            name: "ChoiceBenchmark", dependencies: ["Selection", "CAllocations"], path: "Benchmarks/ChoiceBenchmark",
             swiftSettings: settings),
         .executableTarget(
             name: "LimitsBenchmark", dependencies: ["Routing", "Gossip", "CAllocations"], path: "Benchmarks/LimitsBenchmark",
@@ -144,7 +144,7 @@ let package = Package(
         + [
             "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
             "Configuration",
-            "NodeCore", "Planning", "Jobs",
+            "NodeCore", "Planning", "Selection", "Jobs",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",
         ].map { tests($0) },

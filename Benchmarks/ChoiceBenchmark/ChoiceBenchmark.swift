@@ -2,7 +2,7 @@ import Base
 import CAllocations
 import Glibc
 import Gossip
-import Routing
+import Selection
 
 /// What one choice costs: processor time of its thread, and blocks taken from the heap. See README.md.
 ///

@@ -3,6 +3,7 @@ import CAllocations
 import Glibc
 import Gossip
 import Routing
+import Selection
 
 /// What limits and accounts cost a request: processor time of its thread, and blocks taken from the heap. See README.md.
 ///

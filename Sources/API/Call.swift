@@ -3,6 +3,7 @@ import CLinux
 import Dialects
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// One API request, whatever its source: a connection, a line of a batch, or a run shared by several clients.

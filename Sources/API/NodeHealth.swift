@@ -1,4 +1,5 @@
 import Routing
+import Selection
 
 /// The health report that a node sends to other nodes.
 package struct NodeHealth: Codable, Sendable, Equatable {

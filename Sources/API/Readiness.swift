@@ -1,6 +1,7 @@
 import CLinux
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// Tracks whether a node that has just started has learned which models the other nodes serve.

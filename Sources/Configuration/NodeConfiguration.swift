@@ -1,6 +1,7 @@
 import API
 import Gossip
 import Routing
+import Selection
 
 /// The configuration of one node of a site, for `meshnode serve --config node.json5`. See docs/reference/configuration.md.
 package struct NodeConfiguration: Equatable, Sendable {
@@ -49,7 +50,7 @@ package struct NodeConfiguration: Equatable, Sendable {
     /// The gossip protocol's settings and budgets, under the same names as in scenarios.
     package var gossip = Gossip.Settings()
     /// How sites are chosen.
-    package var routing = RoutingPolicies()
+    package var routing = RoutingSettings.initial
     package var modelGroups = ModelGroups()
     package var timeouts = TimeoutConfiguration()
     package var log = LogConfiguration()
@@ -116,7 +117,7 @@ extension NodeConfiguration {
         Settings.visitNodeSettings(&gossip, table)
         table.section("routing", &routing)
         table.section("modelGroups", &modelGroups)
-        if let fields = table.reading { modelGroups.check(against: routing.aliases.keys.sorted(), by: fields) }
+        if let fields = table.reading { modelGroups.check(against: routing.policies.aliases.keys.sorted(), by: fields) }
         table.written(if: true).section("timeouts", &timeouts)
         table.written(if: true).section("log", &log)
         table.comment("All cryptography from OpenSSL's FIPS provider; without it the node does not start.")

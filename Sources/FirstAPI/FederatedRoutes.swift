@@ -5,6 +5,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 /// A parsed path of FIRST's version 2: `/federated/v1/…` or `/deployments/SLUG/v1/…`.
@@ -111,7 +112,7 @@ extension FirstCapability {
         let models = api.listedModels(needs, call.caller).compactMap { routes -> (FirstModel, [String])? in
             guard name == nil || routes.id == wanted?.routes.id else { return nil }
             let usable = routes.candidates.filter {
-                router.permits($0, for: needs) && (name == nil || $0.node.siteName == wanted?.site)
+                router.choice.permits($0, for: needs) && (name == nil || $0.node.siteName == wanted?.site)
             }
             return FirstModel(id: routes.id, usable).map { ($0, usable.endpointNames) }
         }

@@ -5,6 +5,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 /// The routes of a FIRST gateway, and its batches on a site's own files.

@@ -3,6 +3,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 
 /// A site as FIRST's users see it: a cluster, with the models that one user may use there.
 struct FirstCluster: Equatable {

@@ -4,6 +4,7 @@ import Dialects
 import Gossip
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 extension FirstCapability {
@@ -40,7 +41,7 @@ extension FirstCapability {
         for id in view.models {
             guard let routes = view.routes[id], api.mayUse(routes, needs, caller) else { continue }
             let usable = routes.candidates.filter {
-                router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
+                router.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
             }
             for (site, candidates) in Dictionary(grouping: usable, by: \.node.siteName) {
                 guard let model = FirstModel(id: id, candidates) else { continue }

@@ -8,6 +8,7 @@ import Host
 import NodeCore
 import Planning
 import Routing
+import Selection
 import Transport
 
 /// Wakes a sleeping thread.

@@ -7,6 +7,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Transport
 import Trust
 

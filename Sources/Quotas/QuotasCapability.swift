@@ -6,6 +6,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 /// Reports quotas, shares them with other nodes, and stores their counts. The router enforces them.

@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Synchronization
 import Transport

@@ -1,5 +1,6 @@
 import Gossip
 import Routing
+import Selection
 import Trust
 
 /// A caller's privileges. Each role includes those before it.

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// A site's projects and their members. Queried on every request, so each user's membership is cached.

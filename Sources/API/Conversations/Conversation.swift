@@ -3,6 +3,7 @@ import Dialects
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Transport
 import Trust

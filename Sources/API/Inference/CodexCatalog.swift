@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 
 /// The list of models in the form that Codex reads. It offers its tool for patches only with a model that is in its catalog.
@@ -73,7 +74,9 @@ extension NodeAPI {
         let names = Set(router.view.routes.keys).union(router.policies.aliases.keys).subtracting(usable).sorted()
         let aliases = names.compactMap { name in routes(of: name).flatMap { usable.contains($0.id) ? (name, $0) : nil } }
         let entries = (models.map { ($0.id, $0) } + aliases).compactMap { name, routes -> CodexCatalog.Entry? in
-            let candidates = routes.candidates.filter { router.permits($0, for: needs) && $0.mayHave([.chat, .tools]) }
+            let candidates = routes.candidates.filter {
+                router.choice.permits($0, for: needs) && $0.mayHave([.chat, .tools])
+            }
             return candidates.isEmpty
                 ? nil : CodexCatalog.Entry(name: name, candidates: candidates, isShown: shown.contains(name))
         }

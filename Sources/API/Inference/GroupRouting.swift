@@ -1,5 +1,6 @@
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// Requests for a group of models.

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 
 extension [Candidate] {
     /// The levels that all who declare any have; nil if there are none.

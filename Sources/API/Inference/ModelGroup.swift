@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// A name that stands for the first of some models that can answer.

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 
 extension NodeAPI {
@@ -133,7 +134,7 @@ extension NodeAPI {
         _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
     ) {
-        let usable = routes.candidates.filter { router.permits($0, for: needs) }
+        let usable = routes.candidates.filter { router.choice.permits($0, for: needs) }
         writer.object {
             writeIdentity(ofModel: routes.id, to: &$0)
             $0.field("state", usable.bestState.rawValue)
@@ -214,11 +215,4 @@ extension [Candidate] {
 
     /// The union of the variants' capabilities.
     package var capabilityNames: [String] { knownCapabilities.names }
-}
-
-extension Router {
-    /// Whether no policy and no block keeps such a request from the candidate.
-    package func permits(_ candidate: Candidate, for needs: RequestNeeds) -> Bool {
-        choice.policyExclusion(of: candidate, for: needs) == nil && choice.block(on: candidate, for: needs) == nil
-    }
 }

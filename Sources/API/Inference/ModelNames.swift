@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 
 /// Names that are not simply a model's ID or alias: pinned to a site, retired or unknown.

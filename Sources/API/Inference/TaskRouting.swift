@@ -1,5 +1,6 @@
 import Gossip
 import Routing
+import Selection
 
 extension ModelRoutes {
     /// Restricts a task to the sites that may run it.

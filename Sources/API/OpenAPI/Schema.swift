@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 
 /// A JSON schema, written like the value that it describes: `["site": .text, "models": [.text]]`.
 package indirect enum Schema: Sendable {

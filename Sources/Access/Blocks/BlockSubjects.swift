@@ -5,6 +5,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 
 /// Finds out whom a block would stop. One that stops nobody yet is set all the same, with a warning: its subject may appear later.
 extension AccessCapability {

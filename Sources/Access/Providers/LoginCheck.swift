@@ -4,6 +4,7 @@ import Gossip
 import Host
 import Logins
 import Routing
+import Selection
 
 /// Decides whether the name of a user who has logged in at this node counts, and whether it is theirs.
 struct LoginCheck: Sendable {

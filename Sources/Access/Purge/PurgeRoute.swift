@@ -4,6 +4,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Storage
 import Transport
 

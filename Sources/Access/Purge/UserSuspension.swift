@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 /// Ends all requests of a user at this node, and refuses new ones until it is lifted.

@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Gossip
 import Routing
+import Selection
 import Transport
 
 /// One poll of the models behind a FIRST gateway of version 2. Its list has no states, so a listed model counts as running until a request

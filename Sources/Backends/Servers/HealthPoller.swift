@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Routing
+import Selection
 import Synchronization
 import Transport
 

@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Routing
+import Selection
 import Transport
 
 /// A request that shows whether a server supports a route for its model. It costs nothing, because it is rejected as incomplete before anything

@@ -4,6 +4,7 @@ import Gossip
 import Host
 import Planning
 import Routing
+import Selection
 
 /// A model that a site offers: its declared properties and its backend.
 package struct ModelConfiguration: Equatable, Sendable {

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Trust
 

@@ -4,6 +4,7 @@ import Configuration
 import Host
 import Routing
 import Gossip
+import Selection
 import Storage
 import Synchronization
 import Transport

@@ -3,6 +3,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 import Trust
 
 /// The terms under which a batch's lines run, and the checks of them.

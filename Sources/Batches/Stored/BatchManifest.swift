@@ -2,6 +2,7 @@ import API
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Trust
 

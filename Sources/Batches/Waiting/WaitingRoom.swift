@@ -2,6 +2,7 @@ import API
 import Base
 import Gossip
 import Routing
+import Selection
 
 /// Holds the batches that cannot run, and says when each tries again. They have no task, timer or open file meanwhile.
 final class WaitingRoom: Sendable {

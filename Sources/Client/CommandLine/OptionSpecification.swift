@@ -1,5 +1,6 @@
 import Configuration
 import Routing
+import Selection
 import Storage
 
 /// The declaration of a command's option: its name, value type and description.

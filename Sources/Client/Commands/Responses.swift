@@ -2,6 +2,7 @@ import API
 import Configuration
 import Host
 import Routing
+import Selection
 
 /// The fields of a node's topology response that the commands use. As in all these response types, unknown fields are ignored.
 package struct TopologyResponse: Decodable {

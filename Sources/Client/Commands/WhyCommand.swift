@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Host
 import Routing
+import Selection
 
 /// `meshnode why ID`: shows one request as recorded by each site that handled it.
 package enum WhyCommand {

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 import Trust
 

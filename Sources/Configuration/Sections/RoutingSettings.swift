@@ -1,19 +1,26 @@
 import Routing
+import Selection
 
 /// The `routing` section: the default routing policy and per-model overrides.
-extension RoutingPolicies: ConfigurationSection {
+package struct RoutingSettings: ConfigurationSection, Sendable, Equatable {
+    package var policies = RoutingPolicies()
+    /// Which client headers are forwarded.
+    package var headers = HeaderForwarding()
+
     package static var initial: Self { Self() }
     package static let comment = "How sites are chosen: docs/routing.md."
 
     package mutating func visit(_ table: SettingsTable) {
-        defaultRule.visit(table)
-        visitModels(table)
-        visitAliases(table)
-        table.section("hedge", &hedge)
+        policies.defaultRule.visit(table)
+        policies.visitModels(table)
+        policies.visitAliases(table)
+        table.section("hedge", &policies.hedge)
         table.section("forwardHeaders", &headers)
     }
+}
 
-    private mutating func visitModels(_ table: SettingsTable) {
+extension RoutingPolicies {
+    fileprivate mutating func visitModels(_ table: SettingsTable) {
         let names = UniqueNames()
         var list = models.sorted { $0.key < $1.key }
         table.written(if: true).objects("models", &list, initial: (key: "", value: Rule()), atMost: 256) { model, table in
@@ -24,7 +31,7 @@ extension RoutingPolicies: ConfigurationSection {
     }
 
     /// An alias stands for `MODEL` or `MODEL@SITE`.
-    private mutating func visitAliases(_ table: SettingsTable) {
+    fileprivate mutating func visitAliases(_ table: SettingsTable) {
         let names = UniqueNames()
         var list = aliases.sorted { $0.key < $1.key }
         table.objects("aliases", &list, initial: (key: "", value: ""), atMost: 256) { alias, table in

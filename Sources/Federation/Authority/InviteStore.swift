@@ -1,4 +1,5 @@
 import Routing
+import Selection
 import Storage
 
 /// The database of a registration authority: invitations by the digest of their secret, who joined with them, and who owns which names. It runs

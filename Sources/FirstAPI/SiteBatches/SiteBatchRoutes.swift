@@ -5,6 +5,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Storage
 import Transport
 
@@ -75,7 +76,9 @@ extension FirstCapability {
         try api.checkKey(caller, model: found.id)
         let capable = atSite.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
         guard let first = capable.first else { throw APIError(noBatchesAt: place.cluster) }
-        let permitted = capable.filter { router.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local") }
+        let permitted = capable.filter {
+            router.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
+        }
         guard !permitted.isEmpty else {
             let reason = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
             throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(reason)")

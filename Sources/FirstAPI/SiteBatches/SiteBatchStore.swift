@@ -1,5 +1,6 @@
 import Host
 import Routing
+import Selection
 import Storage
 
 /// Stores the active and recent batches that this node submitted to Globus Compute, in `site-batches.db`. Runs on the storage thread.

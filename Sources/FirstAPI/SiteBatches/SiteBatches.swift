@@ -4,6 +4,7 @@ import Globus
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Transport
 import Trust

@@ -92,6 +92,8 @@ public struct Identity: Codable, Sendable, Equatable {
     /// The version of its mesh port; nil means 1. From 2 on, it acknowledges requests, reads a body that it refuses, and takes differences.
     /// Such a node also publishes its users' demand.
     public var port: UInt8?
+    /// What this release publishes as `port`.
+    public static let currentPort: UInt8 = 2
     /// Its next or current maintenance. `draining` is set during it, which is all that older nodes see.
     public var maintenance: Maintenance?
 

@@ -6,6 +6,7 @@ import Configuration
 import Gossip
 import Host
 import Routing
+import Selection
 
 /// `meshnode check --policy --as USER --model M`: where a user's requests may run, and why not elsewhere.
 enum PolicyCommand {

@@ -6,6 +6,7 @@ import Federation
 import Host
 import NodeCore
 import Routing
+import Selection
 import Trust
 
 /// Moves a node that is in use to another federation.

@@ -11,6 +11,7 @@ import Host
 import NodeCore
 import Quotas
 import Routing
+import Selection
 import Storage
 import Transport
 import Trust
@@ -62,7 +63,7 @@ struct NodeParts {
             api: ports.apiURL, mesh: ports.meshURL, certificate: Base64.encode(trust.current.certificate.der),
             certificateExpires: UInt64(max(0, trust.current.certificate.notAfter)), software: Version.text,
             scope: access.login?.scope, via: configuration.outbound == nil ? nil : [])
-        identity.port = MeshPort.version
+        identity.port = Identity.currentPort
         let mesh = MeshShell(
             MeshShell.Parts(
                 machine: machine, authority: RecordSigner(trust), router: router, local: local.backends.models,
@@ -91,7 +92,7 @@ struct NodeParts {
                 )
             },
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
-            blocks: access.blocks.blocks, policies: configuration.routing,
+            blocks: access.blocks.blocks, policies: configuration.routing.policies, headers: configuration.routing.headers,
             quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
             log: { log.info($0) }, warn: { log.warning($0) }, signsRecords: recorder.requests != nil,
             journal: recorder.journal,

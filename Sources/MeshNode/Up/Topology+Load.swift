@@ -9,6 +9,7 @@ import Gossip
 import Planning
 import Quotas
 import Routing
+import Selection
 import Usage
 
 extension Topology {
@@ -30,7 +31,7 @@ extension Topology {
             timing: Timing.decode(fields["timing"]),
             loops: fields["loops"].integer(in: 0...NodeConfiguration.maxLoops, default: 0),
             limits: LimitConfiguration.decode(fields["limits"]),
-            routing: RoutingPolicies.decode(fields["routing"]),
+            routing: RoutingSettings.decode(fields["routing"]),
             authentication: AuthenticationConfiguration.decode(fields["authentication"]),
             access: AccessConfiguration.decode(fields["access"]),
             data: DataPolicy.decode(fields["data"]),

@@ -27,7 +27,7 @@ struct Topology: Equatable, Sendable {
     var loops = 0
     /// The limits of each node.
     var limits = LimitConfiguration.initial
-    var routing = RoutingPolicies()
+    var routing = RoutingSettings.initial
     /// Defaults for each node, which a site may override.
     var authentication = AuthenticationConfiguration.initial
     var access = AccessConfiguration.initial

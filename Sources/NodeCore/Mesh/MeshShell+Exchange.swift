@@ -2,6 +2,7 @@ import CLinux
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 
 /// Sending and receiving messages between nodes.

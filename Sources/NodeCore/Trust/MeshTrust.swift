@@ -3,6 +3,7 @@ import Configuration
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 import Trust
 

@@ -4,6 +4,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Storage
 
 /// Polls for changes and adds them to the event buffer, so that the request path is not involved.

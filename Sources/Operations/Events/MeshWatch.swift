@@ -1,5 +1,6 @@
 import Gossip
 import Routing
+import Selection
 
 /// A state change in the mesh. A nil state means that the node or model is absent.
 enum MeshChange: Equatable {

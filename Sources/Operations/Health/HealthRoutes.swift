@@ -6,6 +6,7 @@ import Gossip
 import Host
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 /// The cached findings for `/metrics`. A scrape never waits for other nodes; it triggers a refresh for the next scrape.

@@ -4,6 +4,7 @@ import API
 import Gossip
 import NodeCore
 import Routing
+import Selection
 import Synchronization
 import Transport
 

@@ -1,5 +1,6 @@
 import CLinux
 import Gossip
+import Selection
 import Transport
 
 /// The part of a response that one node produced.
@@ -182,11 +183,6 @@ extension Router {
     private func milliseconds(_ request: InferenceRequest, _ until: UInt64) -> Int {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
     }
-}
-
-extension Variant {
-    /// The value of the `X-Mesh-Variant` header.
-    var text: String { "revision=\(revision.value ?? "unknown"); dtype=\(dtype.value ?? "unknown")" }
 }
 
 extension InferenceRequest {

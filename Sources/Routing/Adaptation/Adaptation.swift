@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// How a request was changed for its server.

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Planning
+import Selection
 import Synchronization
 import Transport
 

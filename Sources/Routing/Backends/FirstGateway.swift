@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 
 /// The location of a site's models behind a FIRST gateway (argonne-lcf/FIRST).
 public struct FirstGateway: Sendable, Equatable {

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Planning
+import Selection
 import Transport
 
 /// What runs a model.

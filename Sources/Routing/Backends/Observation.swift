@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Gossip
+import Selection
 
 /// What one poll of a server showed of one model.
 package struct Observation: Sendable, Equatable {

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Planning
+import Selection
 
 /// What starts and ends the servers of a pool.
 package protocol ServerSupplier: ServerLifecycle {

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Planning
+import Selection
 import Transport
 
 extension LocalModel {

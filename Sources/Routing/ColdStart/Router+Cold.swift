@@ -3,6 +3,7 @@ import CLinux
 import Dialects
 import Gossip
 import Planning
+import Selection
 import Transport
 
 extension Router {
@@ -274,11 +275,6 @@ final class StartEstimates: Sendable {
             return estimate
         }
     }
-}
-
-extension ModelState {
-    /// Whether the model is starting or queued, and so will run without a further request.
-    var isStartPending: Bool { self == .starting || self == .queued }
 }
 
 /// Remembers this node's recent start requests, so that many requests for one model send only one.

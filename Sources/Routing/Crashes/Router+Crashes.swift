@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Transport
 
 /// Keeps a request that crashes servers from reaching more than two. The node that runs the server finds out whether it has died, and the entry node

@@ -1,4 +1,5 @@
 import Base
+import Selection
 import Trust
 
 /// Says which pieces a body has, without its text.

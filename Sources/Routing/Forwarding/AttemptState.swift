@@ -1,4 +1,5 @@
 import Dialects
+import Selection
 import Transport
 
 /// A request as it is sent upstream. It differs from the client's if it is translated for a server, or continues a response.

@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// One inference request as it is routed: its content, user, deadline and client. Confined to its worker.
@@ -145,21 +146,6 @@ public struct ForwardTimeouts: Sendable {
     /// Interval of keep-alive comments to a streaming client.
     public var streamKeepAlive: UInt64 = 15_000_000_000
     public init() {}
-}
-
-/// The outcome of one attempt at one candidate. It is kept small because it passes through many async functions.
-enum Attempt {
-    /// The client received the complete response.
-    case answered
-    /// The target rejected the request without queueing it, and reported its load and a retry delay.
-    case refused(retryAfterSeconds: Int)
-    /// Nothing was sent to the client, so another candidate may be tried.
-    case failed(RoutingFailure)
-    /// The response broke after its first byte, and the client was notified.
-    indirect case interrupted(StreamBreak)
-    /// The response broke after its first byte, and the client was not notified yet, so another site may continue it.
-    indirect case broken(StreamBreak)
-    case clientGone
 }
 
 /// Where a response comes from and how the site was selected, as reported in the `X-Mesh-…` headers.

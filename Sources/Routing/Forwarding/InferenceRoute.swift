@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import Selection
 import Transport
 
 /// An API route whose requests name a model to run.

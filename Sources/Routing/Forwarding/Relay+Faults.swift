@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import Selection
 import Transport
 
 /// What a relay does when a response fails: until the client has got something another site may be tried, afterwards it gets an error event.

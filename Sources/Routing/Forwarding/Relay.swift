@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Glibc
 import Gossip
+import Selection
 import Transport
 
 /// Relays one upstream response to the client.

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Transport
 
 /// Writes a request to an upstream. The head is rebuilt from the parsed headers, and the body is sent in slices with the model name replaced.

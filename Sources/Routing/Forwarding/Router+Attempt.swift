@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Transport
 
 extension Router {
@@ -286,14 +287,14 @@ extension Router {
             RequestWriter.start(request, to: server, authorization: call.authorization, connection)
             // A task's server trusts a header that names the user, so it gets only those that are known to be harmless.
             let party = request.route == .tasks ? .otherSite : server.party
-            return RequestWriter.finish(request, to: connection, call.destination, party, policies.headers)
+            return RequestWriter.finish(request, to: connection, call.destination, party, headers)
         case .peer(let peer, let queues):
             try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(
                 request, to: peer, queues: queues, identity: assertion(of: request, for: peer, over: connection.stream),
                 connection)
             let party: HeaderForwarding.Party = peer.node.siteName == me.siteName ? .ownServer : .otherSite
-            return RequestWriter.finish(request, to: connection, call.destination, party, policies.headers)
+            return RequestWriter.finish(request, to: connection, call.destination, party, headers)
         }
     }
 
@@ -418,8 +419,4 @@ extension Router {
             } catch { deadline = try extend(wait, of: request, after: error) }
         }
     }
-}
-
-extension Attempt {
-    var isAdapted: Bool { if case .failed(let failure) = self { failure.isAdapted } else { false } }
 }

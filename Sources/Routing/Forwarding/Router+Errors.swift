@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// Failed connections and error responses of servers and peers: which are passed on, and which lead to another attempt.

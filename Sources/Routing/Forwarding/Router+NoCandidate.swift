@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 
 /// What happens when no candidate is left. A request that was queued may hold routes that are minutes old: since then, a candidate that was down
 /// may be up, and one that failed it may have served others.
@@ -125,14 +126,20 @@ extension Router {
     }
 }
 
-extension Exclusion {
-    /// True when waiting may help.
-    var isTransient: Bool {
-        switch self {
-        case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
-        case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
-            .otherRevision, .otherDtype, .otherVariant, .notPinned, .lacksEndpoint:
-            false
-        }
+extension Router {
+    /// A dry run for `/mesh/route`: the first step that a request would take now, and the candidates as route selection sees them.
+    public func explain(
+        _ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64
+    ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
+        var needs = needs
+        policies.apply(to: &needs, model: routes.id)
+        var trail = ReceiptTrail()
+        trail.begin(
+            requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
+        var attemptPlan = AttemptPlan()
+        // Use a new random draw for each call, as for each request.
+        var random = SplitMix64(seed: seed ^ now)
+        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
+        return (step, trail.candidateSnapshots(choice))
     }
 }

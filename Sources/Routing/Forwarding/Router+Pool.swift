@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 import Transport
 
 /// Runs requests at the servers of a pool. One that fails before its response has begun costs a retry inside the site.

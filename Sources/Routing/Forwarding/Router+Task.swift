@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 import Transport
 
 extension Router {

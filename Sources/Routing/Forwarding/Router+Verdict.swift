@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 import Transport
 
 /// Carries out the verdict on an attempt.
@@ -65,7 +66,7 @@ extension Router {
     func conclude(
         _ attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest, _ progress: inout Progress
     ) -> Next {
-        progress.receipt.ended(attempt, now: request.loop.now)
+        progress.receipt.ended(ReceiptTrail.End(attempt), now: request.loop.now)
         let verdict = judge(attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
         if request.history.crashes.isSuspect { clearSuspicion(of: request) }

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Gossip
+import Selection
 import Synchronization
 import Transport
 import Trust
@@ -15,6 +16,7 @@ public final class Router: Sendable {
     public let directUses: DirectUses
     public let choice: Choice
     public let policies: RoutingPolicies
+    let headers: HeaderForwarding
     /// Which node last served each prompt prefix.
     public let affinities = AffinityTable()
     /// Recent bodies that need not cross a long link again.
@@ -53,7 +55,8 @@ public final class Router: Sendable {
     public init(
         me: NodeID, choice: Choice = Choice(), timeouts: ForwardTimeouts = ForwardTimeouts(),
         receipts: ReceiptRing = ReceiptRing(), directUses: DirectUses = DirectUses(), asserter: IdentityAsserter? = nil,
-        blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(), quotas: QuotaRules? = nil,
+        blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(),
+        headers: HeaderForwarding = HeaderForwarding(), quotas: QuotaRules? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }, warn: @escaping @Sendable (String) -> Void = { _ in },
         signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
         bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)),
@@ -68,6 +71,7 @@ public final class Router: Sendable {
         self.blocks = blocks
         self.quotas = quotas
         self.policies = policies
+        self.headers = headers
         self.log = log
         self.warn = warn
         self.me = me

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// Why a request failed. Its dialect turns this into an error response. The details are boxed, so that the many request functions that can fail
@@ -194,14 +195,6 @@ extension ModelRoutes {
     }
 }
 
-extension RequestNeeds {
-    /// Requires a longer context than this candidate's, after its server rejected the prompt as too long.
-    mutating func requireLongerContext(than candidate: Candidate) {
-        let maximum = 1 << 40
-        contextTokens = max(contextTokens, min(candidate.variant.contextTokens.value ?? 0, maximum) + 1)
-    }
-}
-
 /// An error that occurs after the head of a stream was sent. Its status and body become the stream's last event.
 struct LateFailure: Equatable {
     /// What the status would have been.
@@ -295,5 +288,25 @@ enum EventComment {
             line.append(scalar.value < 32 || scalar.value == 127 ? " " : scalar)
         }
         return String(line)
+    }
+}
+
+extension BlockKind {
+    /// The error code of blocked requests.
+    public var failure: RoutingFailure.Kind {
+        switch self {
+        case .peer: .peerBlocked
+        case .user: .userBlocked
+        case .key: .keyBlocked
+        case .model: .modelBlocked
+        case .isolation: .isolated
+        }
+    }
+}
+
+extension RoutingFailure {
+    /// The failure of a request that a block ends before its first response byte.
+    init(_ block: Block, at me: NodeID) {
+        self.init(block.kind.failure, status: block.kind == .peer ? 503 : 403, block.message(at: me))
     }
 }

@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import Selection
 import Transport
 
 /// An error that an inference server returned instead of a response, directly or through another node.

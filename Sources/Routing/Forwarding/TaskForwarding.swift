@@ -1,15 +1,9 @@
 import Base
 import Gossip
+import Selection
 import Transport
 
 // A task is a request for one of a model's own endpoints. A node reads its `model` and `endpoint`, and nothing else of it or of its response.
-
-extension Variant {
-    public func lists(endpoint: String) -> Bool { endpoints?.names.contains(endpoint) == true }
-
-    /// Whether its server needs no OpenAI route.
-    public var takesOnlyTasks: Bool { endpoints != nil && capabilities.value == Capabilities.tasks.names }
-}
 
 extension InferenceRequest {
     /// Records the endpoint of a task.

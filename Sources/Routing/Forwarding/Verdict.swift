@@ -1,3 +1,5 @@
+import Selection
+
 /// What follows from the way an attempt has ended: whether to try again, whom to blame, and what the client gets. First attempts, continuations,
 /// hedges and direct submissions are all judged here.
 struct Verdict: Equatable {

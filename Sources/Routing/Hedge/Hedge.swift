@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Synchronization
 import Transport
 
@@ -124,27 +125,6 @@ final class Hedge {
     }
 }
 
-/// When a request is also sent to a second candidate because the first has not begun to respond (Dean and Barroso, "The tail at scale", 2013).
-public struct HedgeRule: Sendable, Equatable {
-    /// Maximum estimated prompt length, in tokens, so that duplicated work stays small.
-    public var promptTokens: Int
-    /// Maximum fraction of requests that are sent twice.
-    public var share: Double
-
-    /// Upper limit on `share`. Above it, the extra load of second attempts slows the first ones.
-    public static let maxShare = 0.02
-
-    /// The second attempt is sent after this quantile of the time to first byte.
-    static let quantile = 0.95
-    /// Minimum delay before a second attempt, in nanoseconds.
-    static let minDelay: UInt64 = 10_000_000
-
-    public init(promptTokens: Int = 1024, share: Double = HedgeRule.maxShare) {
-        self.promptTokens = promptTokens
-        self.share = share
-    }
-}
-
 /// The budget and counters for the second attempts of all workers.
 public final class HedgeBudget: Sendable {
     /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
@@ -164,70 +144,5 @@ public final class HedgeBudget: Sendable {
         }
         if isGranted { started.increment() } else { denied.increment() }
         return isGranted
-    }
-}
-
-/// A second attempt appears in the trail as its own choice, made as if the previous candidate had failed.
-extension ReceiptTrail {
-    var markCount: Int { marks.count }
-
-    /// Marks the latest choice as a hedge of the previous one.
-    mutating func hedged() { marks[marks.count - 1].isHedge = true }
-
-    /// Drops choices that were not acted on.
-    mutating func dropMarks(to count: Int) {
-        guard count >= 0, marks.count > count else { return }
-        samples.removeLast(samples.count - marks[count].firstSample)
-        marks.removeLast(marks.count - count)
-    }
-
-    func picked(_ mark: Int) -> AttemptPlan.Step? { marks.indices.contains(mark) ? marks[mark].picked : nil }
-
-    mutating func ended(_ end: End, mark: Int, now: UInt64) {
-        guard marks.indices.contains(mark), marks[mark].ended == nil else { return }
-        marks[mark].ended = end
-        marks[mark].endedAt = now
-    }
-
-    /// Whether the next choice was a hedge, made as if this one had failed.
-    func isHedged(_ mark: Int) -> Bool { mark + 1 < marks.count && marks[mark + 1].isHedge }
-}
-
-/// The latest latency samples, for computing quantiles. They are exact over the window, which is short so that it follows changes quickly.
-struct RecentTimes: Sendable, Equatable {
-    static let capacity = 128
-    /// Minimum number of samples for a 95th percentile.
-    static let minSamples = 20
-
-    private struct Entry: Sendable, Equatable {
-        var seconds: Float
-        var promptTokens: Int32
-    }
-
-    private var entries: [Entry] = []
-    private var next = 0
-
-    /// - Parameters:
-    ///   - seconds: From the request's last byte to the response's first.
-    ///   - promptTokens: The request's prompt length.
-    mutating func add(seconds: Double, promptTokens: Int) {
-        guard seconds.isFinite else { return }
-        let entry = Entry(
-            seconds: Float(min(max(seconds, 0), 86_400)), promptTokens: Int32(min(max(promptTokens, 0), 1_000_000_000)))
-        if entries.count < Self.capacity {
-            if entries.isEmpty { entries.reserveCapacity(Self.capacity) }
-            entries.append(entry)
-        } else {
-            entries[next] = entry
-            next = (next + 1) % Self.capacity
-        }
-    }
-
-    /// The nearest-rank quantile (`part` above 0, up to 1) of the samples with at most `promptTokens`; nil if there are too few.
-    func quantile(_ part: Double, promptTokens: Int) -> Double? {
-        let times = entries.lazy.filter { Int($0.promptTokens) <= promptTokens }.map(\.seconds).sorted()
-        guard times.count >= Self.minSamples else { return nil }
-        let rank = Int((part * Double(times.count)).rounded(.up))
-        return Double(times[min(max(rank, 1), times.count) - 1])
     }
 }

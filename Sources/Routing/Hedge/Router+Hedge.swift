@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Transport
 
 /// Hedged requests: a second attempt is sent when the first byte takes longer than nearly all recent ones, and the first to respond wins.

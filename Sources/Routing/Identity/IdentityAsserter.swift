@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
+import Selection
 import Synchronization
 import Transport
 import Trust

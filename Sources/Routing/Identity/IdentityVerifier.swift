@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Trust
 
 /// Verifies other nodes' identity assertions. Each signature is checked once, and the result is cached by the token's SHA-256. Whether the node

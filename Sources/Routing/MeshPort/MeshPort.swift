@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Glibc
+import Selection
 import Synchronization
 import Transport
 
@@ -85,9 +86,6 @@ public final class MeshPort: HTTPHandler {
         self.gossip = gossip
         self.log = log
     }
-
-    /// What this node publishes as `Identity.port`.
-    public static let version: UInt8 = 2
 
     /// The application protocol (ALPN) of jobs that attach their servers. They have a token instead of a certificate.
     public static let attachmentProtocol = "meshnode-attach/1"

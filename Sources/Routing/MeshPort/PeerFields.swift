@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Transport
 import Trust
 

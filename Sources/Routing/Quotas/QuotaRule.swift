@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 
 /// One quota rule of a site's configuration (docs/usage.md).
 public struct QuotaRule: Sendable, Hashable {

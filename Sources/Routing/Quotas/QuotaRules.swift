@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Selection
 import Synchronization
 
 /// All quotas of a node. A request proceeds only if every applicable quota has room, and it reserves from all of them or from none.

@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// Relays a stream from entry nodes to a client, for `meshnode connect`. It passes on only complete events, and presents one response even if

@@ -1,5 +1,6 @@
 import Dialects
 import Gossip
+import Selection
 import Transport
 
 /// Continues a broken stream at another site.

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Planning
+import Selection
 import Transport
 
 /// Connects requests and gossip to the federation's plan for servers.
@@ -48,7 +49,7 @@ extension Router {
     @inline(never)
     func beginDemand(_ request: InferenceRequest, at model: LocalModel, from peer: NodeID) -> DemandBoard.Ticket? {
         guard request.needsSlot, request.priority == .interactive, model.served.variant.start?.sites.isEmpty == false,
-            view.mesh[peer]?.identity?.port ?? 1 < MeshPort.version
+            view.mesh[peer]?.identity?.port ?? 1 < Identity.currentPort
         else { return nil }
         let isOwn = peer.siteName == me.siteName
         let isFunded = isOwn || model.pool?.refusal(of: request.inFlight.user?.identity, from: peer.siteName) == nil

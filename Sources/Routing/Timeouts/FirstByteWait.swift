@@ -1,3 +1,5 @@
+import Selection
+
 /// One wait for a first byte.
 struct FirstByteWait {
     /// Records the duration for a streamed response; nil if the sample would not be meaningful.

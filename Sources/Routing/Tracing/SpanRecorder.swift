@@ -1,4 +1,5 @@
 import Gossip
+import Selection
 import Transport
 
 /// Collects the spans of one sampled request at one node. Confined to the request's worker.

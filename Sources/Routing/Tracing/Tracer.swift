@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Selection
 import Transport
 
 /// Decides which requests are traced, and passes on their spans.

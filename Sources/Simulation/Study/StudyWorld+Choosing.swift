@@ -1,5 +1,5 @@
 import Gossip
-import Routing
+import Selection
 
 extension StudyWorld {
     /// Chooses a site and sends the request there.

@@ -1,5 +1,5 @@
 import Gossip
-import Routing
+import Selection
 
 /// One run of a study: sites and requests generated from a seed, and one selection policy.
 struct StudyWorld {

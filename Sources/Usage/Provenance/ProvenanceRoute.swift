@@ -2,6 +2,7 @@ import API
 import Gossip
 import NodeCore
 import Routing
+import Selection
 import Transport
 
 extension UsageCapability {

@@ -3,6 +3,7 @@ import Base
 import Host
 import NodeCore
 import Routing
+import Selection
 import Storage
 import Transport
 

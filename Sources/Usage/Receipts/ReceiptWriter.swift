@@ -5,6 +5,7 @@ import Configuration
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Synchronization
 

@@ -1,4 +1,5 @@
 import Routing
+import Selection
 import Storage
 
 /// Usage reconciliation: the side that reports to a peer.

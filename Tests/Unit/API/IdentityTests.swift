@@ -1,6 +1,7 @@
 import FoundationEssentials
 import Gossip
 import Routing
+import Selection
 import Testing
 import Trust
 

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Gossip
+import Selection
 import Storage
 import Testing
 import Transport

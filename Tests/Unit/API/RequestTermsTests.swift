@@ -1,5 +1,6 @@
 import Gossip
 import Routing
+import Selection
 import Storage
 import Testing
 

@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Routing
+import Selection
 import Testing
 import Trust
 

@@ -1,5 +1,6 @@
 import Host
 import Routing
+import Selection
 import Storage
 import Testing
 

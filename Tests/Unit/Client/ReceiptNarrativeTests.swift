@@ -4,6 +4,7 @@ import Testing
 
 @testable import Client
 @testable import Routing
+@testable import Selection
 
 @Suite struct ReceiptNarrativeTests {
     private func receipt(_ edit: (inout Receipt) -> Void = { _ in }) throws -> Receipt {
@@ -24,7 +25,7 @@ import Testing
         var random = SplitMix64(seed: 3)
         let first = try #require(
             trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: 3_000_000_000, random: &random))
-        trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "site beta could not be reached")), now: 3_250_000_000)
+        trail.ended(.failed("site beta could not be reached"), now: 3_250_000_000)
         attemptPlan.failed(first.index)
         let second = trail.next(&attemptPlan, Choice(), for: RequestNeeds(model: "m"), now: 3_250_000_000, random: &random)
         trail.tries = 2

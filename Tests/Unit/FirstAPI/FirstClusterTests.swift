@@ -2,6 +2,7 @@ import Base
 import Globus
 import Gossip
 import Routing
+import Selection
 import Testing
 
 @testable import FirstAPI

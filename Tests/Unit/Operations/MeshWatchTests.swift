@@ -1,4 +1,5 @@
 import Routing
+import Selection
 import Testing
 
 @testable import Gossip

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import Routing
+import Selection
 import TestSupport
 import Testing
 

@@ -8,6 +8,7 @@ import Testing
 @testable import Configuration
 @testable import Host
 @testable import Routing
+@testable import Selection
 @testable import Storage
 @testable import Usage
 
@@ -55,7 +56,7 @@ import Testing
                 trail.ended(.answered, now: 61_000_000_000)
                 break
             }
-            trail.ended(.failed(RoutingFailure(.unreachable, status: 502, "it died")), now: 60_500_000_000)
+            trail.ended(.failed("it died"), now: 60_500_000_000)
             attemptPlan.failed(step.index)
         }
         trail.outcome = .answered

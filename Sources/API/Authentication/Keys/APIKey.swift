@@ -3,6 +3,7 @@ import FoundationEssentials
 import Gossip
 import Host
 import Routing
+import Selection
 import Transport
 import Trust
 

@@ -2,6 +2,7 @@ import FoundationEssentials
 import Gossip
 import Host
 import Routing
+import Selection
 import Storage
 import Trust
 

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Routing
+import Selection
 import Trust
 
 /// A login at the users' page: a short-lived token with the role `user`, held in memory only.

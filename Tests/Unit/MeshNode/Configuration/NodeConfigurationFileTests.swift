@@ -4,6 +4,7 @@
 import Glibc
 import Gossip
 import Routing
+import Selection
 import TestSupport
 import Testing
 
@@ -41,12 +42,14 @@ import Testing
             cors: CrossOriginPolicy(origins: ["https://chat.example.org", "app://obsidian.md"]), loops: 2,
             limits: LimitConfiguration(
                 bodyBytes: 2048, heldBodiesBytes: 4096, connections: 7, queueRequests: 0, queueSeconds: 0.25),
-            routing: RoutingPolicies(
-                defaultRule: RoutingPolicies.Rule(.latency),
-                models: [
-                    "n": RoutingPolicies.Rule(.pinned, sites: ["argonne", "b.other.org"]), "s": RoutingPolicies.Rule(.home),
-                ], hedge: HedgeRule(promptTokens: 77, share: 0.005),
-                aliases: ["gpt-4o": "org/model:8b@site-b", "small": "n"],
+            routing: RoutingSettings(
+                policies: RoutingPolicies(
+                    defaultRule: RoutingPolicies.Rule(.latency),
+                    models: [
+                        "n": RoutingPolicies.Rule(.pinned, sites: ["argonne", "b.other.org"]),
+                        "s": RoutingPolicies.Rule(.home),
+                    ], hedge: HedgeRule(promptTokens: 77, share: 0.005),
+                    aliases: ["gpt-4o": "org/model:8b@site-b", "small": "n"]),
                 headers: HeaderForwarding(sites: ["x-own"], servers: ["x-tool-token", "x.y"])),
             timeouts: TimeoutConfiguration(
                 headSeconds: 0.1, connectSeconds: 1.5, startSeconds: 0, streamKeepAliveSeconds: 1),

@@ -1,5 +1,6 @@
 @testable import Backends
 import Routing
+import Selection
 import Testing
 
 @testable import Client
@@ -46,7 +47,9 @@ private func simulated(_ fields: String) -> String {
                 { id: 'o', backend: { kind: 'openai', url: 'http://127.0.0.1:9101/v1', keyFile: 'key' } }] }] }
             """)
         #expect(topology.timing.timeouts.headSeconds == 1 && topology.limits.queueRequests == 3 && topology.loops == 2)
-        #expect(topology.routing.models["m"]?.policy == .spread && topology.routing.defaultRule.policy == .best)
+        #expect(
+            topology.routing.policies.models["m"]?.policy == .spread && topology.routing.policies.defaultRule.policy == .best
+        )
         #expect(topology.tokens?.viewer == "viewer-token-1234")
         #expect(topology.sites[0].nodes.map(\.apiPort) == [1, 0])
         #expect(topology.sites[0].models[0].state == .stopped && topology.sites[0].models[0].description.dtype == "Q4_1")

@@ -79,6 +79,18 @@ import Testing
         let long = ResponseTap.ReportedUsage(inputTokens: 130_000, outputTokens: 130_000, cachedTokens: 1, finish: "stop")
         #expect(reportedUsage(130_000, 130_000) == long)
     }
+
+    @Test(
+        arguments: [
+            (#"{"usage":{"completion_tokens":12,"x":1}}"#, 12), (#"{"usage":{"completion_tokens": 7}}"#, 7),
+            (#"{"text":"\"completion_tokens\":99","n":1}"#, nil), (#"{"completion_tokens":"#, nil),
+            (#"{"completion_tokens":-4}"#, nil), (#"{"completion_tokens":99999999999999999999}"#, nil), ("", nil),
+        ] as [(String, Int?)])
+    func lengthComesFromReportedUsage(body: String, tokens: Int?) {
+        let tap = ResponseTap()
+        Array(body.utf8).withUnsafeBytes { _ = tap.observe($0, now: 1) }
+        #expect(tap.reportedUsage.outputTokens == tokens)
+    }
 }
 
 extension ResponseTapTests {

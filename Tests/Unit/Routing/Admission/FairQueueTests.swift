@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Routing
+@testable import Selection
 
 private struct TestRequest: Equatable {
     var site: UInt64

@@ -1,4 +1,5 @@
 import CLinux
+import Selection
 import Synchronization
 import Testing
 

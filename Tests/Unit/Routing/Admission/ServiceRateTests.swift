@@ -63,4 +63,15 @@ import Testing
         rate.slotReleased(slots: 1, isFull: true, now: 5)
         #expect(rate.seconds(for: 1, slots: 1, now: 5) == nil)
     }
+
+    @Test func speedIgnoresShortResponses() throws {
+        let speed = GenerationSpeed()
+        speed.add(tokens: GenerationSpeed.minTokens - 1, seconds: 0.001)
+        speed.add(tokens: 100, seconds: 0)
+        #expect(speed.tokensPerSecond == nil)
+        speed.add(tokens: 100, seconds: 4)
+        #expect(speed.tokensPerSecond == 25)
+        for _ in 0..<100 { speed.add(tokens: 100, seconds: 2) }
+        #expect(abs(try #require(speed.tokensPerSecond) - 50) < 1)
+    }
 }

@@ -2,6 +2,7 @@ import Base
 import Gossip
 
 @testable import Routing
+@testable import Selection
 @testable import Transport
 
 /// What a test's server does with a request.

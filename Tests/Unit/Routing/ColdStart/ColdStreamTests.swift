@@ -3,6 +3,7 @@ import Synchronization
 import Testing
 
 @testable import Routing
+@testable import Selection
 @testable import Transport
 
 /// What a client sees when it requests a stream from a starting model.

@@ -2,6 +2,7 @@ import Gossip
 import Testing
 
 @testable import Routing
+@testable import Selection
 
 @Suite struct ColdWaitTests {
     private func node(_ site: String) -> NodeID { NodeID(site: site, node: "n") }

@@ -5,6 +5,7 @@ import Transport
 import Trust
 
 @testable import Routing
+@testable import Selection
 
 private func text(_ count: Int, _ random: inout SplitMix64) -> [UInt8] {
     (0..<count).map { _ in UInt8.random(in: 97...122, using: &random) }

@@ -4,6 +4,7 @@ import Testing
 import Transport
 
 @testable import Routing
+@testable import Selection
 
 /// What a hedged request leaves in its receipt, and that it replays.
 @Suite struct HedgeReceiptTests {
@@ -73,7 +74,7 @@ import Transport
         let isFromSecond = [.secondWins, .firstFails, .bothFail].contains(outcome)
         #expect(index == (isFromSecond ? second.index : step.index))
         #expect((progress.receipt.reason == .hedged) == isFromSecond)
-        progress.receipt.ended(attempt, now: now + 3)
+        progress.receipt.ended(ReceiptTrail.End(attempt), now: now + 3)
         if case .failed = attempt {
             progress.attemptPlan.failed(index)
             // Neither is asked again.
@@ -82,7 +83,7 @@ import Transport
             {
                 #expect(next.index != step.index)
                 #expect(next.index != second.index || outcome == .secondRefuses)
-                progress.receipt.ended(.failed(RoutingFailure(.unreachable, status: 502, "gone")), now: now + 5)
+                progress.receipt.ended(.failed("gone"), now: now + 5)
                 progress.attemptPlan.failed(next.index)
             }
         }
@@ -113,7 +114,7 @@ import Transport
         #expect(hedge.pick(choice, needs, now: now + 1, random: &random) == nil)
         var attempt = Attempt.answered
         #expect(hedge.finish(&progress, &attempt, now: now + 2) == step.index)
-        progress.receipt.ended(attempt, now: now + 2)
+        progress.receipt.ended(ReceiptTrail.End(attempt), now: now + 2)
         let decision = try #require(progress.receipt.receipt(choice).decision)
         #expect(decision.steps.count == 1 && decision.replaysTheSame)
         #expect(decision.steps[0].ended == "answered")

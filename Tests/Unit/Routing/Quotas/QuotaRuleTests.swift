@@ -2,6 +2,7 @@ import Gossip
 import Testing
 
 @testable import Routing
+@testable import Selection
 
 private let alice = RequestUser(
     UserIdentity(subject: "9c8f", username: "alice@anl.gov", domain: "anl.gov", groups: ["g1"]))

@@ -2,6 +2,7 @@ import Gossip
 import Testing
 
 @testable import Routing
+@testable import Selection
 
 private let bob = RequestUser(UserIdentity(subject: "b0b", username: "bob@anl.gov"))
 private let carol = RequestUser(UserIdentity(subject: "ca01", username: "carol@anl.gov"))

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Routing
+@testable import Selection
 
 @Suite("First-byte timeout")
 struct FirstByteRuleTests {

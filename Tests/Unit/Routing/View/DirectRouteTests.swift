@@ -3,6 +3,7 @@ import Testing
 import Transport
 
 @testable import Routing
+@testable import Selection
 
 private let me = NodeID(site: "a", node: "a1")
 private let gone = NodeID(site: "c", node: "c1")

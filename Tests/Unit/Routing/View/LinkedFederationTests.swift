@@ -1,7 +1,7 @@
 import Testing
 
 @testable import Gossip
-@testable import Routing
+@testable import Selection
 
 private func variant(_ id: String, _ edit: (inout Variant) -> Void = { _ in }) -> Variant {
     var variant = Variant(id: id, state: .running, backend: "openai")

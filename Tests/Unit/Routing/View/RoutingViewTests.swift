@@ -1,4 +1,5 @@
 @testable import Gossip
+import Selection
 import Testing
 import Transport
 

@@ -1,0 +1,69 @@
+import Base
+import Gossip
+import Selection
+import Synchronization
+import Transport
+
+extension Router {
+    /// Ends the blocked in-flight requests of a worker, each with its typed error. Returns when they have ended, or aborts the remaining ones
+    /// after 4 s. Call this on each worker after the blocks change.
+    public func enforceBlocks(on worker: WorkerContext) async {
+        guard let blocks = blocks.current else { return }
+        await endRequests(matching: blocks, on: worker)
+    }
+
+    /// Ends a worker's in-flight requests of a user who has been removed, as a block would.
+    public func endRequests(of user: UserIdentity, on worker: WorkerContext) async {
+        let block = Block(id: "of a removed user", kind: .user, subject: user.subject, reason: "", by: "", at: 0)
+        await endRequests(matching: BlockSet([block]), on: worker)
+    }
+
+    private func endRequests(matching blocks: BlockSet, on worker: WorkerContext) async {
+        let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
+        var ended: [(request: InFlightRequest, serial: Int)] = []
+        for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: wallSeconds()) {
+            ended.append((request, request.serial))
+        }
+        guard !ended.isEmpty else { return }
+        counters.ended.add(ended.count, ordering: .relaxed)
+        let alarm = Alarm(loop: worker.loop)
+        let limit = worker.loop.now &+ Self.gracePeriodNanoseconds
+        while worker.loop.now < limit {
+            await alarm.sleep(nanoseconds: 20_000_000)
+            ended.removeAll { $0.request.registryIndex < 0 || $0.request.serial != $0.serial || $0.request.block == nil }
+            if ended.isEmpty { return }
+        }
+        // These clients do not read, or send very slowly, so they cannot receive an error.
+        for (request, _) in ended {
+            request.sink.abort(TransportError(.revoked, "the request was ended by the operator"))
+        }
+    }
+
+    /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
+    private static let gracePeriodNanoseconds: UInt64 = 4_000_000_000
+
+    /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
+    @inline(never)
+    func interruptionFailure(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
+        if let block = inFlight.block { return RoutingFailure(block, at: me) }
+        guard error?.code == .revoked else { return nil }
+        let failure = RoutingFailure(
+            .peerRevoked, status: 503, "the federation no longer trusts the node at site \(site)", retryAfterSeconds: 5)
+        return failure
+    }
+
+    /// The outcome of a cancelled attempt: the client disconnected, or a block ended the request.
+    @inline(never)
+    func cancelledAttempt(_ inFlight: InFlightRequest) -> Attempt {
+        if !inFlight.isAbandoned, let failure = interruptionFailure(nil, inFlight, site: me.site) { return .failed(failure) }
+        return .clientGone
+    }
+}
+
+extension BlockSet {
+    /// Whether a blocked user has a request in flight on a worker.
+    public func hasUsersRequest(on worker: WorkerContext) -> Bool {
+        let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
+        return registry.requests.contains { user(of: $0.user, nowSeconds: wallSeconds()) != nil }
+    }
+}

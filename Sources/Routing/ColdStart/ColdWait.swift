@@ -1,0 +1,110 @@
+import Base
+import Gossip
+import Planning
+import Selection
+
+/// The state of one request's wait for a model that is not running: which nodes refused to start it, and which are late.
+struct ColdWait {
+    /// A start that overruns its estimate by this fraction is no longer relied on.
+    static let overrunFraction = 0.5
+    /// Maximum number of refusal reasons kept for the error message.
+    static let maxRefusals = 8
+
+    private var declined: [NodeID] = []
+    /// Nodes that are starting the model but are late; waited for only if no other would start it.
+    private var late: [NodeID] = []
+    private var refusals: [String] = []
+    /// The first estimate of each start, shared by all requests.
+    private let estimates: StartEstimates
+    private let model: String
+
+    init(_ estimates: StartEstimates, model: String) {
+        self.estimates = estimates
+        self.model = model
+    }
+
+    /// The current plan. A late start is relied on only if there is nothing better.
+    func plan(_ candidates: [Candidate], for needs: RequestNeeds, _ choice: Choice, site: String) -> ColdPlan {
+        let best = ColdPlan.plan(candidates, for: needs, choice, site: site, declined: mask(candidates, declined + late))
+        guard best == .none, !late.isEmpty else { return best }
+        return ColdPlan.plan(candidates, for: needs, choice, site: site, declined: mask(candidates, declined))
+    }
+
+    /// A mask in which bit i is set if candidate i is one of these nodes.
+    private func mask(_ candidates: [Candidate], _ nodes: [NodeID]) -> UInt64 {
+        guard !nodes.isEmpty else { return 0 }
+        var mask: UInt64 = 0
+        for (index, candidate) in candidates.enumerated() where nodes.contains(candidate.node) { mask |= 1 << UInt64(index) }
+        return mask
+    }
+
+    /// Records that a node refused to start the model.
+    mutating func refused(_ node: NodeID, _ reason: String) {
+        declined.append(node)
+        if refusals.count < Self.maxRefusals { refusals.append("\(node.siteName): \(reason)") }
+    }
+
+    /// Records a wait for a node. A late start may never finish, so another candidate is then started too, if there is one.
+    ///
+    /// - Parameters:
+    ///   - seconds: The node's current estimate, if any.
+    ///   - now: Monotonic nanoseconds.
+    /// - Returns: The remaining seconds, guessed if there is no estimate.
+    mutating func recordWait(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
+        let estimate = estimates.estimate(of: model, at: node, seconds: seconds, now: now)
+        let waited = Double(now - min(estimate.createdAt, now)) * 1e-9
+        if waited > max(estimate.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
+        return seconds ?? max(estimate.seconds - waited, 0)
+    }
+
+    /// Adds to a failure the reasons of the nodes that refused to start the model.
+    func addingRefusals(to failure: RoutingFailure) -> RoutingFailure {
+        guard !refusals.isEmpty else { return failure }
+        var extended = failure
+        extended.message += "; asked to start it: " + refusals.joined(separator: "; ")
+        if refusals.allSatisfy({ $0.hasSuffix(Planner.budgetRefusalEnding) }) {
+            let untilTomorrow = Int(86_400 - wallSeconds() % 86_400)
+            extended.retryAfterSeconds = min(untilTomorrow, RoutingFailure.noneRunningRetrySeconds.upperBound)
+        }
+        return extended
+    }
+}
+
+extension RoutingFailure {
+    /// The `Retry-After` for a start without an estimate, in seconds.
+    static let unknownStartRetrySeconds = 60
+    /// The shortest and the longest `Retry-After` for a model that runs nowhere, in seconds.
+    static let noneRunningRetrySeconds = 10...3600
+
+    /// The failure for a model that will not be running before the client's wait limit.
+    ///
+    /// - Parameter seconds: The estimated time until it runs; nil if unknown, 0 if overdue.
+    static func stillStarting(_ model: String, at site: String, _ seconds: Double?, typicalSeconds: Double? = nil)
+        -> RoutingFailure
+    {
+        guard let seconds, seconds > 0 else {
+            let reason = seconds == nil ? "its start time is unknown" : "it is late"
+            var failure = RoutingFailure(
+                .noneRunning, status: 503, "\(model) is being started at site \(site): \(reason)",
+                retryAfterSeconds: unknownStartRetrySeconds)
+            failure.site = site
+            failure.start = Start(typicalSeconds: typicalSeconds)
+            return failure
+        }
+        let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsRange.upperBound))
+        var failure = RoutingFailure(
+            .noneRunning, status: 503, "\(model) is being started at site \(site) and is expected in \(wholeSeconds) s",
+            retryAfterSeconds: max(1, min(wholeSeconds, 600)))
+        failure.etaSeconds = seconds.rounded(.up)
+        failure.site = site
+        failure.start = Start(typicalSeconds: typicalSeconds)
+        return failure
+    }
+
+    /// The failure for a node that was believed to run a model but does not.
+    static func stale(_ message: String) -> RoutingFailure {
+        var failure = RoutingFailure(.noneRunning, status: 503, message, retryAfterSeconds: 10)
+        failure.isStale = true
+        return failure
+    }
+}

@@ -1,0 +1,240 @@
+import Gossip
+
+/// One model at one node, as route selection sees it. It is a class because each request examines many candidates and many requests share a view.
+public final class Candidate: Sendable {
+    public let node: NodeID
+    public let isLocal: Bool
+    public let nodeState: NodeState
+    public let isDraining: Bool
+    public let variant: Variant
+    public let capabilities: Capabilities?
+    /// The capabilities that requests may rely on.
+    public let usableCapabilities: Capabilities
+    public let load: LiveLoad
+    /// A 24-bit hash of the node name, for affinity.
+    public let tag: UInt32
+    /// Which users the candidate's site lets this node vouch for. Nil for local models.
+    public let vouching: Vouching?
+    /// The URL of the node's own API, if known.
+    public let api: String?
+    /// Whether using this candidate sends request data to another site.
+    public let isRemote: Bool
+    /// Whether its node's mesh port has at least `Identity.currentPort`.
+    public let hasCurrentPort: Bool
+    /// Whether the candidate belongs to this node's federation.
+    public let isOwn: Bool
+    /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
+    let isOpen: Bool
+    /// The context length, or `Int.max` if unknown.
+    public let maxContextTokens: Int
+    /// The value of the `X-Mesh-Variant` header.
+    public let variantText: String
+    /// Candidates with the same hash accept the same users.
+    let vouchingHash: Int
+
+    /// - Parameter vouching: the trust of the candidate's site in this node's site, or nil if no user needs to be vouched for.
+    public init(
+        node: NodeID, isLocal: Bool, nodeState: NodeState, isDraining: Bool, variant: Variant, load: LiveLoad,
+        vouching: Vouching? = nil, api: String? = nil, portVersion: UInt8? = nil
+    ) {
+        hasCurrentPort = portVersion ?? 1 >= Identity.currentPort
+        self.vouching = vouching
+        self.api = api
+        isRemote = !isLocal && vouching?.isOwn != true
+        self.node = node
+        self.isLocal = isLocal
+        self.nodeState = nodeState
+        self.isDraining = isDraining
+        self.variant = variant
+        capabilities = variant.capabilities.value.map { Capabilities(names: $0) }
+        // A declared list is complete. A probed list only adds the rare capabilities.
+        let isDeclared = variant.capabilities.provenance == .declared
+        usableCapabilities =
+            isDeclared
+            ? capabilities ?? []
+            : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
+        self.load = load
+        tag = AffinityKey.tag("\(node)")
+        isOwn = node.federation == nil
+        isOpen =
+            (nodeState == .alive || nodeState == .suspect) && variant.state == .running && variant.access.isEmpty
+            && (isLocal || !isDraining && !variant.highAssurance && variant.policy != "local")
+        maxContextTokens = variant.contextTokens.value ?? .max
+        variantText = variant.text
+        vouchingHash = vouching.hashValue
+    }
+
+    /// Whether the variant has these capabilities, or is not known to lack them.
+    public func mayHave(_ needed: Capabilities) -> Bool { usableCapabilities.isSuperset(of: needed) }
+
+    /// The state shown to users. An unreachable node serves nothing, whatever its last catalog said.
+    public var state: ModelState {
+        switch nodeState {
+        case .alive, .suspect: variant.state
+        case .unreachable, .dead, .left: .disconnected
+        }
+    }
+
+    /// Whether the model is starting, or a request could start it.
+    public var isComing: Bool { state.isStartPending || state != .disconnected && variant.start != nil }
+
+    /// The servers whose streams have extras that a node uses.
+    public enum EngineFamily {
+        case vLLM, sglang, other
+    }
+
+    public var engineFamily: EngineFamily {
+        switch variant.engine.value?.lowercased() {
+        case "vllm": .vLLM
+        case "sglang": .sglang
+        default: .other
+        }
+    }
+}
+
+/// Why a candidate cannot serve a request. `description` is the text for users.
+public enum Exclusion: Hashable, Sendable, CustomStringConvertible {
+    case unreachable(NodeState)
+    case draining
+    case notRunning(ModelState)
+    case siteNotAllowed
+    case forbidden(AccessRefusal)
+    /// Blocked by this node's operator.
+    case blocked(Block)
+    /// The site does not let this node vouch for the user.
+    case notVouched(VouchingRefusal)
+    /// The model accepts no vouched users. Carries the URL of its site's own API, if known.
+    case highAssurance(api: String?)
+    case data(DataRefusal)
+    case localOnly
+    case lacks(Capabilities)
+    case lacksEndpoint
+    case contextTooShort(has: Int, needs: Int)
+    case otherRevision(String?)
+    case otherDtype(String?)
+    /// Not the variant that embeddings are pinned to.
+    case otherVariant
+    /// The job that runs it ends before the request would.
+    case endsTooSoon(leftSeconds: Double, neededSeconds: Double)
+    /// The model's routing policy names other sites.
+    case notPinned
+    case failedLately
+
+    public var description: String {
+        switch self {
+        case .unreachable(.left): "the node has left"
+        case .unreachable(let state): "the node is \(state.rawValue)"
+        case .draining: "the node is draining"
+        case .notRunning(let state): "the model is \(state.rawValue) there"
+        case .siteNotAllowed: "the request does not allow this site"
+        case .forbidden(let refusal): refusal.description
+        case .blocked(let block): block.exclusion
+        case .notVouched(let refusal): refusal.description
+        case .highAssurance(let api): Self.highAssuranceMessage(api)
+        case .data(let refusal): refusal.description
+        case .localOnly: "the site serves this model to its own users only"
+        case .lacks(let missing): "the variant lacks \(missing.names.joined(separator: ", "))"
+        case .lacksEndpoint: "it does not list this endpoint"
+        case .contextTooShort(let has, let needs): "its context length is \(has) tokens, the request needs about \(needs)"
+        case .otherRevision(let found): "its revision is \(found ?? "unknown")"
+        case .otherDtype(let found): "its dtype is \(found ?? "unknown")"
+        case .otherVariant:
+            "it has another variant, whose embeddings must not be mixed with the default variant's (Mesh-Require: variant=any allows it)"
+        case .endsTooSoon(let left, let needed):
+            "its job ends in \(Int(min(left, 1e6))) s, the request would take about \(Int(min(needed, 1e6).rounded(.up))) s"
+        case .notPinned: "the model's routing policy names other sites"
+        case .failedLately: "it failed recently"
+        }
+    }
+
+    /// Explains why a high-assurance model cannot be used through another node.
+    public static func highAssuranceMessage(_ api: String?) -> String {
+        "it does not accept users authenticated by another node (highAssurance): "
+            + "use its site's own API\(api.map { " at \($0)" } ?? "")"
+    }
+
+    /// Whether the cause is policy alone, independent of the candidate's state and the request.
+    public var isPolicy: Bool {
+        switch self {
+        case .forbidden, .notVouched, .highAssurance, .data, .localOnly: true
+        default: false
+        }
+    }
+
+    /// True when waiting may help.
+    public var isTransient: Bool {
+        switch self {
+        case .unreachable, .draining, .notRunning, .failedLately, .endsTooSoon: true
+        case .siteNotAllowed, .forbidden, .notVouched, .highAssurance, .data, .blocked, .localOnly, .lacks, .contextTooShort,
+            .otherRevision, .otherDtype, .otherVariant, .notPinned, .lacksEndpoint:
+            false
+        }
+    }
+}
+
+extension [Candidate] {
+    /// Accesses an element without retaining it. The array keeps it alive, and reference counting would take a third of the selection time.
+    @inline(__always)
+    func withUnretained<Result>(_ index: Int, _ body: (Candidate) -> Result) -> Result {
+        Unmanaged.passUnretained(self[index])._withUnsafeGuaranteedRef { body($0) }
+    }
+
+    @inline(__always)
+    func isLocal(_ index: Int) -> Bool { withUnretained(index) { $0.isLocal } }
+
+    /// Appends the current load sample of each candidate.
+    package func appendLoads(to samples: inout ContiguousArray<LiveLoad.Sample>) {
+        samples.reserveCapacity(samples.count + count)
+        for index in indices {
+            Unmanaged.passUnretained(self[index])._withUnsafeGuaranteedRef { samples.append($0.load.sample()) }
+        }
+    }
+
+    package var loads: ContiguousArray<LiveLoad.Sample> {
+        var samples: ContiguousArray<LiveLoad.Sample> = []
+        appendLoads(to: &samples)
+        return samples
+    }
+}
+
+/// Identifies a variant of a model, as far as it is known. Embeddings from different variants are not comparable and vector stores keep them for
+/// years, so a caller's embeddings stay on one variant.
+public struct VariantKey: Hashable, Sendable {
+    public let repository: String?
+    public let revision: String?
+    public let dtype: String?
+
+    public init(of variant: Variant) {
+        // Servers report the path that they were started with, which differs between sites.
+        repository = variant.repository.provenance == .declared ? variant.repository.value : nil
+        revision = variant.revision.value
+        dtype = variant.dtype.value
+    }
+
+    /// The default variant for embeddings, or nil if there is only one. It is the variant that most sites have, with ties broken by name. Node
+    /// state is ignored so that the result is stable, and sites are counted so that none can decide by running many nodes.
+    public static func ofEmbeddings(among candidates: [Candidate]) -> VariantKey? {
+        guard let first = candidates.first.map({ VariantKey(of: $0.variant) }),
+            candidates.contains(where: { VariantKey(of: $0.variant) != first })
+        else { return nil }
+        var sites: [VariantKey: Set<String>] = [:]
+        for candidate in candidates where candidate.usableCapabilities.contains(.embeddings) {
+            sites[VariantKey(of: candidate.variant), default: []].insert(candidate.node.siteName)
+        }
+        guard sites.count > 1 else { return nil }
+        return sites.max { one, other in (one.value.count, other.key.order) < (other.value.count, one.key.order) }?.key
+    }
+
+    /// A sort key that puts known values before unknown ones.
+    private var order: String { [revision, dtype, repository].map { $0 ?? "\u{10ffff}" }.joined(separator: "\u{0}") }
+}
+
+extension Variant {
+    /// The value of the `X-Mesh-Variant` header.
+    public var text: String { "revision=\(revision.value ?? "unknown"); dtype=\(dtype.value ?? "unknown")" }
+
+    public func lists(endpoint: String) -> Bool { endpoints?.names.contains(endpoint) == true }
+
+    /// Whether its server needs no OpenAI route.
+    public var takesOnlyTasks: Bool { endpoints != nil && capabilities.value == Capabilities.tasks.names }
+}

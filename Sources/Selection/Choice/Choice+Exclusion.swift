@@ -1,0 +1,123 @@
+import Gossip
+
+extension Choice {
+    /// Applies the hard constraints. Returns nil if the candidate may serve the request.
+    ///
+    /// - Parameter now: monotonic nanoseconds. If given, also reports why a candidate is skipped while others are available.
+    /// - Parameter asIfRunning: ignores the model's state, to find what would exclude it once started.
+    public func exclusion(
+        of candidate: Candidate, for needs: RequestNeeds, now: UInt64? = nil, asIfRunning: Bool = false
+    ) -> Exclusion? {
+        if let sites = needs.sites, !sites.contains(candidate.node.siteName) { return .siteNotAllowed }
+        if let block = block(on: candidate, for: needs) { return .blocked(block) }
+        if let excluded = policyExclusion(of: candidate, for: needs) { return excluded }
+        if candidate.nodeState != .alive, candidate.nodeState != .suspect { return .unreachable(candidate.nodeState) }
+        if candidate.isDraining, !candidate.isLocal { return .draining }
+        if !asIfRunning, candidate.variant.state != .running { return .notRunning(candidate.variant.state) }
+        if let mismatch = mismatch(of: candidate, with: needs) { return mismatch }
+        guard let now else { return nil }
+        return skipReason(candidate.load.sample(), needs, now: now)
+    }
+
+    /// Why the variant cannot serve the request, whatever its state and that of its node.
+    @inline(__always)
+    public func mismatch(of candidate: Candidate, with needs: RequestNeeds) -> Exclusion? {
+        if !candidate.isLocal, candidate.variant.policy == "local" { return .localOnly }
+        if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
+            return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
+        }
+        if let context = candidate.variant.contextTokens.value, needs.contextTokens > context {
+            return .contextTooShort(has: context, needs: needs.contextTokens)
+        }
+        if let revision = needs.revision, candidate.variant.revision.value != revision {
+            return .otherRevision(candidate.variant.revision.value)
+        }
+        if let dtype = needs.dtype, candidate.variant.dtype.value != dtype {
+            return .otherDtype(candidate.variant.dtype.value)
+        }
+        if let variant = needs.variant, VariantKey(of: candidate.variant) != variant { return .otherVariant }
+        if let endpoint = needs.endpoint, !candidate.variant.lists(endpoint: endpoint) { return .lacksEndpoint }
+        if needs.policy == .pinned, let order = needs.order, !order.contains(candidate.node.siteName) { return .notPinned }
+        return nil
+    }
+
+    /// Why an eligible candidate is skipped while others are available.
+    func skipReason(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
+        isInBackoff(load, now: now) ? .failedLately : endsTooSoon(load, needs, now: now)
+    }
+
+    func isSkipped(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
+        isInBackoff(load, now: now) || isEndingTooSoon(load, needs, now: now)
+    }
+
+    func isEndingTooSoon(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
+        // Most candidates have no walltime limit, so avoid building an exclusion.
+        load.walltimeEnds != 0 && endsTooSoon(load, needs, now: now) != nil
+    }
+
+    /// The end of a job cuts off all in-flight responses, so a request that would not finish in time goes elsewhere.
+    func endsTooSoon(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Exclusion? {
+        guard load.walltimeEnds != 0 else { return nil }
+        let left = secondsLeft(load, now: now)
+        let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens))
+        return left < needed + settings.walltimeMarginSeconds ? .endsTooSoon(leftSeconds: left, neededSeconds: needed) : nil
+    }
+
+    /// The time that a job must have left to take a request.
+    public func secondsToFinish(_ needs: RequestNeeds, at load: LiveLoad.Sample) -> Double {
+        estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens)) + settings.walltimeMarginSeconds
+    }
+
+    /// Whether the job outlasts a typical response. Most responses are far shorter than their limit, so such a job is better than a queue when
+    /// all other candidates are full.
+    func outlastsTypicalResponse(_ load: LiveLoad.Sample, _ needs: RequestNeeds, now: UInt64) -> Bool {
+        guard let share = settings.usualAnswerShare else { return false }
+        let needed = estimatedSeconds(load, needs, answerTokens: Double(needs.answerTokens) * share)
+        return secondsLeft(load, now: now) >= needed + settings.walltimeMarginSeconds
+    }
+
+    private func secondsLeft(_ load: LiveLoad.Sample, now: UInt64) -> Double {
+        load.walltimeEnds > now ? Double(load.walltimeEnds - now) * 1e-9 : 0
+    }
+
+    private func estimatedSeconds(_ load: LiveLoad.Sample, _ needs: RequestNeeds, answerTokens: Double) -> Double {
+        let speed = load.tokensPerSecond > 0 ? load.tokensPerSecond : settings.answerTokensPerSecond
+        return Double(needs.promptTokens) / settings.promptTokensPerSecond + answerTokens / speed
+    }
+
+    /// The block by this node's operator that applies to the candidate, if any.
+    public func block(on candidate: Candidate, for needs: RequestNeeds) -> Block? {
+        guard let blocks = needs.blocks else { return nil }
+        if let block = blocks.model(candidate.variant.id, nowSeconds: needs.nowSeconds) { return block }
+        return candidate.isLocal ? nil : blocks.matchingBlock(sendingTo: candidate.node, nowSeconds: needs.nowSeconds)
+    }
+
+    /// Applies policy alone, regardless of the candidate's state: data residency, vouching, and the site's access rules. The serving site makes
+    /// the final decision on all but residency.
+    public func policyExclusion(of candidate: Candidate, for needs: RequestNeeds) -> Exclusion? {
+        if !needs.data.isEmpty,
+            let refusal = needs.data.refusal(
+                by: candidate.variant, at: candidate.node.siteName, isRemote: candidate.isRemote)
+        {
+            return .data(refusal)
+        }
+        if candidate.variant.highAssurance, !candidate.isLocal { return .highAssurance(api: candidate.api) }
+        if needs.ignoresAccess { return nil }
+        guard let vouching = candidate.vouching, let user = needs.user?.identity else {
+            return accessExclusion(candidate, needs.user?.identity, needs)
+        }
+        if let refusal = vouching.refusal(of: user) { return .notVouched(refusal) }
+        // The site's rules see the user as this node presents them.
+        return candidate.variant.access.isEmpty ? nil : accessExclusion(candidate, vouching.seen(user), needs)
+    }
+
+    private func accessExclusion(_ candidate: Candidate, _ user: UserIdentity?, _ needs: RequestNeeds) -> Exclusion? {
+        if candidate.variant.access.isEmpty { return nil }
+        return candidate.variant.access.refusal(of: user, nowSeconds: needs.nowSeconds).map { .forbidden($0) }
+    }
+
+    /// Whether no policy and no block keeps such a request from the candidate.
+    package func permits(_ candidate: Candidate, for needs: RequestNeeds) -> Bool {
+        policyExclusion(of: candidate, for: needs) == nil && block(on: candidate, for: needs) == nil
+    }
+}

@@ -1,0 +1,170 @@
+import Gossip
+
+/// The requirements of a request: everything that route selection may depend on.
+public struct RequestNeeds: Sendable {
+    /// Model id or alias as the client wrote it, without `@site`.
+    public var model: String
+    public var capabilities: Capabilities
+    /// Minimum context length: a conservative estimate of the prompt plus the requested output tokens.
+    public var contextTokens: Int
+    /// Tokens of the prompt, as estimated.
+    public var promptTokens = 0
+    /// Size of the body.
+    public var bodyBytes = 0
+    /// Expected number of output tokens.
+    public var answerTokens = 0
+    /// The request's `AffinityKey`, or 0 if it has none.
+    public var affinity: UInt64 = 0
+    /// The `Candidate.tag` of the node that last served this affinity key, or 0 if unknown.
+    public var servedBy: UInt32 = 0
+    public var policy = RoutingPolicy.best
+    /// Whether the caller accepts embeddings from any variant.
+    public var mayChangeVariant = false
+    /// The requesting user. If nil, only models that are open to everyone are eligible.
+    public var user: RequestUser?
+    /// Seconds since 1970, for rules about the age of a login.
+    public var nowSeconds: UInt64 = 0
+    /// The blocks of this node's operator, if any.
+    public var blocks: BlockSet?
+    /// Skips access rules, for an operator who asks how the mesh would route.
+    public var ignoresAccess = false
+    /// Rarely used constraints, stored out of line so that most requests are cheap to copy.
+    private var pins: Pins?
+
+    public init(
+        model: String, capabilities: Capabilities = [], contextTokens: Int = 0, sites: [String]? = nil,
+        revision: String? = nil,
+        dtype: String? = nil
+    ) {
+        self.model = model
+        self.capabilities = capabilities
+        self.contextTokens = contextTokens
+        if sites != nil { self.sites = sites }
+        if revision != nil { self.revision = revision }
+        if dtype != nil { self.dtype = dtype }
+    }
+
+    /// Requires a longer context than this candidate's, after its server rejected the prompt as too long.
+    public mutating func requireLongerContext(than candidate: Candidate) {
+        let maximum = 1 << 40
+        contextTokens = max(contextTokens, min(candidate.variant.contextTokens.value ?? 0, maximum) + 1)
+    }
+}
+
+extension RequestNeeds {
+    /// What TCP sends at once on a connection that has been idle (RFC 6928).
+    private static let firstFlightBytes = 14_000
+
+    /// The round trips that sending the whole body takes. Each carries twice as much as the one before.
+    var roundTrips: Int { Int.bitWidth - (max(bodyBytes, 0) / Self.firstFlightBytes + 1).leadingZeroBitCount }
+
+    /// Shared by copies; replaced as a whole.
+    private final class Pins: Sendable {
+        struct Values: Sendable, Equatable {
+            var order: [String]?
+            var sites: [String]?
+            var revision: String?
+            var dtype: String?
+            var variant: VariantKey?
+            var endpoint: String?
+            var data = DataRestrictions.none
+        }
+
+        static let none = Values()
+        let values: Values
+        init(_ values: Values) { self.values = values }
+    }
+
+    private var pinned: Pins.Values {
+        get { pins?.values ?? Pins.none }
+        set { pins = newValue == Pins.none ? nil : Pins(newValue) }
+    }
+
+    /// The sites in order of preference, if the policy is `pinned`.
+    public var order: [String]? {
+        get { pins?.values.order }
+        set { if pins != nil || newValue != nil { pinned.order = newValue } }
+    }
+
+    /// The sites where the request may run, or nil for any.
+    public var sites: [String]? {
+        get { pins?.values.sites }
+        set { pinned.sites = newValue }
+    }
+
+    /// Pinned by `Mesh-Require`.
+    public var revision: String? {
+        get { pins?.values.revision }
+        set { pinned.revision = newValue }
+    }
+
+    public var dtype: String? {
+        get { pins?.values.dtype }
+        set { pinned.dtype = newValue }
+    }
+
+    /// The exact variant that is required, or nil for any.
+    public var variant: VariantKey? {
+        get { pins?.values.variant }
+        set { pinned.variant = newValue }
+    }
+
+    /// The endpoint that a task is for; nil for other requests.
+    public var endpoint: String? {
+        get { pins?.values.endpoint }
+        set { pinned.endpoint = newValue }
+    }
+
+    /// The requirements that the request's data places on the serving site.
+    public var data: DataRestrictions {
+        get { pins?.values.data ?? .none }
+        set { if newValue != data { pinned.data = newValue } }
+    }
+}
+
+/// What a variant can do, as a set.
+public struct Capabilities: OptionSet, Sendable, Hashable {
+    public let rawValue: UInt32
+    public init(rawValue: UInt32) { self.rawValue = rawValue }
+
+    public static let chat = Capabilities(rawValue: 1)
+    public static let completions = Capabilities(rawValue: 2)
+    public static let embeddings = Capabilities(rawValue: 4)
+    public static let tools = Capabilities(rawValue: 8)
+    public static let images = Capabilities(rawValue: 16)
+    public static let structuredOutput = Capabilities(rawValue: 32)
+    public static let logprobs = Capabilities(rawValue: 64)
+    public static let audio = Capabilities(rawValue: 128)
+    public static let reasoning = Capabilities(rawValue: 256)
+    public static let rerank = Capabilities(rawValue: 512)
+    public static let score = Capabilities(rawValue: 1024)
+    public static let tokenization = Capabilities(rawValue: 2048)
+    public static let transcription = Capabilities(rawValue: 4096)
+    public static let speech = Capabilities(rawValue: 8192)
+    public static let imageGeneration = Capabilities(rawValue: 16384)
+    /// vLLM's API for models that return classes or per-token vectors.
+    public static let pooling = Capabilities(rawValue: 32768)
+    /// The model lists endpoints of its own.
+    public static let tasks = Capabilities(rawValue: 65536)
+
+    /// Capabilities that few servers have and that must be reported. All others are assumed unless a server says otherwise.
+    public static let rare: Capabilities = [
+        .rerank, .score, .tokenization, .transcription, .speech, .imageGeneration, .pooling, .tasks,
+    ]
+    static let common = Capabilities(rawValue: .max).subtracting(rare)
+
+    /// The names used in configuration and catalog.
+    public static let names: [(String, Capabilities)] = [
+        ("chat", .chat), ("completions", .completions), ("embeddings", .embeddings), ("tools", .tools), ("images", .images),
+        ("structuredOutput", .structuredOutput), ("logprobs", .logprobs), ("audio", .audio), ("reasoning", .reasoning),
+        ("rerank", .rerank), ("score", .score), ("tokenization", .tokenization), ("transcription", .transcription),
+        ("speech", .speech), ("imageGeneration", .imageGeneration), ("pooling", .pooling), ("tasks", .tasks),
+    ]
+
+    public init(names: [String]) {
+        self = []
+        for (name, capability) in Self.names where names.contains(name) { insert(capability) }
+    }
+
+    public var names: [String] { Self.names.filter { contains($0.1) }.map(\.0) }
+}
