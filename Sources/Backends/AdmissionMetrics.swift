@@ -56,11 +56,13 @@ extension BackendsCapability {
             $0.pool?.slots(of: $1) ?? 0
         }
         page.family(.counter, "meshnode_starts_total", "Starts of models that were not running, including failed starts.") {
-            for model in models { if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.starts) } }
+            for model in models {
+                if let counts = model.driver?.server.counts { $0.add(["model": model.id], counts.starts) }
+            }
         }
         page.family(.counter, "meshnode_releases_total", "Models stopped because they were idle.") {
             for model in models {
-                if let counts = model.singleServer?.counts { $0.add(["model": model.id], counts.releases) }
+                if let counts = model.driver?.server.counts { $0.add(["model": model.id], counts.releases) }
             }
         }
     }

@@ -90,7 +90,7 @@ package final class BackendsCapability: Capability {
                 health.addUnofferedModels(ids, because: reason)
             }
             for model in self.router.localModels {
-                guard let problem = model.singleServer?.problem else { continue }
+                guard let problem = model.driver?.server.problem else { continue }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
             for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
@@ -182,7 +182,7 @@ package final class BackendsCapability: Capability {
     private func serve(_ new: ActiveConfiguration, after old: ActiveConfiguration) {
         let (backends, next) = (new.backends, new.configuration)
         let added = backends.models.filter { model in !old.backends.models.contains { $0 === model } }
-        installHooks(in: added)
+        connect(added, of: next)
         let replaced = old.backends.byID
         let jobIDs = Set(next.models.filter { $0.job != nil }.map(\.id))
         for model in added {
@@ -193,7 +193,7 @@ package final class BackendsCapability: Capability {
         // Stop tracking the starts of models that are no longer served.
         for model in old.backends.models where backends.byID[model.id] !== model { startsForOthers.end(model.id) }
         let byID = backends.byID
-        for model in old.backends.models where byID[model.id] == nil { model.stopAfterRemoval() }
+        for model in old.backends.models where byID[model.id] == nil { model.driver?.stopAfterRemoval(of: model) }
         for model in next.models {
             byID[model.id]?.offerAdapters(matching: model.adapters)
             byID[model.id]?.declare(model.variant(of: next))
@@ -300,7 +300,7 @@ package final class BackendsCapability: Capability {
     /// Starts monitoring the backends, and publishes changes.
     private func watch(_ active: ActiveConfiguration) {
         let (mesh, backends) = (mesh, active.backends)
-        installHooks(in: backends.models)
+        connect(backends.models, of: active.configuration)
         let pollers = backends.servers.enumerated().map { index, server in
             let follower = follower(of: server, in: active)
             return poll(server, backends.models.filter { $0.runs(on: server) }, on: workers[index % workers.count], follower)
@@ -328,16 +328,22 @@ package final class BackendsCapability: Capability {
         globus?.watchCommandFiles(for: backends.endpoints.flatMap(\.backends))
     }
 
-    /// Connects the models to this node's catalog, log, workers and start records.
-    private func installHooks(in models: [LocalModel]) {
-        let (worker, starts, startsForOthers) = (workers[0], starts, startsForOthers)
+    /// Connects new models to this node's catalog and log, and gives each its driver unless it runs as jobs.
+    private func connect(_ models: [LocalModel], of configuration: NodeConfiguration) {
+        let entries = Dictionary(configuration.models.map { ($0.id, $0) }) { first, _ in first }
         for model in models {
-            let (id, router, log) = (model.id, router, log)
-            model.installHooks(
-                changed: { self.modelDidChange() }, spawn: { worker.spawn($0) }, log: { log.info($0) },
-                mayStart: { router.mayStart(id) }, others: startsForOthers, remembered: starts.state(of: id),
-                saveStartState: { starts.save($0, of: id) })
+            model.installHooks(changed: { self.modelDidChange() }, log: { self.log.info($0) }, others: startsForOthers)
+            if let entry = entries[model.id], entry.job == nil { model.setLifecycle(driver(for: entry)) }
         }
+    }
+
+    private func driver(for entry: ModelConfiguration) -> ServerDriver {
+        let configured = entry.singleServer
+        if let record = starts.state(of: entry.id) { configured?.restore(record) }
+        return ServerDriver(
+            server: configured ?? SingleServer(.loadedByServer, launcher: .load), store: starts, worker: workers[0],
+            log: log,
+            mayStart: { [router, id = entry.id] in router.mayStart(id) })
     }
 
     /// Starts polling one server.

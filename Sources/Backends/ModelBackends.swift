@@ -196,7 +196,7 @@ package struct ModelBackends: Sendable {
             }
         let created = LocalModel(
             declared: variant, upstreamModel: model.backend.upstreamModel ?? model.id, backend: backend, gate: gate,
-            declaredSlots: slots, singleServer: model.singleServer)
+            declaredSlots: slots)
         created.offerAdapters(matching: model.adapters)
         return created
     }

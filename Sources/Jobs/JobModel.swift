@@ -127,6 +127,7 @@ final class JobModel: Sendable {
             state.applySettings()
         }
         entry?.pool.setSupplier(self, consent: entry?.start ?? StartSettings())
+        entry?.model.setLifecycle(self)
         entry?.model.poolDidChange()
         wake()
     }
@@ -294,56 +295,6 @@ final class JobModel: Sendable {
             server.pool.set(server.server, isOpen: isWanted && !server.connections.isSilent, end: end)
             if isEnding { server.server.expectsEnd = true }
         }
-    }
-}
-
-extension JobModel: ServerSupplier {
-    var offer: StartOffer? {
-        state.withLock { state in
-            guard state.isOwner, state.access.scheduler != .none, let entry = state.entry else { return nil }
-            let seconds = state.planner.startSeconds
-            var offer = StartOffer(
-                sites: entry.start.sites,
-                seconds: min(seconds ?? StartOffer.defaultSeconds, StartOffer.secondsRange.upperBound).rounded(),
-                isGuess: seconds == nil, isKept: state.planner.isKept)
-            offer.displacedSeconds = min(state.planner.displacedSeconds, StartOffer.secondsRange.upperBound)
-            if !offer.sites.isEmpty { offer.groups = entry.start.groups }
-            return offer
-        }
-    }
-
-    var takesTurns: Bool { state.withLock { $0.access.sharedJob != nil } }
-
-    var report: ServerReport? {
-        state.withLock { $0.isOwner && $0.entry?.lends == true ? $0.planner.report(now: JobClock.now) : nil }
-    }
-
-    var vacancy: Observation {
-        let status = state.withLock { $0.planner.status(now: JobClock.now) }
-        let modelState: ModelState =
-            switch status.state {
-            case .stopped: .stopped
-            case .queued: .queued
-            case .starting: .starting
-            case .failed: .failed
-            case .offline: .offline
-            }
-        // Every change is gossiped.
-        let eta = status.etaSeconds.map { $0 > 300 ? ($0 / 60).rounded(.up) * 60 : $0.rounded(.up) }
-        return Observation(state: modelState, etaSeconds: eta, reason: status.reason)
-    }
-
-    func requestStart(by requester: Requester) -> Planner.StartAnswer {
-        defer { wake() }
-        return state.withLock { $0.planner.onRequest(by: requester, now: JobClock.now) }
-    }
-
-    func pin(_ isPinned: Bool) {
-        state.withLock {
-            $0.planner.onPin(isPinned)
-            $0.hasChanged = true
-        }
-        wake()
     }
 }
 

@@ -450,3 +450,7 @@ extension ServerCount {
         )
     }
 }
+
+extension NodeConfiguration {
+    package func startsByCommand(_ model: String) -> Bool { models.contains { $0.id == model && $0.start?.command != nil } }
+}

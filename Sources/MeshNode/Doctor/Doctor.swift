@@ -231,7 +231,7 @@ extension Doctor {
                         deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
-            if case .unreachable = probe, !models.isEmpty, models.allSatisfy({ $0.singleServer?.settings.command != nil }) {
+            if case .unreachable = probe, !models.isEmpty, models.allSatisfy({ configuration.startsByCommand($0.id) }) {
                 add([.ok("backend", "\(models.map(\.id).listed) is stopped, and start.command starts it on demand")])
                 continue
             }

@@ -381,7 +381,7 @@ public final class Gate: Sendable {
     }
 
     /// Rejects all further requests. Returns false and stays open if a request is running or queued.
-    func closeIfIdle() -> Bool {
+    public func closeIfIdle() -> Bool {
         state.withLock { state in
             guard state.running == 0, state.waiting == 0 else { return false }
             state.isClosed = true
@@ -389,7 +389,7 @@ public final class Gate: Sendable {
         }
     }
 
-    func open() { state.withLock { $0.isClosed = false } }
+    public func open() { state.withLock { $0.isClosed = false } }
 
     var isClosed: Bool { state.withLock { $0.isClosed } }
 

@@ -16,7 +16,7 @@ package final class HealthChecks: Sendable {
     private let state = Locked(State())
 
     /// Returns a wait that ends after the check, or nil if nothing polls the server.
-    func request() -> OneShotWaiter? {
+    package func request() -> OneShotWaiter? {
         state.withLock { state in
             guard state.isPolled else { return nil }
             let waiter = OneShotWaiter()

@@ -42,9 +42,7 @@ public final class LocalModel: Sendable {
     private let declaration: Locked<Variant>
     /// Slots set in the configuration: observation does not change them.
     public let declaredSlots: Int?
-    private let configuredServer: SingleServer?
-    /// The planner for a server that loads the model on its first request.
-    private let loader = SingleServer(.loadedByServer, launcher: .load)
+    private let installedLifecycle = Locked<(any ServerLifecycle)?>(nil)
     let refused = LearnedRefusals()
     private let lastObservation = Locked<Observation?>(nil)
     private let installedHooks = Locked<ModelHooks?>(nil)
@@ -52,20 +50,13 @@ public final class LocalModel: Sendable {
     /// The node's services for a model.
     struct ModelHooks: Sendable {
         let changed: @Sendable () -> Void
-        let spawn: @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void
         let log: @Sendable (String) -> Void
-        let mayStart: @Sendable () -> Bool
         let others: RemoteStartLimiter
-        let saveStartState: @Sendable (StartRecord) -> Void
     }
     private let current: Locked<ServedVariant>
     private let serverLoad = Locked<(running: Int, waiting: Int)>((0, 0))
 
-    package init(
-        declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?,
-        singleServer: SingleServer? = nil
-    ) {
-        configuredServer = singleServer
+    package init(declared: Variant, upstreamModel: String, backend: Backend, gate: Gate, declaredSlots: Int?) {
         id = declared.id
         parent = declared.parent
         self.upstreamModel = upstreamModel
@@ -78,17 +69,13 @@ public final class LocalModel: Sendable {
         current = Locked(ServedVariant(declared))
     }
 
-    /// What starts the model unless it runs as jobs; nil if nothing can.
-    package var singleServer: SingleServer? {
-        configuredServer ?? (lastObservation.withLock { $0?.loadsOnRequest } == true ? loader : nil)
+    /// What starts the model; nil if nothing can.
+    package var lifecycle: (any ServerLifecycle)? {
+        guard let lifecycle = installedLifecycle.withLock({ $0 }), lifecycle.manages(self) else { return nil }
+        return lifecycle
     }
 
-    /// What starts the model; nil if nothing can.
-    var lifecycle: (any ServerLifecycle)? {
-        guard !isAdapter else { return nil }
-        if let singleServer { return singleServer }
-        return pool?.supplier
-    }
+    package func setLifecycle(_ lifecycle: any ServerLifecycle) { installedLifecycle.withLock { $0 = lifecycle } }
 
     /// Whether requests keep running after their clients disconnect: Globus Compute cannot stop a function that does not stop itself.
     var outlivesClients: Bool {
@@ -100,7 +87,7 @@ public final class LocalModel: Sendable {
 
     public var variant: Variant { served.variant }
     /// Whether the retirement date has passed. Nodes that do not support these dates still request the model.
-    var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= wallSeconds() } ?? false }
+    public var isRetired: Bool { (served.variant.retirement?.at).map { $0 <= wallSeconds() } ?? false }
 
     /// `variant` as an object that records share.
     var served: ServedVariant { current.withLock { $0 } }
@@ -137,7 +124,7 @@ public final class LocalModel: Sendable {
     package func observe(_ observation: Observation) -> Bool {
         let observation = observation.bounded
         lastObservation.withLock { $0 = observation }
-        let observed = singleServer?.adjust(observation) ?? observation
+        let observed = lifecycle?.adjust(observation) ?? observation
         let hasChanged = apply(observed)
         return updateAdapters(declared: declaration.withLock { $0 }, observed) || hasChanged
     }
@@ -221,21 +208,12 @@ public final class LocalModel: Sendable {
     ///
     /// - Parameters:
     ///   - changed: Called when the model changes between two polls.
-    ///   - spawn: Runs a task on one of the node's workers.
     ///   - log: Receives messages for operators.
-    ///   - mayStart: Whether the model may currently be started without a request.
     ///   - others: The models being started for other sites.
-    ///   - remembered: The start state saved by a previous process, if any.
-    ///   - saveStartState: Persists the start state.
     package func installHooks(
-        changed: @escaping @Sendable () -> Void,
-        spawn: @escaping @Sendable (@escaping @Sendable (WorkerContext) async -> Void) -> Void,
-        log: @escaping @Sendable (String) -> Void, mayStart: @escaping @Sendable () -> Bool, others: RemoteStartLimiter,
-        remembered: StartRecord?, saveStartState: @escaping @Sendable (StartRecord) -> Void
+        changed: @escaping @Sendable () -> Void, log: @escaping @Sendable (String) -> Void, others: RemoteStartLimiter
     ) {
-        let hooks = ModelHooks(
-            changed: changed, spawn: spawn, log: log, mayStart: mayStart, others: others, saveStartState: saveStartState)
-        if let remembered { singleServer?.restore(remembered) }
+        let hooks = ModelHooks(changed: changed, log: log, others: others)
         installedHooks.withLock { $0 = hooks }
     }
 
@@ -249,27 +227,27 @@ public final class LocalModel: Sendable {
     var hooks: ModelHooks? { installedHooks.withLock { $0 } }
 
     /// The unmodified state that the server or scheduler last reported.
-    var lastState: ModelState? { lastObservation.withLock { $0?.state } }
+    public var lastState: ModelState? { lastObservation.withLock { $0?.state } }
+
+    /// Whether the last poll has found a server that loads the model on request.
+    package var loadsOnRequest: Bool { lastObservation.withLock { $0?.loadsOnRequest } == true }
 
     /// Whether the server reports any requests, including those that bypassed this node.
-    var serverIsBusy: Bool { serverLoad.withLock { $0.running + $0.waiting > 0 } }
-
-    func spawn(_ body: @escaping @Sendable (WorkerContext) async -> Void) { installedHooks.withLock { $0 }?.spawn(body) }
+    public var serverIsBusy: Bool { serverLoad.withLock { $0.running + $0.waiting > 0 } }
 
     /// Re-evaluates the last observation after a start has begun or failed.
-    func startStateDidChange() {
+    public func startStateDidChange() {
         guard let observed = lastObservation.withLock({ $0 }), observe(observed) else { return }
         installedHooks.withLock { $0 }?.changed()
     }
 
     /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
-    func didLoad(_ properties: ServerProperties?) {
+    package func didLoad(_ properties: ServerProperties?) {
         amend {
             $0.state = .running
             $0.reason = nil
             properties?.add(to: &$0)
         }
-        carryOutPlan()
     }
 
     /// Takes the model out right after it has made room for another, so that its requests ask for its next turn.

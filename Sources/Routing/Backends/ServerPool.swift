@@ -4,8 +4,8 @@ import Gossip
 import Planning
 import Selection
 
-/// What starts and ends the servers of a pool.
-package protocol ServerSupplier: ServerLifecycle {
+/// What a pool needs to know of the jobs that its servers come from.
+package protocol ServerSupplier: Sendable {
     /// Its servers and plans for gossip; nil unless it starts them for other sites too.
     var report: ServerReport? { get }
     /// The state of the model while no server takes requests.
@@ -368,7 +368,7 @@ package final class ServerPool: Sendable {
     }
 
     /// Why a user of another site may not cause a job; nil if they may.
-    func refusal(of user: UserIdentity?, from site: String) -> String? {
+    package func refusal(of user: UserIdentity?, from site: String) -> String? {
         state.withLock { $0.consent.refusal(of: user, from: site) }
     }
 

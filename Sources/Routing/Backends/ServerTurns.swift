@@ -27,7 +27,7 @@ package final class ServerTurns: Sendable {
 
     /// Whether the latest poll has found such a server.
     var isEnabled: Bool { isOn.load(ordering: .relaxed) }
-    var kind: Kind { state.withLock { $0.kind } }
+    package var kind: Kind { state.withLock { $0.kind } }
 
     /// What a poll has found in a server's memory.
     package struct Contents: Sendable {
@@ -76,22 +76,11 @@ package final class ServerTurns: Sendable {
     static let notLoaded = "it is not loaded"
 
     /// The server's own name for a model; nil if it takes no turns.
-    func name(of model: LocalModel) -> String? { isEnabled ? state.withLock { $0.names[model.upstreamModel] } : nil }
+    package func name(of model: LocalModel) -> String? { isEnabled ? state.withLock { $0.names[model.upstreamModel] } : nil }
 
-    func update<Result>(_ event: (inout ServerRoom, _ now: Double) -> Result) -> Result {
+    package func update<Result>(_ event: (inout ServerRoom, _ now: Double) -> Result) -> Result {
         state.withLock { event(&$0.room, JobClock.now) }
     }
-}
-
-extension LocalModel {
-    /// The turns at its server and its name there; nil if it takes none.
-    var turn: (turns: ServerTurns, name: String)? {
-        guard case .server(let server) = backend else { return nil }
-        return server.turns.name(of: self).map { (server.turns, $0) }
-    }
-
-    /// Whether nothing but its server loads it.
-    package var mayTakeTurns: Bool { pool == nil && singleServer.map { $0.launcher == .load } ?? true }
 }
 
 extension Router {

@@ -26,18 +26,23 @@ package struct TaskOrder {
     package let body: String
     package let isStream: Bool
     /// Whether the node has given the body a `cache_salt`.
-    package var hasSalt = false
+    package let hasSalt: Bool
     package let requestID: String
     package let trace: TraceContext?
     /// How much longer the client waits.
     package let deadlineSeconds: Double
-}
 
-extension TaskOrder {
-    package init(_ request: WarmUpRequest, requestID: String, deadlineSeconds: Double) {
-        self.init(
-            path: request.path, body: request.body, isStream: false, requestID: requestID, trace: nil,
-            deadlineSeconds: deadlineSeconds)
+    package init(
+        path: StaticString, body: String, isStream: Bool, hasSalt: Bool = false, requestID: String, trace: TraceContext?,
+        deadlineSeconds: Double
+    ) {
+        self.path = path
+        self.body = body
+        self.isStream = isStream
+        self.hasSalt = hasSalt
+        self.requestID = requestID
+        self.trace = trace
+        self.deadlineSeconds = deadlineSeconds
     }
 }
 

@@ -203,9 +203,7 @@ extension Router {
         let candidate = routes.candidates[index]
         switch routes.targets[index] {
         case .local(let model):
-            if case .refused(let reason) = model.start(
-                for: nil, request.needs.user?.identity, priority: request.priority, log: log)
-            {
+            if case .refused(let reason) = model.start(for: nil, request.needs.user?.identity, priority: request.priority) {
                 return reason
             }
             return nil

@@ -31,7 +31,7 @@ public struct StartSettings: Sendable, Equatable {
     public init() {}
 
     /// Why a user of another site may not start the model; nil if they may.
-    func refusal(of user: UserIdentity?, from site: String) -> String? {
+    public func refusal(of user: UserIdentity?, from site: String) -> String? {
         guard isFor(site) else { return "it is not started for users of \(site)" }
         return admits(user, from: site) ? nil : "it is started only for members of certain groups"
     }
@@ -41,15 +41,6 @@ public struct StartSettings: Sendable, Equatable {
     }
 
     private func isFor(_ site: String) -> Bool { StartOffer(sites: sites, seconds: 0).isFor(site) }
-
-    /// Settings for a server that loads models on demand. That allocates no node, so any user of the model may trigger it.
-    static let loadedByServer: StartSettings = {
-        var settings = StartSettings()
-        settings.sites = [StartOffer.any]
-        // An initial estimate, until a load has been measured.
-        settings.expectedSeconds = 20
-        return settings
-    }()
 }
 
 /// Tracks and limits the models that a node is concurrently starting for other sites' users.

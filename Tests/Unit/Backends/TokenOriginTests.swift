@@ -108,8 +108,8 @@ private final class Folder: Sendable {
         #expect(try await named.read(refused: nil).token == "of-the-node,path")
         // What starts a model, such as sbatch, hands its environment to the job.
         let job = ["sh", "-c", #"test -z "$SITE_CLIENT_SECRET""#]
-        #expect(await LocalModel.run(job, passing: []) == nil)
-        #expect(await LocalModel.run(job, passing: ["SITE_CLIENT_SECRET"]) != nil)
+        #expect(await ServerDriver.run(job, passing: []) == nil)
+        #expect(await ServerDriver.run(job, passing: ["SITE_CLIENT_SECRET"]) != nil)
     }
 
     @Test(

@@ -1,21 +1,12 @@
 import Base
 import Gossip
 import Planning
-
-/// What starts and stops a model's servers: a planner, with a scheduler's launcher or with a direct one.
-package protocol ServerLifecycle: Sendable {
-    /// The start offer for the catalog; nil if this node does not start the model.
-    var offer: StartOffer? { get }
-    /// Whether a start only takes a turn on GPUs that several models share.
-    var takesTurns: Bool { get }
-    func requestStart(by requester: Requester) -> Planner.StartAnswer
-    func pin(_ isPinned: Bool)
-}
+import Routing
 
 /// The planner of a model with one server that no scheduler reports on. Any thread may report an event. What follows from it is left for
-/// `LocalModel`, which stores it before it acts.
-package final class SingleServer: ServerLifecycle {
-    package enum Launcher: Sendable, Equatable {
+/// `ServerDriver`, which stores it before it acts.
+final class SingleServer: Sendable {
+    enum Launcher: Sendable, Equatable {
         /// Runs the site's `start.command`.
         case command([String])
         /// Sends a request for one token. Behind Globus Compute or a FIRST gateway, that makes the scheduler allocate a node.
@@ -36,7 +27,7 @@ package final class SingleServer: ServerLifecycle {
         var counts = (starts: 0, releases: 0)
     }
 
-    package let settings: StartSettings
+    let settings: StartSettings
     let launcher: Launcher
     /// Whether the site has said who may start the model.
     private let isConfigured: Bool
@@ -46,7 +37,7 @@ package final class SingleServer: ServerLifecycle {
     /// - Parameters:
     ///   - launcher: the one to use unless the settings have a command.
     ///   - clock: returns the planner's time.
-    package init(
+    init(
         _ settings: StartSettings, launcher: Launcher = .warmUp, isConfigured: Bool = true,
         clock: @escaping @Sendable () -> Double = { JobClock.now }
     ) {
@@ -71,7 +62,7 @@ package final class SingleServer: ServerLifecycle {
 
     // MARK: Requests and operators
 
-    package var offer: StartOffer? {
+    var offer: StartOffer? {
         update { state, _ in
             let seconds = state.planner.startSeconds.map { max($0, 1) }
             return StartOffer(
@@ -81,14 +72,12 @@ package final class SingleServer: ServerLifecycle {
         }
     }
 
-    package var takesTurns: Bool { launcher == .load }
-
     /// Why a user of another site may not start the model; nil if they may.
     func refusal(of user: UserIdentity?, from site: String) -> String? {
         state.withLock { $0.startsForAnyone } ? nil : settings.refusal(of: user, from: site)
     }
 
-    package func requestStart(by requester: Requester) -> Planner.StartAnswer {
+    func requestStart(by requester: Requester) -> Planner.StartAnswer {
         update { state, now in
             let (answer, directives) = state.planner.onDirectRequest(by: requester, now: now)
             state.directives += directives
@@ -96,7 +85,7 @@ package final class SingleServer: ServerLifecycle {
         }
     }
 
-    package func pin(_ isPinned: Bool) { update { state, _ in state.planner.onPin(isPinned) } }
+    func pin(_ isPinned: Bool) { update { state, _ in state.planner.onPin(isPinned) } }
 
     var isStarting: Bool {
         switch update({ state, now in state.planner.directPhase(now: now) }) {
@@ -105,6 +94,9 @@ package final class SingleServer: ServerLifecycle {
         }
     }
 
+    /// Whether the model is wanted because it is kept running, whatever its demand.
+    var isWantedAsKept: Bool { update { state, now in state.planner.wantedServers(now: now).reason == .kept } }
+
     /// Whether this node has started a server that may still be there.
     var hasStartedServer: Bool {
         let record = record
@@ -112,10 +104,10 @@ package final class SingleServer: ServerLifecycle {
     }
 
     /// The number of starts and releases since this node started.
-    package var counts: (starts: Int, releases: Int) { state.withLock { $0.counts } }
+    var counts: (starts: Int, releases: Int) { state.withLock { $0.counts } }
 
     /// What a person must do before the model can be started again.
-    package var problem: (what: String, advice: String)? {
+    var problem: (what: String, advice: String)? {
         guard update({ state, now in state.planner.mayStillWait(now: now) }) else { return nil }
         return ("its job may still be waiting, so it is not started again for a day", "set start.stop, or run meshnode pin")
     }
@@ -191,6 +183,9 @@ package final class SingleServer: ServerLifecycle {
         }
     }
 
+    /// Records that a launch has waited for its turn until now.
+    func didDelayLaunch(of job: Job) { update { state, now in state.planner.onLaunchDelayed(job.name, now: now) } }
+
     /// The stop command, if it has to run before the next start.
     func takeCleanup() -> [String]? { update { state, _ in state.planner.takeLeftover() } ? settings.stop : nil }
 
@@ -225,4 +220,15 @@ extension Planner.Settings {
         launch.nodeHoursPerDay = start.nodeHoursPerDay
         direct = launch
     }
+}
+
+extension StartSettings {
+    /// Settings for a server that loads models on demand. That allocates no node, so any user of the model may trigger it.
+    static let loadedByServer: StartSettings = {
+        var settings = StartSettings()
+        settings.sites = [StartOffer.any]
+        // An initial estimate, until a load has been measured.
+        settings.expectedSeconds = 20
+        return settings
+    }()
 }

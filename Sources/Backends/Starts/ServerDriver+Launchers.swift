@@ -1,27 +1,29 @@
 import Base
 import Dialects
 import Gossip
+import Host
 import Planning
+import Routing
 import Transport
 
 /// The launchers of a model with a single server. They decide nothing.
-extension LocalModel {
-    func launch(_ job: Job, of server: SingleServer) {
+extension ServerDriver {
+    func launch(_ job: Job, of model: LocalModel) {
         let failed: @Sendable (String) -> Void = { reason in
             server.apply { $0.onLaunchFailed(job.name, reason: reason, now: $1) }
-            self.carryOutPlan()
+            carryOutPlan(for: model)
         }
         switch server.launcher {
-        case .load: load(job, of: server, failed)
-        case .warmUp: warmUp(failed)
+        case .load: load(job, of: model, failed)
+        case .warmUp: warmUp(model, failed)
         case .command(let command):
             let cleanup = server.takeCleanup()
             let secrets = server.settings.commandEnvironment
             Task.detached {
                 if let cleanup {
-                    self.hooks?.log("\(self.id): running stop first, because its last job may still exist")
+                    log.info("\(model.id): running stop first, because its last job may still exist")
                     // With no job left, such a command often fails.
-                    if let reason = await Self.run(cleanup, passing: secrets) { self.hooks?.log("\(self.id): \(reason)") }
+                    if let reason = await Self.run(cleanup, passing: secrets) { log.info("\(model.id): \(reason)") }
                 }
                 if let reason = await Self.run(command, passing: secrets) { failed(reason) }
             }
@@ -29,12 +31,12 @@ extension LocalModel {
     }
 
     /// Closes the gate and advertises the model as stopped before it runs `stop`, so that no request is in flight when the server goes down.
-    func stop(_ job: Job, of server: SingleServer) {
-        guard let command = server.settings.stop, gate.closeIfIdle() else {
+    func stop(_ job: Job, of model: LocalModel) {
+        guard let command = server.settings.stop, model.gate.closeIfIdle() else {
             return server.apply { $0.onStopFailed(nil, now: $1) }
         }
-        hooks?.log("\(id) is released: \(job.release?.reason ?? "")")
-        startStateDidChange()
+        log.info("\(model.id) is released: \(job.release?.reason ?? "")")
+        model.startStateDidChange()
         Task.detached {
             let failure = await Self.run(command, passing: server.settings.commandEnvironment)
             server.apply { planner, now in
@@ -42,7 +44,7 @@ extension LocalModel {
                 planner.onCancelled(job.name, now: now)
                 return []
             }
-            self.carryOutPlan()
+            carryOutPlan(for: model)
         }
     }
 
@@ -50,17 +52,17 @@ extension LocalModel {
     private static let drainCheckSeconds = 1
 
     /// The configuration no longer has the model. A server that this node has started by a command is stopped after its last request.
-    package func stopAfterRemoval() {
-        guard let server = singleServer, case .command = server.launcher, server.hasStartedServer, let hooks else { return }
-        hooks.saveStartState(StartRecord())
+    func stopAfterRemoval(of model: LocalModel) {
+        guard case .command = server.launcher, server.hasStartedServer else { return }
+        store.save(StartRecord(), of: model.id)
         guard let command = server.settings.stop else {
-            return hooks.log("\(id) is removed, and its server goes on: it has no start.stop, so stop it yourself")
+            return log.info("\(model.id) is removed, and its server goes on: it has no start.stop, so stop it yourself")
         }
         Task.detached {
-            while self.gate.isBusy { try? await Task.sleep(for: .seconds(Self.drainCheckSeconds)) }
+            while model.gate.isBusy { try? await Task.sleep(for: .seconds(Self.drainCheckSeconds)) }
             let failure = await Self.run(command, passing: server.settings.commandEnvironment)
-            hooks.log(
-                "\(self.id) is removed, and \(failure.map { "could not be stopped: \($0)" } ?? "its server is stopped")")
+            log.info(
+                "\(model.id) is removed, and \(failure.map { "could not be stopped: \($0)" } ?? "its server is stopped")")
         }
     }
 
@@ -82,23 +84,14 @@ extension LocalModel {
         } ?? .some(TokenFailure.noThread.description)
     }
 
-    package var warmUpRequest: WarmUpRequest {
-        let variant = variant
-        if variant.takesOnlyTasks, let endpoint = variant.endpoints?.names.first {
-            return WarmUpRequest(model: upstreamModel, endpoint: endpoint)
-        }
-        let embedsOnly = variant.capabilities.value.map { $0.contains("embeddings") && !$0.contains("chat") } ?? false
-        return WarmUpRequest(model: upstreamModel, embedsOnly: embedsOnly)
-    }
-
-    private func warmUp(_ failed: @escaping @Sendable (String) -> Void) {
-        switch backend {
+    private func warmUp(_ model: LocalModel, _ failed: @escaping @Sendable (String) -> Void) {
+        switch model.backend {
         case .pool: return
         case .tasks(let tasks): tasks.warmUp(onFailure: failed)
         case .server(let server):
-            let request = warmUpRequest
+            let request = model.warmUpRequest
             let target = server.basePath + request.path.description
-            spawn { context in
+            worker.spawn { context in
                 await server.credential?.prepare()
                 var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
                 if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
@@ -114,22 +107,25 @@ extension LocalModel {
             }
         }
     }
-}
 
-/// The cheapest request that a model answers.
-package struct WarmUpRequest: Sendable {
-    package let path: StaticString
-    package let body: String
-
-    /// A task without arguments, which its server rejects at once.
-    init(model: String, endpoint: String) {
-        path = InferenceRoute.tasks.path
-        body = #"{"model":\#(jsonQuoted(model)),"endpoint":\#(jsonQuoted(endpoint))}"#
-    }
-
-    package init(model: String, embedsOnly: Bool) {
-        path = embedsOnly ? "/v1/embeddings" : "/v1/chat/completions"
-        let input = embedsOnly ? #""input":".""# : #""max_tokens":1,"messages":[{"role":"user","content":"."}]"#
-        body = #"{"model":"\#(jsonEscaped(model))",\#(input)}"#
+    private func load(_ job: Job, of model: LocalModel, _ failed: @escaping @Sendable (String) -> Void) {
+        guard case .server(let target) = model.backend else { return }
+        let name = target.turns.name(of: model)
+        worker.spawn { context in
+            let loader = ModelLoader(model: model, server: target, name: name, context: context)
+            guard await loader.awaitTurn(whileWaiting: { server.didDelayLaunch(of: job) }) else {
+                // It is no failure, so the next request may try at once.
+                server.apply { $0.onServerState(.startEnded, now: $1) }
+                return carryOutPlan(for: model)
+            }
+            do throws(LaunchError) {
+                model.didLoad(try await loader.load())
+                carryOutPlan(for: model)
+            } catch {
+                failed(error.message)
+            }
+            // The poll shows which models have had to go.
+            _ = target.checks.request()
+        }
     }
 }

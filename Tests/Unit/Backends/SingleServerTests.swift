@@ -3,6 +3,7 @@ import Gossip
 import Planning
 import Testing
 
+@testable import Backends
 @testable import Routing
 
 /// A single server whose clock the test sets.

@@ -1,0 +1,35 @@
+import Base
+import Gossip
+import Planning
+import Selection
+import Transport
+
+extension MeshPort {
+    /// The path at which a peer requests a model start for one of its users.
+    public static let startPath: StaticString = "/meshnode/v1/start"
+
+    func start(_ exchange: HTTPExchange, _ peer: NodeID) async {
+        guard let name = exchange.text(named: "meshnode-model"), let model = models.current[name],
+            model.variant.policy != "local"
+        else {
+            return await refuse(exchange, nil, "no_such_model")
+        }
+        guard case .admitted(let user) = await admit(exchange, to: model, from: peer) else { return }
+        let inFlight = exchange.inFlight
+        inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
+        defer { inFlight.end() }
+        if isBlocked(inFlight), let block = inFlight.endingBlock { return await refuse(exchange, block, model) }
+        if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
+        let site = peer.site == router.me.site ? nil : peer.site
+        let priority = exchange.text(named: "meshnode-priority").flatMap(Priority.init) ?? .interactive
+        switch model.start(for: site, user?.identity, priority: priority) {
+        case .starting(let seconds):
+            let eta = seconds.map { "\(Int($0))" } ?? "null"
+            await exchange.respond(
+                status: 202, contentType: "application/json", body: #"{"state":"starting","etaSeconds":\#(eta)}"#)
+        case .refused(let reason):
+            refusals(peer, "a start of the model \(model.id): \(reason)")
+            await sendError(exchange, 409, "not_started", reason)
+        }
+    }
+}
