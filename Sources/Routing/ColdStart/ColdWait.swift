@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import Planning
 import Selection
@@ -13,7 +14,7 @@ struct ColdWait {
     private var declined: [NodeID] = []
     /// Nodes that are starting the model but are late; waited for only if no other would start it.
     private var late: [NodeID] = []
-    private var refusals: [String] = []
+    private var refusals: [(site: String, refusal: StartRefusal)] = []
     /// The first estimate of each start, shared by all requests.
     private let estimates: StartEstimates
     private let model: String
@@ -39,9 +40,9 @@ struct ColdWait {
     }
 
     /// Records that a node refused to start the model.
-    mutating func refused(_ node: NodeID, _ reason: String) {
+    mutating func refused(_ node: NodeID, _ refusal: StartRefusal) {
         declined.append(node)
-        if refusals.count < Self.maxRefusals { refusals.append("\(node.siteName): \(reason)") }
+        if refusals.count < Self.maxRefusals { refusals.append((node.siteName, refusal)) }
     }
 
     /// Records a wait for a node. A late start may never finish, so another candidate is then started too, if there is one.
@@ -61,12 +62,31 @@ struct ColdWait {
     func addingRefusals(to failure: RoutingFailure) -> RoutingFailure {
         guard !refusals.isEmpty else { return failure }
         var extended = failure
-        extended.message += "; asked to start it: " + refusals.joined(separator: "; ")
-        if refusals.allSatisfy({ $0.hasSuffix(Planner.budgetRefusalEnding) }) {
+        extended.message +=
+            "; asked to start it: " + refusals.map { "\($0.site): \($0.refusal.reason)" }.joined(separator: "; ")
+        if refusals.allSatisfy(\.refusal.isOverBudget) {
             let untilTomorrow = Int(86_400 - wallSeconds() % 86_400)
             extended.retryAfterSeconds = min(untilTomorrow, RoutingFailure.noneRunningRetrySeconds.upperBound)
         }
         return extended
+    }
+}
+
+/// Why a node will not start a model.
+struct StartRefusal {
+    let reason: String
+    /// Whether its site's hours for other sites are spent, which holds until midnight (UTC).
+    var isOverBudget = false
+}
+
+extension StartRefusal {
+    private static let maxReasonCharacters = 300
+
+    /// Reads another node's refusal. No release sends a code for a spent budget, so this is the one place that recognizes its text.
+    init(status: Int, body: [UInt8]) {
+        let message = FirstError(status: status, body: body, otherwise: "it answered \(status)").message
+        reason = String(message.prefix(Self.maxReasonCharacters))
+        isOverBudget = reason.hasSuffix(Planner.budgetRefusalEnding)
     }
 }
 

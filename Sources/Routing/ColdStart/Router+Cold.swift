@@ -107,8 +107,8 @@ extension Router {
                 }
             case .start(let found, let left):
                 (index, seconds) = (found, left)
-                if let reason = await requestStart(routes, found, request) {
-                    wait.refused(candidates[found].node, reason)
+                if let refusal = await requestStart(routes, found, request) {
+                    wait.refused(candidates[found].node, refusal)
                     continue
                 }
                 askAt = loop.now &+ Self.askInterval
@@ -199,12 +199,12 @@ extension Router {
     /// - Returns: nil if it will, otherwise the reason why not.
     func requestStart(
         _ routes: ModelRoutes, _ index: Int, _ request: InferenceRequest
-    ) async -> String? {
+    ) async -> StartRefusal? {
         let candidate = routes.candidates[index]
         switch routes.targets[index] {
         case .local(let model):
             if case .refused(let reason) = model.start(for: nil, request.needs.user?.identity, priority: request.priority) {
-                return reason
+                return StartRefusal(reason: reason)
             }
             return nil
         case .peer(let upstream):
@@ -223,10 +223,8 @@ extension Router {
                         return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
                     })
                 guard response.status != 202 else { return nil }
-                let refusal = FirstError(
-                    status: response.status, body: response.body, otherwise: "it answered \(response.status)")
-                return String(refusal.message.prefix(300))
-            } catch { return error.message }
+                return StartRefusal(status: response.status, body: response.body)
+            } catch { return StartRefusal(reason: error.message) }
         }
     }
 }

@@ -43,7 +43,7 @@ import Testing
         #expect(awaited(wait, among: ["a", "b"]) == "b")
         _ = wait.recordWait(for: node("b"), seconds: 0, now: at(223))
         #expect(awaited(wait, among: ["a", "b", "c"]) == "c" && awaited(wait, among: ["b", "a"]) == "b")
-        wait.refused(node("b"), "it has given up")
+        wait.refused(node("b"), StartRefusal(reason: "it has given up"))
         #expect(awaited(wait, among: ["b", "a"]) == "a" && awaited(wait, among: ["b"]) == nil)
     }
 
@@ -61,12 +61,21 @@ import Testing
         var wait = ColdWait(StartEstimates(), model: "m")
         let failure = RoutingFailure(.noneRunning, status: 503, "no site runs it")
         #expect(wait.addingRefusals(to: failure).message == "no site runs it")
-        wait.refused(node("a"), "it is full")
-        for index in 0..<20 { wait.refused(node("b\(index)"), "no") }
+        wait.refused(node("a"), StartRefusal(reason: "it is full"))
+        for index in 0..<20 { wait.refused(node("b\(index)"), StartRefusal(reason: "no")) }
         #expect(awaited(wait, among: ["a", "b19", "c"]) == "c" && awaited(wait, among: ["a", "b19"]) == nil)
         #expect(
             wait.addingRefusals(to: failure).message.hasPrefix("no site runs it; asked to start it: a: it is full; b0: no; ")
         )
         #expect(!wait.addingRefusals(to: failure).message.contains("b7"))
+    }
+
+    @Test(arguments: [("the 2.0 node-hours per day allowed for other sites are spent", true), ("it is retired", false)])
+    func aPeersSpentBudgetSetsTheTimeToRetry(message: String, isOverBudget: Bool) {
+        let body = errorBody(message, type: "invalid_request_error", code: "not_started")
+        var wait = ColdWait(StartEstimates(), model: "m")
+        wait.refused(node("a"), StartRefusal(status: 409, body: Array(body.utf8)))
+        let failure = wait.addingRefusals(to: RoutingFailure(.noneRunning, status: 503, "no site runs it"))
+        #expect((failure.retryAfterSeconds != nil) == isOverBudget)
     }
 }
