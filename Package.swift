@@ -92,7 +92,8 @@ let package = Package(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"]),
-        module("Routing", ["Dialects", "Planning", "Selection", "Trust"], optimized + unchecked),
+        module("LocalModels", ["Dialects", "Planning", "Selection", "Trust"], optimized + unchecked),
+        module("Routing", ["LocalModels"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
@@ -144,7 +145,7 @@ let package = Package(
         + [
             "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
             "Configuration",
-            "NodeCore", "Planning", "Selection", "Jobs",
+            "NodeCore", "Planning", "Selection", "LocalModels", "Jobs",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",
         ].map { tests($0) },

@@ -2,6 +2,7 @@ import Base
 import CAllocations
 import Glibc
 import Gossip
+import LocalModels
 import Routing
 import Selection
 

@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import LocalModels
 import Routing
 import Storage
 import Transport

@@ -2,7 +2,7 @@ import Base
 import Dialects
 import Glibc
 import Host
-import Routing
+import LocalModels
 import Synchronization
 import Transport
 

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Host
+import LocalModels
 import Routing
 import Storage
 import Synchronization

@@ -1,6 +1,5 @@
 import Base
 import Host
-import Routing
 import Transport
 import Trust
 

@@ -1,5 +1,6 @@
 import CLinux
 import Gossip
+import LocalModels
 import Routing
 import Selection
 import Transport

@@ -4,7 +4,6 @@ import Configuration
 import Gossip
 import Host
 import NodeCore
-import Routing
 import Selection
 import Storage
 import Transport

@@ -1,6 +1,6 @@
 import Configuration
 import Host
-import Routing
+import LocalModels
 import Transport
 
 /// A running node's active configuration, with its backends and health pollers.

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Routing
+import LocalModels
 
 extension BackendsCapability {
     /// Adds the admission metrics of this node's own models.

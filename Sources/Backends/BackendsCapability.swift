@@ -5,6 +5,7 @@ import Configuration
 import Glibc
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Synchronization

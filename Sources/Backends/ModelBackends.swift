@@ -1,7 +1,7 @@
 import Configuration
 import Gossip
 import Host
-import Routing
+import LocalModels
 import Transport
 
 /// The backends of a configuration's models. Models on the same server share its connections and health checks.

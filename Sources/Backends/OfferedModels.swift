@@ -1,7 +1,7 @@
 import Configuration
 import Gossip
+import LocalModels
 import NodeCore
-import Routing
 
 /// The models that a node offers now: the configured ones, then their adapters.
 struct OfferedModels {

@@ -3,7 +3,6 @@ import Base
 import Configuration
 import Host
 import NodeCore
-import Routing
 import Storage
 import Transport
 

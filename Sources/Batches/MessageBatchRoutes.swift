@@ -2,6 +2,7 @@ import API
 import Base
 import Dialects
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Transport

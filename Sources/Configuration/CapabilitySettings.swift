@@ -1,5 +1,4 @@
 import Gossip
-import Routing
 import Selection
 
 /// The settings that one capability adds to `node.json5`. They are declared in the capability's module, which reaches them through properties

@@ -1,6 +1,5 @@
 import API
 import Gossip
-import Routing
 import Selection
 
 /// The configuration of one node of a site, for `meshnode serve --config node.json5`. See docs/reference/configuration.md.

@@ -4,7 +4,6 @@ import Dialects
 import Gossip
 import Host
 import NodeCore
-import Routing
 import Selection
 import Transport
 

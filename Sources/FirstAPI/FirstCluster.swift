@@ -2,7 +2,7 @@ import API
 import Base
 import Gossip
 import Host
-import Routing
+import LocalModels
 import Selection
 
 /// A site as FIRST's users see it: a cluster, with the models that one user may use there.

@@ -2,6 +2,7 @@ import API
 import CLinux
 import Dialects
 import Gossip
+import LocalModels
 import NodeCore
 import Routing
 import Selection

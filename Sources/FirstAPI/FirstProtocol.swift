@@ -3,7 +3,7 @@ import Base
 import Dialects
 import Globus
 import Host
-import Routing
+import LocalModels
 import Transport
 
 /// A cluster and a framework as a URL names them: `/resource_server/sophia/vllm/…`.

@@ -1,8 +1,8 @@
 import Base
 import Gossip
+import LocalModels
 import NodeCore
 import Planning
-import Routing
 import Selection
 
 /// `JobDriver` acts at its own ticks, and reads the servers' states from the pool. So a poll decides nothing here.

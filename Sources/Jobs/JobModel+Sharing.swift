@@ -1,8 +1,8 @@
 import Base
 import Configuration
+import LocalModels
 import NodeCore
 import Planning
-import Routing
 
 /// What a shared job has beside its planner.
 struct Sharing {

@@ -2,9 +2,9 @@ import Base
 import Configuration
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Planning
-import Routing
 import Transport
 import Trust
 

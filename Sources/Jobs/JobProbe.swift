@@ -1,8 +1,8 @@
 import Base
 import Configuration
 import Glibc
+import LocalModels
 import Planning
-import Routing
 import Trust
 
 /// Runs a real job without a token. It runs `setup`, looks for the server's program, and tries to reach the mesh port. It loads no model.

@@ -3,6 +3,7 @@ import Base
 import Configuration
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Planning
 import Routing

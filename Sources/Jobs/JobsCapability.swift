@@ -2,6 +2,7 @@ import API
 import Base
 import Configuration
 import Host
+import LocalModels
 import NodeCore
 import Planning
 import Routing

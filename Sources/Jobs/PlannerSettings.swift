@@ -1,7 +1,7 @@
 import Configuration
+import LocalModels
 import NodeCore
 import Planning
-import Routing
 
 extension Planner.Settings {
     init(_ entry: JobModelEntry, endpointRecipe: RecipeSummary?) {

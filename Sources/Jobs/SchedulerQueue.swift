@@ -1,6 +1,6 @@
 import Base
 import Glibc
-import Routing
+import LocalModels
 import Transport
 
 /// Runs the commands of one scheduler, a few at a time, however many models and jobs there are.

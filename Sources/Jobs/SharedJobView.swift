@@ -1,8 +1,8 @@
 import API
 import Base
 import Host
+import LocalModels
 import Planning
-import Routing
 
 /// Who has and has had the GPUs of a shared job, and who waits for them, in `/mesh/jobs`.
 struct SharedJobView {

@@ -1,6 +1,6 @@
 import Base
 import Host
-import Routing
+import LocalModels
 
 /// The offsets of time zones from UTC. They come from `date`, because the C library knows only one zone for a whole process.
 struct TimeZones {

@@ -1,7 +1,7 @@
 import Base
 import Configuration
+import LocalModels
 import Planning
-import Routing
 
 /// A model whose servers run as jobs, with its settings.
 package struct JobModelEntry: Sendable {

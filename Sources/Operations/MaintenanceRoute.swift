@@ -3,9 +3,9 @@ import Base
 import Configuration
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Storage
-import Routing
 import Transport
 import Trust
 

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Routing
 
 /// Request metrics by model and site, derived from accounting records. All workers update them as requests end.

@@ -3,6 +3,7 @@ import Base
 import CLinux
 import Configuration
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Storage

@@ -1,5 +1,4 @@
 import Configuration
-import Routing
 
 /// The settings of the capability `Usage`.
 package struct UsageSettings: CapabilitySettings {

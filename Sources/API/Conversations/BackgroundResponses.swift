@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Gossip
 import Host
+import LocalModels
 import Routing
 import Storage
 import Transport

@@ -2,7 +2,7 @@ import Base
 import Dialects
 import FoundationEssentials
 import Host
-import Routing
+import LocalModels
 
 extension NodeAPI {
     /// `POST /v1/responses/compact`: asks the model to summarize a conversation.

@@ -1,6 +1,6 @@
 import Base
 import Dialects
-import Routing
+import LocalModels
 
 extension NodeAPI {
     /// `POST /v1/responses/input_tokens`: counts tokens through Anthropic's API, which every node supports.

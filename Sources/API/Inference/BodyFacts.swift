@@ -1,6 +1,6 @@
 import Base
 import Dialects
-import Routing
+import LocalModels
 import Transport
 
 /// What routing needs to know of a valid request body. Finding it takes a time that grows with the body, and may happen on any thread.

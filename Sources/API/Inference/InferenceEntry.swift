@@ -2,6 +2,7 @@ import CLinux
 import Dialects
 import Gossip
 import Host
+import LocalModels
 import Routing
 import Selection
 import Transport

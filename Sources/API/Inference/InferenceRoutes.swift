@@ -1,4 +1,5 @@
 import Base
+import LocalModels
 import Routing
 import Transport
 

@@ -1,4 +1,4 @@
-import Routing
+import LocalModels
 import Transport
 
 /// Describes one method of a route for `/openapi.json`. Paths, roles and errors come from the route table.

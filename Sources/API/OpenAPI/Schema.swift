@@ -1,7 +1,6 @@
 import Base
 import Gossip
 import Host
-import Routing
 import Selection
 
 /// A JSON schema, written like the value that it describes: `["site": .text, "models": [.text]]`.

@@ -1,7 +1,6 @@
 import API
 import Base
 import Host
-import Routing
 import Selection
 import Storage
 import Trust

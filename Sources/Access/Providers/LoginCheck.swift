@@ -3,7 +3,6 @@ import Base
 import Gossip
 import Host
 import Logins
-import Routing
 import Selection
 
 /// Decides whether the name of a user who has logged in at this node counts, and whether it is theirs.

@@ -2,7 +2,6 @@ import API
 import Base
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 

@@ -3,7 +3,6 @@ import Base
 import Gossip
 import Host
 import NodeCore
-import Routing
 import Selection
 import Storage
 import Transport

@@ -2,7 +2,6 @@ import API
 import Base
 import Globus
 import Host
-import Routing
 import Synchronization
 import Transport
 

@@ -1,5 +1,5 @@
 import Gossip
-import Routing
+import LocalModels
 
 /// Derives the state of a model behind a Globus Compute endpoint; a pure function.
 ///

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Globus
 import Gossip
+import LocalModels
 import Routing
 import Transport
 

@@ -1,7 +1,7 @@
 import Base
 import CLinux
 import Globus
-import Routing
+import LocalModels
 import Transport
 
 /// The settings for a model's tasks.
@@ -132,9 +132,9 @@ package final class GlobusBackend: Sendable {
     }
 
     /// Submits a request as a task. Its response arrives through the callback's channel, whether by callback or in the task's result.
-    private func submitTask(_ request: TaskOrder) throws(RoutingFailure) -> Run {
+    private func submitTask(_ request: TaskOrder) throws(TaskRefusal) -> Run {
         guard let function else {
-            throw RoutingFailure(
+            throw TaskRefusal(
                 .unreachable, status: 503, "the node has not registered its function with Globus Compute yet",
                 retryAfterSeconds: 5)
         }
@@ -144,7 +144,7 @@ package final class GlobusBackend: Sendable {
             if case .jobIsEnding(let job) = event { self.requestSuccessor(of: job) }
             self.changeHistory { $0.on(event, now: mesh_monotonic_ns()) }
         }
-        do throws(RoutingFailure) {
+        do throws(TaskRefusal) {
             let arguments = try arguments(of: request, for: callback)
             let taskRequest = ComputeTaskRequest(
                 endpoint: settings.endpoint, function: function, arguments: arguments,
@@ -172,17 +172,17 @@ package final class GlobusBackend: Sendable {
         }
     }
 
-    private func submit(_ request: ComputeTaskRequest) throws(RoutingFailure) -> ComputeTask {
+    private func submit(_ request: ComputeTaskRequest) throws(TaskRefusal) -> ComputeTask {
         do throws(ComputeFailure) {
             return try service.submit(request)
         } catch {
-            let kind: RoutingFailure.Kind =
+            let kind: TaskRefusal.Kind =
                 error.status == 413 ? .unsupported : error.status == 503 ? .overloaded : .unreachable
-            throw RoutingFailure(kind, status: error.status, error.message, retryAfterSeconds: error.retryAfterSeconds)
+            throw TaskRefusal(kind, status: error.status, error.message, retryAfterSeconds: error.retryAfterSeconds)
         }
     }
 
-    func submitWarmUp() throws(RoutingFailure) -> Run {
+    func submitWarmUp() throws(TaskRefusal) -> Run {
         let request = WarmUpRequest(model: settings.upstreamModel, embedsOnly: settings.embedsOnly)
         var run = try submitTask(
             TaskOrder(request, requestID: "start-\(mesh_realtime_ns())", deadlineSeconds: settings.deadlineSeconds))
@@ -190,7 +190,7 @@ package final class GlobusBackend: Sendable {
         return run
     }
 
-    private func arguments(of request: TaskOrder, for callback: Callback) throws(RoutingFailure) -> String {
+    private func arguments(of request: TaskOrder, for callback: Callback) throws(TaskRefusal) -> String {
         switch settings.style {
         case .meshnode:
             return TaskArguments.encode(rawArgumentsJSON: "[" + json(of: request, for: callback) + "]")
@@ -201,7 +201,7 @@ package final class GlobusBackend: Sendable {
                     body: Array(request.body.utf8), endpoint: String(request.path.description.dropFirst("/v1/".count)),
                     port: settings.apiPort, stream: stream, hasSalt: request.hasSalt)
                 return TaskArguments.encode(rawArgumentsJSON: payload)
-            } catch { throw RoutingFailure(.unsupported, status: 400, error.message) }
+            } catch { throw TaskRefusal(.unsupported, status: 400, error.message) }
         }
     }
 
@@ -272,7 +272,7 @@ extension GlobusBackend: TaskBackend {
         "no worker at site \(site) is accepting tasks (\(fields(request: requestID)))"
     }
 
-    package func submit(_ order: TaskOrder, holding slot: HeldSlot?) throws(RoutingFailure) -> any SubmittedTask {
+    package func submit(_ order: TaskOrder, holding slot: HeldSlot?) throws(TaskRefusal) -> any SubmittedTask {
         let run = try submitTask(order)
         Task.detached {
             if await !self.watchStart(of: run), slot != nil { await run.settled.value }
@@ -282,7 +282,7 @@ extension GlobusBackend: TaskBackend {
     }
 
     package func warmUp(onFailure: @escaping @Sendable (String) -> Void) {
-        do throws(RoutingFailure) {
+        do throws(TaskRefusal) {
             let run = try submitWarmUp()
             Task.detached {
                 _ = await self.watchStart(of: run)

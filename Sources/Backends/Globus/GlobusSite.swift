@@ -3,8 +3,8 @@ import Configuration
 import Globus
 import Gossip
 import Host
+import LocalModels
 import Logins
-import Routing
 import Transport
 import Trust
 

@@ -1,5 +1,5 @@
 import Base
-import Routing
+import LocalModels
 
 /// An event that a task reveals about its endpoint.
 enum TaskEvent: Sendable, Equatable {

@@ -1,7 +1,7 @@
 import Base
 import Dialects
 import Gossip
-import Routing
+import LocalModels
 import Selection
 import Transport
 

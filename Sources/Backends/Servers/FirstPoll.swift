@@ -2,7 +2,7 @@ import Base
 import CLinux
 import Dialects
 import Gossip
-import Routing
+import LocalModels
 import Transport
 
 /// One poll of the models of a cluster behind a FIRST gateway of version 1.

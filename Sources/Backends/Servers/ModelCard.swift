@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Gossip
-import Routing
+import LocalModels
 
 /// An entry in an inference server's model list, `/v1/models`. Apart from the id, each server has its own members, and some reuse the same names
 /// differently, so anything unreadable counts as absent.

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Routing
+import LocalModels
 import Transport
 
 extension ServerPoll {

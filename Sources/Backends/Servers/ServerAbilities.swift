@@ -1,5 +1,6 @@
 import Base
 import FoundationEssentials
+import LocalModels
 import Routing
 import Selection
 import Transport

@@ -1,8 +1,8 @@
 import Configuration
 import Globus
 import Host
+import LocalModels
 import Logins
-import Routing
 import Transport
 
 /// Builds the credential for a backend's server from its configuration.

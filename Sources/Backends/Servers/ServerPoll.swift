@@ -1,7 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
-import Routing
+import LocalModels
 import Transport
 
 /// One poll of an inference server: its health, its models and its load.

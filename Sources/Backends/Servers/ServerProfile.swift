@@ -1,5 +1,5 @@
 import Base
-import Routing
+import LocalModels
 import Transport
 
 /// What polls have found out about a server since it came up. Confined to the poller's worker.

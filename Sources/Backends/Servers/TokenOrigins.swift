@@ -2,8 +2,8 @@ import Base
 import CLinux
 import Glibc
 import Globus
+import LocalModels
 import Logins
-import Routing
 import Transport
 import Trust
 

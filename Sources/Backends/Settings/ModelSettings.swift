@@ -2,8 +2,8 @@ import Base
 import Configuration
 import Gossip
 import Host
+import LocalModels
 import Planning
-import Routing
 import Selection
 
 /// A model that a site offers: its declared properties and its backend.

@@ -1,7 +1,7 @@
 import Configuration
 import Gossip
+import LocalModels
 import Planning
-import Routing
 
 /// The server behind a model.
 package enum BackendConfiguration: Equatable, Sendable {

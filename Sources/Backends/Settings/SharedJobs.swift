@@ -1,6 +1,6 @@
 import Configuration
+import LocalModels
 import Planning
-import Routing
 
 /// Something whose jobs this node submits: a model with jobs of its own, or a shared job.
 package struct SubmittedJobs {

@@ -1,8 +1,8 @@
 import Base
 import Dialects
 import Gossip
+import LocalModels
 import Planning
-import Routing
 import Transport
 
 /// The launcher of a model that its server loads: it waits for the model's turn, and then has the server load it.

@@ -1,6 +1,7 @@
 import API
 import Base
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Storage

@@ -2,8 +2,8 @@ import Base
 import Dialects
 import Gossip
 import Host
+import LocalModels
 import Planning
-import Routing
 import Transport
 
 /// The launchers of a model with a single server. They decide nothing.

@@ -1,6 +1,6 @@
 import API
 import Base
-import Routing
+import LocalModels
 import Transport
 
 /// Collects the fields of a file upload form, in any order.

@@ -3,6 +3,7 @@ import Base
 import Dialects
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Selection

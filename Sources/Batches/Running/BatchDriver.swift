@@ -2,6 +2,7 @@ import API
 import Base
 import Gossip
 import Host
+import LocalModels
 import Routing
 import Selection
 import Storage

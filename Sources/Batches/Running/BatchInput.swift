@@ -1,6 +1,6 @@
 import API
 import Base
-import Routing
+import LocalModels
 import Transport
 import Trust
 

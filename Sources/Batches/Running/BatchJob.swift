@@ -3,7 +3,6 @@ import Base
 import FoundationEssentials
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 import Trust

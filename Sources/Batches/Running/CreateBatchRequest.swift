@@ -1,7 +1,7 @@
 import API
 import Base
 import Host
-import Routing
+import LocalModels
 
 /// The parsed body of `POST /v1/batches`.
 struct CreateBatchRequest {

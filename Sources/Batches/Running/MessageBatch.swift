@@ -2,7 +2,7 @@ import API
 import Base
 import Dialects
 import Host
-import Routing
+import LocalModels
 import Transport
 
 /// A batch in Anthropic's format (platform.claude.com/docs/en/api/messages/batches), converted from OpenAI's format, which nodes exchange.

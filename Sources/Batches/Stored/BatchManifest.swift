@@ -1,7 +1,6 @@
 import API
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 import Trust

@@ -1,6 +1,7 @@
 import API
 import Base
 import Gossip
+import LocalModels
 import Routing
 import Selection
 

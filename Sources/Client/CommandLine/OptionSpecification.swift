@@ -1,5 +1,4 @@
 import Configuration
-import Routing
 import Selection
 import Storage
 

@@ -2,7 +2,6 @@ import API
 import Base
 import Configuration
 import Host
-import Routing
 import Selection
 
 /// `meshnode receipts`: shows where requests were routed, and why. With an id, explains or replays one receipt.

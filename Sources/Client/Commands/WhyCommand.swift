@@ -1,7 +1,6 @@
 import Base
 import Configuration
 import Host
-import Routing
 import Selection
 
 /// `meshnode why ID`: shows one request as recorded by each site that handled it.

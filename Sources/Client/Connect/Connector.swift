@@ -3,7 +3,6 @@ import Base
 import Dialects
 import Glibc
 import Host
-import Routing
 import Transport
 import Trust
 

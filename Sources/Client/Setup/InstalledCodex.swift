@@ -2,7 +2,7 @@ import API
 import Base
 import Glibc
 import Host
-import Routing
+import LocalModels
 import Storage
 import Trust
 

@@ -1,6 +1,5 @@
 import Base
 import Glibc
-import Routing
 import Selection
 
 /// A position in a configuration file from which a typed value is read.

@@ -1,5 +1,4 @@
 import Host
-import Routing
 import Selection
 
 /// An object of a node's configuration whose settings are each declared once, in `visit`.

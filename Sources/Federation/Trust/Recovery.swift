@@ -1,6 +1,7 @@
 import Configuration
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Storage

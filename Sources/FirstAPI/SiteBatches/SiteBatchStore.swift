@@ -1,5 +1,4 @@
 import Host
-import Routing
 import Selection
 import Storage
 

@@ -1,5 +1,4 @@
 import Globus
-import Routing
 
 /// Where and how the batches of one model run.
 package struct SiteBatchTarget: Sendable {

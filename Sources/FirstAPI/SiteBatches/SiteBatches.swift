@@ -3,6 +3,7 @@ import Base
 import Globus
 import Gossip
 import Host
+import LocalModels
 import Routing
 import Selection
 import Storage

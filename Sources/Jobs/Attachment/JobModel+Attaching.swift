@@ -1,7 +1,7 @@
 import Base
 import Host
+import LocalModels
 import Planning
-import Routing
 import Transport
 import Trust
 

@@ -2,9 +2,9 @@ import Base
 import CJobFiles
 import Configuration
 import Globus
+import LocalModels
 import NodeCore
 import Planning
-import Routing
 
 /// Jobs of Slurm or PBS, reached through short tasks at a Globus Compute endpoint on a login node.
 ///

@@ -1,6 +1,6 @@
 import Base
+import LocalModels
 import Planning
-import Routing
 
 /// Quotes a text as one word of a POSIX shell.
 func shellQuoted(_ text: String) -> String {

@@ -5,7 +5,6 @@ import Client
 import Configuration
 import Gossip
 import Host
-import Routing
 import Selection
 
 /// `meshnode check --policy --as USER --model M`: where a user's requests may run, and why not elsewhere.

@@ -5,8 +5,8 @@ import Configuration
 import Glibc
 import Host
 import Jobs
+import LocalModels
 import Planning
-import Routing
 
 extension NodeConfiguration {
     /// Where compute nodes reach the mesh port by default; nil if its port changes with each start.

@@ -6,8 +6,8 @@ import Configuration
 import Glibc
 import Gossip
 import Host
+import LocalModels
 import NodeCore
-import Routing
 import Selection
 import Storage
 import Transport

@@ -5,7 +5,6 @@ import Configuration
 import Federation
 import Host
 import NodeCore
-import Routing
 import Selection
 import Trust
 

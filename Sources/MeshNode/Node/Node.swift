@@ -8,8 +8,8 @@ import Glibc
 import Gossip
 import Host
 import Jobs
+import LocalModels
 import NodeCore
-import Routing
 import Storage
 import Transport
 

@@ -6,6 +6,7 @@ import Client
 import Configuration
 import Globus
 import Gossip
+import LocalModels
 import Planning
 import Quotas
 import Routing

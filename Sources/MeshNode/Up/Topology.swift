@@ -5,6 +5,7 @@ import Batches
 import Client
 import Configuration
 import Gossip
+import LocalModels
 import Planning
 import Routing
 import Usage

@@ -2,7 +2,6 @@ import CLinux
 import Configuration
 import Gossip
 import Host
-import Routing
 import Selection
 import Transport
 import Trust

@@ -1,7 +1,6 @@
 import Base
 import Gossip
 import Host
-import Routing
 
 /// Logs gossip events for operators. Events that a peer can trigger repeatedly are logged once per minute.
 struct GossipLog: Sendable {

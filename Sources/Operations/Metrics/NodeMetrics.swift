@@ -4,7 +4,6 @@ import CLinux
 import Glibc
 import Gossip
 import Host
-import Routing
 import Storage
 import Trust
 

@@ -1,4 +1,5 @@
 import Gossip
+import LocalModels
 import Selection
 
 /// The part of a request's record that many requests have in common: who asked for what, where it ran and how it ended.

@@ -1,5 +1,6 @@
 import CLinux
 import Gossip
+import LocalModels
 import Selection
 import Transport
 
@@ -230,22 +231,6 @@ extension InferenceRequest {
 extension InferenceBody {
     /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
     public var outputLimit: Int? { maxTokens.map { $0 * choices } }
-}
-
-extension InferenceRoute {
-    /// Whether the route compares a query with each of a list of texts.
-    fileprivate var pairsTexts: Bool { self == .rerank || self == .score }
-
-    /// Whether a client can ask for vectors as bytes instead of JSON.
-    var mayRespondWithBytes: Bool { self == .embeddings || self == .pooling }
-
-    /// Whether responses on this route contain generated tokens.
-    package var generatesText: Bool {
-        switch self {
-        case .chat, .completions, .responses, .messages: true
-        default: false
-        }
-    }
 }
 
 extension Router {

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Selection
 import Transport
 
@@ -176,11 +177,6 @@ extension Router {
             guard case nil = await pause(request, nanoseconds: Self.retryInterval) else { return }
         }
     }
-}
-
-extension InferenceServer {
-    @inline(never)
-    func delaysBatches(now: UInt64) -> Bool { suspects.withLock { $0.delaysBatchesUntil > now } }
 }
 
 extension RoutingFailure {

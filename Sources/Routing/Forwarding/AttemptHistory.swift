@@ -1,3 +1,4 @@
+import LocalModels
 import Transport
 
 /// What a request has cost so far. It travels with the request between nodes, so that servers, sites, successor jobs and continuations all draw on

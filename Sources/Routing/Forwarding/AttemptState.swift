@@ -1,4 +1,5 @@
 import Dialects
+import LocalModels
 import Selection
 import Transport
 

@@ -1,3 +1,4 @@
+import LocalModels
 import Transport
 
 /// Sends the head of a stream before its first event if that is late, so that keep-alives can follow. A later failure then becomes an error event.

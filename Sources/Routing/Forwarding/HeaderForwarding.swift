@@ -1,4 +1,5 @@
 import Base
+import LocalModels
 import Transport
 
 /// Decides which client request headers are forwarded, besides those that this program handles by name.

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Selection
 import Transport
 import Trust
@@ -151,7 +152,9 @@ public final class InFlightRequest {
     /// Whether the server of a pool that has the request hangs.
     func waitsAtHungServer(_ wait: FirstByteWait, now: UInt64) -> Bool {
         guard let pool, let server else { return false }
-        return pool.hangs(server, during: wait, now: now)
+        // Without a count of its tokens, a server is given the time that the whole response could take.
+        let allowance = server.countsTokens ? wait.readingDeadline : wait.patientDeadline
+        return pool.hangs(server, sentAt: wait.startedAt, dueAt: wait.deadline, allowance: allowance, now: now)
     }
 
     /// Breaks the connection to a server that no longer answers, if it has sent nothing for `patience` nanoseconds.
@@ -270,5 +273,20 @@ extension HTTPExchange {
         let created = InFlightRequest(request, to: self, cancellation, on: worker)
         attachment = created
         return created
+    }
+}
+
+extension InferenceServer {
+    /// How long a request may be silent at a server that has stopped answering, in nanoseconds.
+    private static let silencePatience: UInt64 = 2_500_000_000
+
+    /// Ends a worker's requests that have been silent since the server stopped answering, so that they go on elsewhere. A server that is
+    /// shutting down may leave them open for good. Call this repeatedly.
+    ///
+    /// - Parameter stoppedAt: monotonic nanoseconds.
+    package func endSilentRequests(on worker: WorkerContext, stoppedAt: UInt64) {
+        for request in worker.attachment(RequestRegistry.self, { RequestRegistry() }).requests {
+            request.endIfSilent(at: self, stoppedAt: stoppedAt, patience: Self.silencePatience)
+        }
     }
 }

@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Gossip
+import LocalModels
 import Selection
 import Transport
 

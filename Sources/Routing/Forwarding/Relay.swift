@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Glibc
 import Gossip
+import LocalModels
 import Selection
 import Transport
 

@@ -1,4 +1,5 @@
 import Base
+import LocalModels
 import Transport
 
 /// The input of a `Relay`: a response whose head is known and whose body arrives in chunks.
@@ -76,25 +77,6 @@ extension HTTPClientConnection: ResponseSource {
         }
         return begins("x-ratelimit-") || begins("anthropic-ratelimit-")
     }
-}
-
-/// Extra checks for the responses of one kind of server.
-public struct ResponseRules: Sendable, Equatable {
-    /// A chat or completion stream that sends `[DONE]` without a preceding `finish_reason` was truncated.
-    public var needsFinishReason = false
-    /// Errors come as events of a stream with status 200: `{"object":"error",…}`.
-    public var hasErrorEvents = false
-
-    /// The rules for servers that end their streams properly.
-    public static let openAI = ResponseRules()
-
-    /// A FIRST gateway ends a stream as if it were complete after 5 s without a chunk, and reports all stream errors as events.
-    public static let first: ResponseRules = {
-        var rules = ResponseRules()
-        rules.needsFinishReason = true
-        rules.hasErrorEvents = true
-        return rules
-    }()
 }
 
 /// Passes a response through the request's tap, and measures the time to first token and the generation speed of a local server.

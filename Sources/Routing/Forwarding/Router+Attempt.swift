@@ -1,5 +1,7 @@
 import Base
 import Gossip
+import LocalModels
+import Planning
 import Selection
 import Transport
 
@@ -418,5 +420,38 @@ extension Router {
                 if stopAtContinue { return status }
             } catch { deadline = try extend(wait, of: request, after: error) }
         }
+    }
+
+    /// Runs a request unless its model has made room meanwhile.
+    @inline(never)
+    func callTakingTurns(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let isGuest = request.inFlight.peer.map { $0.siteName != me.siteName } ?? false
+        let requester = isGuest ? .guest : request.priority.requester
+        guard let name = server.turns.name(of: model) else {
+            return await callChecked(server, of: model, request, fields: fields)
+        }
+        guard server.turns.update({ $0.beginRequest(for: name, by: requester, now: $1) }) else {
+            model.didLoseTurn()
+            return .failed(.stale("\(model.id) has made room for another model at site \(me.site)"))
+        }
+        let attempt = await callChecked(server, of: model, request, fields: fields)
+        server.turns.update { $0.endRequest(for: name, now: $1) }
+        return attempt
+    }
+}
+
+extension InferenceRequest {
+    /// The request as a gate sees it.
+    ///
+    /// - Parameter entry: the entry site.
+    func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
+        var admission = AdmissionRequest(
+            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
+            tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
+        admission.isGuest = isGuest
+        admission.weigh(site: entry, project: project, by: weights)
+        return admission
     }
 }

@@ -1,4 +1,5 @@
 import Gossip
+import LocalModels
 import Selection
 import Transport
 
@@ -59,7 +60,9 @@ extension Router {
                 path: request.attempt.form.route.path, body: Self.bodyText(request, model: model.upstreamModel),
                 isStream: request.isStream, hasSalt: request.attempt.form.salt != nil, requestID: request.requestID,
                 trace: trace, deadlineSeconds: deadlineSeconds)
-            return (try backend.submit(order, holding: backend.outlivesClients ? slot : nil), payload)
+            do throws(TaskRefusal) {
+                return (try backend.submit(order, holding: backend.outlivesClients ? slot : nil), payload)
+            } catch { throw RoutingFailure(error) }
         }
     }
 
@@ -174,5 +177,17 @@ private final class TaskResponse: ResponseSource {
         chunk.removeAll()
         guard try await channel.take(into: &chunk, for: client, deadline: deadline) else { return nil }
         return chunk.readable
+    }
+}
+
+extension RoutingFailure {
+    fileprivate init(_ refusal: TaskRefusal) {
+        let kind: Kind =
+            switch refusal.kind {
+            case .unsupported: .unsupported
+            case .overloaded: .overloaded
+            case .unreachable: .unreachable
+            }
+        self.init(kind, status: refusal.status, refusal.message, retryAfterSeconds: refusal.retryAfterSeconds)
     }
 }

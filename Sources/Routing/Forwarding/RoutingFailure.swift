@@ -130,6 +130,10 @@ extension RoutingFailure {
         default: self.init(.forbidden, status: 403, "\(model) is not available to you: \(first)")
         }
     }
+
+    static let clientGone = RoutingFailure(.clientGone, status: 499, "the client went away")
+    /// The client's own deadline passed.
+    static let deadline = RoutingFailure(.deadline, status: 504, "the deadline passed before a site could answer")
 }
 
 extension Router {

@@ -1,5 +1,6 @@
 import Base
 import Dialects
+import LocalModels
 import Transport
 
 /// Why a stream broke after it started.
@@ -176,4 +177,27 @@ extension UnsafeRawBufferPointer {
         }
         return false
     }
+}
+
+/// Extra checks for the responses of one kind of server.
+public struct ResponseRules: Sendable, Equatable {
+    /// A chat or completion stream that sends `[DONE]` without a preceding `finish_reason` was truncated.
+    public var needsFinishReason = false
+    /// Errors come as events of a stream with status 200: `{"object":"error",…}`.
+    public var hasErrorEvents = false
+
+    /// The rules for servers that end their streams properly.
+    public static let openAI = ResponseRules()
+
+    /// A FIRST gateway ends a stream as if it were complete after 5 s without a chunk, and reports all stream errors as events.
+    public static let first: ResponseRules = {
+        var rules = ResponseRules()
+        rules.needsFinishReason = true
+        rules.hasErrorEvents = true
+        return rules
+    }()
+}
+
+extension InferenceServer {
+    var rules: ResponseRules { isGateway ? .first : .openAI }
 }

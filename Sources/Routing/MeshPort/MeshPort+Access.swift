@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Dialects
 import Gossip
+import LocalModels
 import Selection
 import Transport
 

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Glibc
+import LocalModels
 import Selection
 import Synchronization
 import Transport

@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Selection
 import Transport
 import Trust

@@ -185,12 +185,6 @@ private struct Options: JSONFieldVisitor {
 }
 
 extension Variant {
-    /// How to make this variant's server continue a response; nil if it cannot.
-    var prefixStyle: PrefixStyle? {
-        // A FIRST gateway does not reveal its engine.
-        backend == "first" ? nil : PrefixStyle(engine: engine.value ?? (backend == "simulated" ? "simulated" : nil))
-    }
-
     /// Whether another variant is the same model as far as is known, so that one may continue the other's output.
     func isSame(as other: Variant) -> Bool {
         func agree(_ one: Fact<String>, _ other: Fact<String>) -> Bool {

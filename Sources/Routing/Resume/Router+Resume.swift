@@ -1,5 +1,6 @@
 import Dialects
 import Gossip
+import LocalModels
 import Selection
 import Transport
 

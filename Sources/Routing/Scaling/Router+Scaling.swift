@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Gossip
+import LocalModels
 import Planning
 import Selection
 import Transport

@@ -1,4 +1,5 @@
 import Gossip
+import LocalModels
 import Selection
 import Transport
 

@@ -1,7 +1,6 @@
 import API
 import Gossip
 import NodeCore
-import Routing
 import Selection
 import Transport
 

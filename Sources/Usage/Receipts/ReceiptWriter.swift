@@ -4,7 +4,6 @@ import CLinux
 import Configuration
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 import Synchronization

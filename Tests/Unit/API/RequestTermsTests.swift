@@ -1,5 +1,4 @@
 import Gossip
-import Routing
 import Selection
 import Storage
 import Testing

@@ -1,6 +1,5 @@
 import Base
 import FoundationEssentials
-import Routing
 import Selection
 import Testing
 import Trust

@@ -6,7 +6,6 @@ import Trust
 
 @testable import API
 @testable import Backends
-@testable import Routing
 
 /// From where a key may be used, behind a proxy on loopback.
 @Suite struct ClientAddressTests {

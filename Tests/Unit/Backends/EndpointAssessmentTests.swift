@@ -1,8 +1,8 @@
 import Gossip
+import LocalModels
 import Testing
 
 @testable import Backends
-@testable import Routing
 
 /// The state derived from the endpoint's heartbeat, the status function and our own requests.
 struct AssessmentCase: Sendable, CustomTestStringConvertible {

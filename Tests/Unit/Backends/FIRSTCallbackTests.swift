@@ -2,7 +2,6 @@ import Base
 import Testing
 
 @testable import Backends
-@testable import Routing
 @testable import Transport
 
 /// The callbacks of FIRST's functions, handled as FIRST's own gateway does.

@@ -2,7 +2,7 @@ import Gossip
 import Testing
 
 @testable import Backends
-@testable import Routing
+@testable import LocalModels
 
 private func jobs(_ text: String, walltimeSeconds: Double? = nil, nowSeconds: Double = 0) -> [String: Observation]? {
     FirstJobs(Array(text.utf8), framework: "vllm", walltimeSeconds: walltimeSeconds, nowSeconds: nowSeconds)?.models

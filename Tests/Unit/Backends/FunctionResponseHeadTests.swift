@@ -2,7 +2,6 @@ import Testing
 import Transport
 
 @testable import Backends
-@testable import Routing
 
 /// Sanitizing the response head that a function reports.
 @Suite struct FunctionResponseHeadTests {

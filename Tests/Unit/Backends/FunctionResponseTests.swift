@@ -2,7 +2,6 @@ import Globus
 import Testing
 
 @testable import Backends
-@testable import Routing
 @testable import Transport
 
 /// Responses that our function streams from a compute node to the API port.

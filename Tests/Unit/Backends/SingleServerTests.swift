@@ -4,7 +4,7 @@ import Planning
 import Testing
 
 @testable import Backends
-@testable import Routing
+@testable import LocalModels
 
 /// A single server whose clock the test sets.
 private final class Rig {
@@ -153,13 +153,6 @@ private final class Rig {
         again.server.restore(first.server.record)
         again.observe(.running, at: 37_001)
         #expect(again.server.offer?.knownSeconds == 100)
-    }
-
-    @Test func concurrentStartsForOtherSitesAreLimited() {
-        let others = RemoteStartLimiter(limit: 2)
-        #expect(["a", "b", "a", "c"].map(others.begin) == [.begun, .begun, .inProgress, .tooMany])
-        others.end("a")
-        #expect(["c", "a"].map(others.begin) == [.begun, .tooMany])
     }
 
     @Test func aStartIsReportedAsStartingUntilTheModelRuns() {

@@ -1,7 +1,6 @@
 import API
 import Base
 import Globus
-import Routing
 import Testing
 
 @testable import Backends

@@ -4,7 +4,7 @@ import Glibc
 import Testing
 
 @testable import Backends
-@testable import Routing
+@testable import LocalModels
 
 /// A temporary directory, removed on deinit.
 private final class Folder: Sendable {

@@ -3,7 +3,6 @@ import Gossip
 import Testing
 
 @testable import Client
-@testable import Routing
 @testable import Selection
 
 @Suite struct ReceiptNarrativeTests {

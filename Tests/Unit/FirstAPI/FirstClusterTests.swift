@@ -1,7 +1,6 @@
 import Base
 import Globus
 import Gossip
-import Routing
 import Selection
 import Testing
 

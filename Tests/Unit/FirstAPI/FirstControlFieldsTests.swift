@@ -1,5 +1,5 @@
 import Dialects
-import Routing
+import LocalModels
 import Testing
 import Transport
 

@@ -1,4 +1,4 @@
-import Routing
+import LocalModels
 import Testing
 
 @testable import FirstAPI

@@ -1,6 +1,6 @@
 import Base
 import Globus
-import Routing
+import LocalModels
 import TestSupport
 import Testing
 import Transport

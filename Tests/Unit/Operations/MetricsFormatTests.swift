@@ -1,5 +1,4 @@
 import Base
-import Routing
 import Testing
 
 @testable import Operations

@@ -1,6 +1,5 @@
 import Base
 import Foundation
-import Routing
 import Selection
 import TestSupport
 import Testing

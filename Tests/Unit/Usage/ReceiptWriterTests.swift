@@ -7,7 +7,6 @@ import Testing
 
 @testable import Configuration
 @testable import Host
-@testable import Routing
 @testable import Selection
 @testable import Storage
 @testable import Usage

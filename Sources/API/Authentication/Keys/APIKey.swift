@@ -2,7 +2,6 @@ import Base
 import FoundationEssentials
 import Gossip
 import Host
-import Routing
 import Selection
 import Transport
 import Trust

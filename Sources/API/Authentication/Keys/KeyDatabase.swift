@@ -1,7 +1,6 @@
 import FoundationEssentials
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 import Trust

@@ -1,6 +1,5 @@
 import Base
 import Gossip
-import Routing
 import Selection
 import Trust
 

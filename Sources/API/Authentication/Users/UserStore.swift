@@ -1,7 +1,6 @@
 import Base
 import Gossip
 import Host
-import Routing
 import Selection
 import Storage
 import Trust

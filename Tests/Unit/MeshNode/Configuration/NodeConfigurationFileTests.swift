@@ -3,6 +3,7 @@
 @testable import Access
 import Glibc
 import Gossip
+import LocalModels
 import Routing
 import Selection
 import TestSupport

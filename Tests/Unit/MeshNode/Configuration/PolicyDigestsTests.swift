@@ -1,6 +1,5 @@
 import FoundationEssentials
 import Gossip
-import Routing
 import Storage
 import Testing
 import Trust

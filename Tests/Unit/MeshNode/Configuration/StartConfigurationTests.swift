@@ -1,6 +1,6 @@
 @testable import Backends
 import Base
-import Routing
+import LocalModels
 import Testing
 
 @testable import Configuration

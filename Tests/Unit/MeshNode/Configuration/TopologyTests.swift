@@ -1,5 +1,4 @@
 @testable import Backends
-import Routing
 import Selection
 import Testing
 

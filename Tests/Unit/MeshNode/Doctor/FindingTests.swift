@@ -1,5 +1,6 @@
 @testable import Backends
 import Gossip
+import LocalModels
 import Routing
 import Testing
 import Transport

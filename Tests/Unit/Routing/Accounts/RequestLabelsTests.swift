@@ -1,6 +1,7 @@
 import Gossip
 import Testing
 
+@testable import LocalModels
 @testable import Routing
 
 struct RequestLabelsTests {

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 
+@testable import LocalModels
 @testable import Routing
 @testable import Selection
 @testable import Transport

@@ -1,4 +1,5 @@
 import Base
+import LocalModels
 import Testing
 
 @testable import Routing
@@ -75,5 +76,19 @@ private func fields(_ lines: String...) throws -> PeerFields {
     {
         let parsed = try fields("Meshnode-Tokens: \(PeerFields.tokens(prompt, answer))")
         #expect(parsed.promptTokens == max(prompt, 0) && parsed.answerTokens == min(answer, 1_000_000_000))
+    }
+}
+
+@Suite struct LoadReportTests {
+    @Test(arguments: [
+        ("slots=4; running=3; waiting=0", true), ("slots=999999; running=0; waiting=0", true), ("slots=4; running=3", false),
+        ("slots=-4; running=3; waiting=0", false), ("slots=9999999; running=3; waiting=0", false), ("", false),
+        ("slots=4; running=3; waiting=0 ", false), ("slots=; running=; waiting=", false),
+        ("SLOTS=4; running=3; waiting=0", false),
+    ])
+    func parse(_ text: String, _ isReport: Bool) {
+        let report = Array(text.utf8).withUnsafeBytes { LoadReport($0) }
+        #expect((report != nil) == isReport)
+        if let report { #expect("\(report.text)" == text) }
     }
 }

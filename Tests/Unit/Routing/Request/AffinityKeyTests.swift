@@ -1,7 +1,7 @@
+import Routing
 import Testing
 import Transport
 
-@testable import Routing
 @testable import Selection
 
 @Suite struct AffinityKeyTests {

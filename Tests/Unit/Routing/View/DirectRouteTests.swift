@@ -2,6 +2,7 @@
 import Testing
 import Transport
 
+@testable import LocalModels
 @testable import Routing
 @testable import Selection
 

@@ -1,0 +1,111 @@
+import Base
+import Synchronization
+import Transport
+
+/// An inference server that this node reaches directly: vLLM, llama.cpp, SGLang, the simulated one. Shared by its models.
+public final class InferenceServer: Sendable {
+    public let upstream: Upstream
+    /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
+    public let basePath: String
+    /// The credential sent to the server; nil without a key.
+    package let credential: Credential?
+    /// Set where the server is a FIRST gateway.
+    package let gateway: FirstGateway?
+    public var isGateway: Bool { if case .some = gateway { true } else { false } }
+    package let nativeRoutes = NativeRoutes()
+    package let limit = ServerLimit()
+    package let checks = HealthChecks()
+    package let turns = ServerTurns()
+    package let gatewayStarts = GatewayStarts()
+    public let suspects = Locked(SuspectRuns())
+    private let lastProgress = Atomic<UInt64>(0)
+    private let tokenCount = Locked<Double?>(nil)
+    private let isEndExpected = Atomic<Bool>(false)
+    private let isGone = Atomic<Bool>(false)
+    private let isKnownAsOllama = Atomic<Bool>(false)
+    private let hasResponded = Atomic<Bool>(false)
+    private let learned = Locked<[String: Abilities]>([:])
+    private let hasSlept = Atomic<Bool>(false)
+    private let log: @Sendable (String) -> Void
+
+    /// - Parameter log: Receives operator messages about the server, on every occurrence.
+    public init(
+        upstream: Upstream, basePath: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
+        log: @escaping @Sendable (String) -> Void = { _ in }
+    ) {
+        self.upstream = upstream
+        self.basePath = basePath
+        self.credential = credential
+        self.gateway = gateway
+        self.log = log
+    }
+
+    /// The `Authorization` value for the server; nil without a key.
+    package var authorization: String? { credential?.authorization }
+
+    package func report(_ message: String) { log(message) }
+
+    /// The detected capabilities for a model; nil if it has not been probed since the server came up.
+    package func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
+
+    package func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
+
+    /// Whether the server is Ollama, which shortens a prompt that is too long and ignores some output limits.
+    package var isOllama: Bool {
+        get { isKnownAsOllama.load(ordering: .relaxed) }
+        set { isKnownAsOllama.store(newValue, ordering: .relaxed) }
+    }
+
+    /// Records that the server has begun a response to a user's request.
+    public func didRespond() { hasResponded.store(true, ordering: .relaxed) }
+
+    /// Whether it has done so since the last call.
+    package func takeSignOfLife() -> Bool { hasResponded.exchange(false, ordering: .relaxed) }
+
+    /// When the server last produced text for any request, as far as this node knows, in monotonic nanoseconds. A head does not count: vLLM sends
+    /// that while its engine hangs.
+    public var progressAt: UInt64 { lastProgress.load(ordering: .relaxed) }
+
+    public func didProgress(now: UInt64) { lastProgress.store(now, ordering: .relaxed) }
+
+    /// Whether its metrics show progress, also that of responses that are not streamed.
+    public var countsTokens: Bool { tokenCount.withLock { $0 != nil } }
+
+    /// - Parameter count: a counter from its metrics that grows with each token; nil if it has none.
+    package func observe(tokenCount count: Double?, now: UInt64) {
+        tokenCount.withLock { known in
+            if count != nil, count != known { didProgress(now: now) }
+            known = count
+        }
+    }
+
+    /// Whether its job is ending, so that no request is to blame for its death.
+    package var expectsEnd: Bool {
+        get { isEndExpected.load(ordering: .relaxed) }
+        set { isEndExpected.store(newValue, ordering: .relaxed) }
+    }
+
+    public var hasExited: Bool { isGone.load(ordering: .relaxed) }
+
+    /// Records that its job has reported the end of its process.
+    package func didExit() {
+        isGone.store(true, ordering: .relaxed)
+        for waiter in checks.takeRequests() { waiter.grant() }
+    }
+
+    /// Clears what was learned when the server goes down, because a different one may replace it.
+    package func forget() {
+        nativeRoutes.forget()
+        limit.forget()
+        learned.withLock { $0.removeAll() }
+    }
+
+    /// Whether llama.cpp has ever been seen to unload its weights when idle. Its metrics are then not polled, because that would wake it or keep
+    /// it awake.
+    ///
+    /// - Parameter isSleeping: Whether it is sleeping now.
+    package func setSleeping(_ isSleeping: Bool) -> Bool {
+        if isSleeping { hasSlept.store(true, ordering: .relaxed) }
+        return hasSlept.load(ordering: .relaxed)
+    }
+}
