@@ -296,7 +296,7 @@ struct LoadReport: Equatable {
 extension Stream {
     /// Checks that the peer's certificate is that of the expected node.
     @inline(never)
-    func checkPeer(is expected: NodeID) throws(TransportError) {
+    public func checkPeer(is expected: NodeID) throws(TransportError) {
         guard let found = peerIdentity as? NodeID, found == expected else {
             throw TransportError(.tls, "another node answers where \(expected) was expected")
         }

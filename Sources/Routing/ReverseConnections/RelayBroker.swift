@@ -52,7 +52,7 @@ public final class RelayBroker: Sendable {
 
     /// Like `take`, but if the node's last connection was just taken, waits for it to open another. When one of its other relays dies, all
     /// callers arrive here at once.
-    func takeOrWait(_ node: NodeID, on loop: Loop, isWanted: () -> Bool) async -> OwnedSocket? {
+    public func takeOrWait(_ node: NodeID, on loop: Loop, isWanted: () -> Bool) async -> OwnedSocket? {
         let limit = loop.now &+ Self.refillTimeout
         let alarm = Alarm(loop: loop)
         while true {

@@ -179,7 +179,7 @@ public struct RoutingViewBuilder {
             if !catalog.models.isEmpty, node.state == .alive || node.state == .suspect,
                 links.count < MeshLink.maxWarmConnections
             {
-                let slots = node.load?.models.reduce(0) { $0 + min($1.slots, SpareConnections.burst) }
+                let slots = node.load?.models.reduce(0) { $0 + min($1.slots, MeshLink.maxBurst) }
                 links.append(MeshLink(node: node.id, upstream: upstream, slots: slots ?? 0))
             }
             let vouching = Vouching(

@@ -1,9 +1,8 @@
+import Routing
 import Transport
 
 /// How many idle connections are kept for a burst of requests. Only distant nodes that this node's users have used lately get any.
 struct SpareConnections {
-    /// The largest burst to one node that is prepared for.
-    static let burst = 128
     /// The limit for this node's connections to all others, and for those of all others to one node.
     static let maxOutgoing = 1024
     static let maxIncoming = 4096
@@ -22,7 +21,7 @@ struct SpareConnections {
 
     func perWorker(for link: MeshLink) -> Int {
         guard link.upstream.link.isInUse(now: now), link.upstream.link.isFar else { return 0 }
-        let requests = min(link.slots, Self.burst)
+        let requests = min(link.slots, MeshLink.maxBurst)
         // The kernel spreads clients over the workers at random: allow for two standard deviations.
         let mean = Double(requests) / Double(workers)
         let deviation = (mean * (1 - 1 / Double(workers))).squareRoot()

@@ -2,6 +2,7 @@ import Gossip
 import Testing
 import Transport
 
+@testable import NodeCore
 @testable import Routing
 
 @Suite struct SpareConnectionsTests {

@@ -1,16 +1,17 @@
 import Base
 import Gossip
+import Routing
 import Transport
 
 /// Runs on an outbound-only node. Keeps several reverse connections open to each relay, serves the mesh port over those that callers claim, and
 /// replaces them immediately.
-public final class ReverseConnectionPool: Sendable {
-    public struct Settings: Sendable {
+package final class ReverseConnectionPool: Sendable {
+    package struct Settings: Sendable {
         /// Number of idle reverse connections per relay.
-        public var perRelay = 4
+        package var perRelay = 4
         /// Keep-alive interval of a relay, in nanoseconds. A connection is dropped after three silent intervals.
-        public var keepAlive: UInt64 = 20_000_000_000
-        public init() {}
+        package var keepAlive: UInt64 = 20_000_000_000
+        package init() {}
     }
 
     private let me: NodeID
@@ -40,7 +41,7 @@ public final class ReverseConnectionPool: Sendable {
     ///   - service: the mesh port's service, which performs the TLS handshake with relayed callers.
     ///   - changed: called with the sorted list of usable relays whenever it changes.
     ///   - log: called with the reason why a relay cannot be used.
-    public init(
+    package init(
         me: NodeID, relays: [Upstream], settings: Settings, workers: [Worker], service: HTTPService,
         changed: @escaping @Sendable ([NodeID]) async -> Void, log: @escaping @Sendable (String) -> Void
     ) {
@@ -54,7 +55,7 @@ public final class ReverseConnectionPool: Sendable {
         relayStates = Locked(relays.map { _ in RelayState() })
     }
 
-    public func start() {
+    package func start() {
         for relay in relays.indices {
             for slot in 0..<settings.perRelay {
                 let worker = workers[(relay + slot) % workers.count]
@@ -157,7 +158,7 @@ public final class ReverseConnectionPool: Sendable {
     }
 
     /// The current number of idle reverse connections per relay, for metrics and `doctor`.
-    public func figures() -> [(relay: HostPort, node: NodeID?, idleConnections: Int)] {
+    package func figures() -> [(relay: HostPort, node: NodeID?, idleConnections: Int)] {
         relayStates.withLock { relayStates in zip(relays, relayStates).map { ($0.target, $1.node, $1.idleConnections) } }
     }
 }

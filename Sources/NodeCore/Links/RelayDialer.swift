@@ -1,16 +1,17 @@
 import Base
 import Gossip
+import Routing
 import Synchronization
 import Transport
 
 /// Dials an outbound-only node through its relay nodes, trying each in turn until one has a reverse connection to it.
-public final class RelayDialer: StreamDialer {
-    public struct RelayNode: Sendable {
-        public let node: NodeID
+package final class RelayDialer: StreamDialer {
+    package struct RelayNode: Sendable {
+        package let node: NodeID
         /// The relay's mesh port.
-        public let upstream: Upstream
+        package let upstream: Upstream
 
-        public init(node: NodeID, upstream: Upstream) {
+        package init(node: NodeID, upstream: Upstream) {
             self.node = node
             self.upstream = upstream
         }
@@ -26,9 +27,9 @@ public final class RelayDialer: StreamDialer {
     /// Connect timeout for one relay.
     private static let tryNanoseconds: UInt64 = 4_000_000_000
     /// Connect timeout for all relays together.
-    public static let connectNanoseconds: UInt64 = 12_000_000_000
+    package static let connectNanoseconds: UInt64 = 12_000_000_000
 
-    public init(to target: NodeID, me: NodeID, relays: [RelayNode], broker: RelayBroker?) {
+    package init(to target: NodeID, me: NodeID, relays: [RelayNode], broker: RelayBroker?) {
         self.target = target
         self.me = me
         self.broker = broker
@@ -36,7 +37,7 @@ public final class RelayDialer: StreamDialer {
     }
 
     /// Updates the relays to those that the target last announced. Existing connections are not affected.
-    public func setRelays(_ relays: [RelayNode]) { self.relays.withLock { $0 = relays } }
+    package func setRelays(_ relays: [RelayNode]) { self.relays.withLock { $0 = relays } }
 
     private func rotatedRelays() -> [RelayNode] {
         let all = relays.withLock { $0 }
@@ -45,7 +46,7 @@ public final class RelayDialer: StreamDialer {
         return Array(all[first...] + all[..<first])
     }
 
-    public func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError) -> Stream {
+    package func dial(with dialer: Dialer, isForRequest: Bool, deadline: UInt64) async throws(TransportError) -> Stream {
         var reasons: [String] = []
         for relay in rotatedRelays() {
             let limit = min(deadline, dialer.loop.now &+ Self.tryNanoseconds)

@@ -1,12 +1,13 @@
 import Base
 import Gossip
+import Routing
 import Selection
 import Synchronization
 import Transport
 
 /// Keeps a worker's connections to other nodes warm, so that no request waits for a handshake. It dials in advance, sends keep-alive pings, and
 /// reconnects in the background after a failure or a certificate renewal.
-public struct LinkWarmer: Sendable {
+package struct LinkWarmer: Sendable {
     private let router: Router
     private let keepWarmPolicy: ConnectionPool.KeepWarmPolicy
     private let workerCount: Int
@@ -21,7 +22,7 @@ public struct LinkWarmer: Sendable {
     /// How many spare connections to one node are dialed at once.
     private static let maxSpareDials = 8
 
-    public init(
+    package init(
         router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, workerCount: Int,
         log: @escaping @Sendable (String) -> Void
     ) {
@@ -31,7 +32,7 @@ public struct LinkWarmer: Sendable {
         self.log = log
     }
 
-    public func start(on worker: Worker) {
+    package func start(on worker: Worker) {
         worker.spawn { context in await self.run(context, worker) }
     }
 
@@ -155,104 +156,5 @@ public struct LinkWarmer: Sendable {
         while try await connection.nextBodyPart(deadline: limit) != nil {}
         guard status == 204 else { throw TransportError(.protocolViolation, "it answered \(status)") }
         connection.upstream.link.recordRoundTrip(nanoseconds: connection.stream.now &- sentAt)
-    }
-}
-
-/// A node that offers models, and the upstream for its requests.
-public struct MeshLink: Sendable {
-    public let node: NodeID
-    public let upstream: Upstream
-    /// How many requests its models take at once.
-    let slots: Int
-
-    /// Maximum number of links kept warm on each worker.
-    public static let maxWarmConnections = 64
-}
-
-/// How to reach a node's mesh port, according to its own records.
-public struct MeshLocation: Hashable, Sendable {
-    public let node: NodeID
-    /// `host:port` or URL.
-    public let address: String
-    /// The relays of an outbound-only node, or nil if the node is dialed at its own address.
-    public let relays: [RelayNode]?
-
-    public struct RelayNode: Hashable, Sendable {
-        public let node: NodeID
-        public let address: String
-    }
-
-    public init(node: NodeID, address: String, relays: [RelayNode]? = nil) {
-        self.node = node
-        self.address = address
-        self.relays = relays
-    }
-}
-
-extension MeshView {
-    /// Returns nil if the node's identity record is unknown.
-    public func place(of id: NodeID) -> MeshLocation? { self[id].flatMap(place) }
-
-    func place(of node: NodeView) -> MeshLocation? {
-        guard let identity = node.identity else { return nil }
-        guard let via = identity.via else { return MeshLocation(node: node.id, address: identity.mesh) }
-        let known = via.prefix(Identity.maximumRelays).compactMap { id -> (node: NodeView, mesh: String)? in
-            // A relay that itself needs a relay could form a loop.
-            guard id != node.id, let relay = self[id], let relayIdentity = relay.identity, relayIdentity.via == nil else {
-                return nil
-            }
-            return (relay, relayIdentity.mesh)
-        }
-        let liveLinks = known.filter { $0.node.state == .alive || $0.node.state == .suspect }
-        return MeshLocation(
-            node: node.id, address: identity.mesh,
-            relays: (liveLinks.isEmpty ? known : liveLinks).map {
-                MeshLocation.RelayNode(node: $0.node.id, address: $0.mesh)
-            })
-    }
-}
-
-/// Metrics of the links between nodes: handshakes, reverse connections and relayed traffic.
-public final class LinkMetrics: Sendable {
-    private let handshakes: HandshakeCounters
-    private let broker: RelayBroker?
-    private let reversePool = Locked<ReverseConnectionPool?>(nil)
-
-    public init(handshakes: HandshakeCounters, broker: RelayBroker?) {
-        self.handshakes = handshakes
-        self.broker = broker
-    }
-
-    /// Adds the metrics of this node's reverse connections.
-    public func watch(_ reversePool: ReverseConnectionPool) { self.reversePool.withLock { $0 = reversePool } }
-
-    /// The idle reverse connections per relay if this node is outbound-only, otherwise nil.
-    public var idleConnections: [(relay: HostPort, node: NodeID?, idleConnections: Int)]? {
-        reversePool.withLock { $0 }?.figures()
-    }
-
-    public func add(to page: inout MetricsPage) {
-        page.family(
-            .counter, "meshnode_mesh_handshakes_total",
-            "TLS handshakes with other nodes, by whether a request waited for them."
-        ) {
-            $0.add(["on": "request"], handshakes.onRequest.load(ordering: .relaxed))
-            $0.add(["on": "background"], handshakes.inBackground.load(ordering: .relaxed))
-        }
-        if let broker { add(broker.figures(), to: &page) }
-        guard let reversePool = reversePool.withLock({ $0 }) else { return }
-        page.family(.gauge, "meshnode_parked", "Idle reverse connections to a carrier.") { series in
-            for (relay, _, count) in reversePool.figures() { series.add(["carrier": "\(relay)"], count) }
-        }
-    }
-
-    private func add(_ figures: RelayBroker.Figures, to page: inout MetricsPage) {
-        page.family(.gauge, "meshnode_carrier_parked", "Idle reverse connections from outbound-only nodes.") { series in
-            for (node, count) in figures.idleConnections { series.add(["node": "\(node)"], count) }
-        }
-        page.gauge("meshnode_carrier_splices_open", "Connections being relayed.", figures.splices)
-        page.counter("meshnode_carrier_splices_total", "Connections relayed.", figures.totalSplices)
-        page.counter("meshnode_carrier_bytes_total", "Bytes relayed for other nodes, in both directions.", figures.bytes)
-        page.counter("meshnode_carrier_refused_total", "Rejected reverse connections and relay requests.", figures.refusals)
     }
 }
