@@ -61,6 +61,7 @@ package final class NodeAPI: Sendable {
     }
 
     package let router: Router
+    package let meshState: MeshState
     package let settings: Settings
     let hasDataPolicy: Bool
     package let authenticator: any Authenticator
@@ -108,12 +109,13 @@ package final class NodeAPI: Sendable {
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, webLogins, isProxy) = (identification.issuers, identification.webLogins, identification.isProxy)
+        meshState = router.state
         self.memory = memory
         self.roots = roots
         advertisedURL = Snapshot(settings.apiURL)
         hasDataPolicy = settings.data != .none
-        readiness = Readiness(router: router, expectsOthers: expectsOthers)
-        entry = "\(router.me.site)/\(router.me.node)"
+        readiness = Readiness(meshState: meshState, expectsOthers: expectsOthers)
+        entry = "\(meshState.me.site)/\(meshState.me.node)"
     }
 
     /// The API's URL as clients see it, without a trailing slash.
@@ -124,28 +126,18 @@ package final class NodeAPI: Sendable {
     package var inFlightCount: Int { inFlight.load(ordering: .relaxed) }
 
     /// Whether this node has or had a name. The IDs of its older objects have a former one.
-    package func wasCalled(_ name: NodeID) -> Bool { name == router.me || settings.formerNames.contains(name) }
+    package func wasCalled(_ name: NodeID) -> Bool { name == meshState.me || settings.formerNames.contains(name) }
 
     /// The site that a client means. This site's former name still stands for it, unless another site has that name.
     func site(called name: String) -> String {
         guard settings.formerNames.contains(where: { $0.site == name }) else { return name }
-        return router.view.mesh.nodes.contains { $0.id.siteName == name } ? name : router.me.site
+        return meshState.view.mesh.nodes.contains { $0.id.siteName == name } ? name : meshState.me.site
     }
 
     /// Why the node is not ready for requests; nil once it is.
     package var notReady: String? {
         registry.current.readinessChecks.lazy.compactMap { $0() }.first
             ?? (readiness.awaitsCatalogs ? "no other node has answered yet" : nil)
-    }
-}
-
-extension Router {
-    /// The models that this node runs itself.
-    package var localModels: [LocalModel] {
-        let view = view
-        return view.models.flatMap { id in
-            (view.routes[id]?.targets ?? []).compactMap { if case .local(let model) = $0 { model } else { nil } }
-        }
     }
 }
 

@@ -10,19 +10,19 @@ package struct Readiness: Sendable {
     /// Maximum wait for other nodes. If none responds, this node serves the models that it knows of.
     package static let settlingNanoseconds: UInt64 = 5_000_000_000
 
-    package let router: Router
+    package let meshState: MeshState
     /// Whether addresses of other nodes are known.
     let expectsOthers: Bool
     package let startedAt = mesh_monotonic_ns()
 
     /// Whether the first routing table has been built. Until then the node's own models would seem not to exist.
-    package var knowsOwnModels: Bool { router.view !== RoutingView.empty }
+    package var knowsOwnModels: Bool { meshState.view !== RoutingView.empty }
 
     /// Whether the node has just started and lacks the catalogs of other nodes; for a few seconds at most.
     package var awaitsCatalogs: Bool {
         guard expectsOthers, mesh_monotonic_ns() &- startedAt < Self.settlingNanoseconds else { return false }
-        let view = router.view
-        return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: router.me)
+        let view = meshState.view
+        return view.lacksCatalogs || !view.hasCatalog(ofOtherThan: meshState.me)
     }
 
     /// Whether a model that seems to be missing may be in a catalog that has not arrived yet.
@@ -30,7 +30,7 @@ package struct Readiness: Sendable {
 
     /// Whether the node knows of other nodes and has heard from none since it started.
     package var awaitsOthers: Bool {
-        expectsOthers && !router.view.hasCatalog(ofOtherThan: router.me)
+        expectsOthers && !meshState.view.hasCatalog(ofOtherThan: meshState.me)
     }
 }
 
@@ -49,7 +49,7 @@ extension NodeAPI {
         guard let range = await offLoop(.scanning(body.count), { (try? route.scan(bytes, contentTypes: types))?.model })
         else { return }
         let name = JSONScanner.text(bytes, in: range)
-        let ownSite = "@\(router.me.site)"
+        let ownSite = "@\(meshState.me.site)"
         let model = name.hasSuffix(ownSite) ? String(name.dropLast(ownSite.count)) : name
         while readiness.awaitsCatalogs, currentRoutes(of: model)?.isOffered(at: sites) != true {
             await Alarm(loop: call.worker.loop).sleep(nanoseconds: 10_000_000)

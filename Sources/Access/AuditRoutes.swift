@@ -60,7 +60,7 @@ extension AccessCapability {
         } catch { throw storageUnavailable(error) }
         await call.json(
             JSONWriter.object { root in
-                root.field("witness", "\(router.me)")
+                root.field("witness", "\(meshState.me)")
                 root.objects("heads", found) { item, witness in
                     item.field("site", witness.site)
                     item.field("node", witness.node)

@@ -166,7 +166,7 @@ extension AccessCapability {
         writer.field("project", key.limits.project)
         writer.field("tokensPerDay", key.limits.tokensPerDay)
         let spent = key.limits.tokensPerDay.flatMap {
-            router.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
+            meshState.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
         }
         writer.field("tokensToday", spent ?? tokensToday)
         writer.field("networks", orNull: key.limits.networks)
@@ -176,7 +176,7 @@ extension AccessCapability {
     private func state(of key: APIKey) -> KeyState {
         let now = wallSeconds()
         guard let refusal = access.keys.refusal(of: key, nowSeconds: now) else {
-            let (blocks, owner) = (router.blocks.current, key.owner.current.user.identity)
+            let (blocks, owner) = (meshState.blocks.current, key.owner.current.user.identity)
             let block = blocks?.user(owner, nowSeconds: now) ?? blocks?.key(key.id, of: owner, nowSeconds: now)
             return block == nil ? .active : .blocked
         }

@@ -59,7 +59,7 @@ extension AccessCapability {
     {
         let report = PolicyReport(
             model: routes.id, candidates: routes.candidates.filter { needs.sites?.contains($0.node.siteName) ?? true },
-            needs: needs, choice: router.choice, entryRefusal: entryRefusal, known: api.settings.data)
+            needs: needs, choice: meshState.choice, entryRefusal: entryRefusal, known: api.settings.data)
         await call.json(report.json)
     }
 }

@@ -96,7 +96,7 @@ extension AccessCapability {
         let identity = user.identity
         audit.record(.operator, actor: call.actor, subject: "user \(user.name)", detail: "removed, as \(identity.subject)")
         for end in api.registry.current.userRemovals { await end(identity.subject) }
-        for worker in workers { worker.spawn { await router.endRequests(of: identity, on: $0) } }
+        for worker in workers { worker.spawn { await meshState.endRequests(of: identity, on: $0) } }
         let keys = access.keys.list(of: identity.subject)
         // A key without an owner is refused, even if its revocation cannot be saved.
         for key in keys { _ = try? await access.keys.revoke(key.id, of: nil) }
@@ -186,14 +186,14 @@ extension AccessCapability {
     /// What keeps a user from the models, although they can log in.
     private func obstacles(for user: LocalUser) -> [String] {
         let caller = Caller(user: RequestUser(user.identity), role: .user)
-        let (blocks, now) = (router.blocks.current, wallSeconds())
+        let (blocks, now) = (meshState.blocks.current, wallSeconds())
         if let block = blocks?.user(user.identity, nowSeconds: now) ?? blocks?.key(nil, of: user.identity, nowSeconds: now) {
             return ["the name \(user.name) is blocked: lift that with meshnode unblock \(block.id)"]
         }
         var needs = RequestNeeds(model: "")
         needs.user = caller.user
         needs.nowSeconds = now
-        let routes = router.view.routes.values
+        let routes = meshState.view.routes.values
         guard !routes.isEmpty, !routes.contains(where: { api.mayUse($0, needs, caller) }) else { return [] }
         return ["the access rules let \(user.name) use no model: add the name to their users (docs/access.md)"]
     }
@@ -201,8 +201,8 @@ extension AccessCapability {
     /// Whether a rule of this node, or of any site's model, lists the name.
     private func isNamedByRules(_ name: String) -> Bool {
         let here = UserIdentity(staticToken: name, localUserID: "")
-        let elsewhere = UserIdentity(staticToken: "\(name)@\(router.me.site)", localUserID: "")
-        let published = router.view.routes.values.flatMap(\.candidates).flatMap(\.variant.access).map(\.rule)
+        let elsewhere = UserIdentity(staticToken: "\(name)@\(meshState.me.site)", localUserID: "")
+        let published = meshState.view.routes.values.flatMap(\.candidates).flatMap(\.variant.access).map(\.rule)
         return (access.rules.current + published).contains { $0.names(here) || $0.names(elsewhere) }
     }
 }

@@ -90,7 +90,7 @@ package final class BackendsCapability: Capability {
             for (reason, ids) in leftOut.sorted(by: { $0.key < $1.key }) {
                 health.addUnofferedModels(ids, because: reason)
             }
-            for model in self.router.localModels {
+            for model in self.meshState.localModels {
                 guard let problem = model.driver?.server.problem else { continue }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
@@ -109,7 +109,7 @@ package final class BackendsCapability: Capability {
     }
 
     private func addMetrics(to page: inout MetricsPage) {
-        addAdmissionMetrics(router.localModels.filter { !$0.isAdapter }, to: &page)
+        addAdmissionMetrics(meshState.localModels.filter { !$0.isAdapter }, to: &page)
         globus?.addMetrics(to: &page)
     }
 
@@ -344,7 +344,7 @@ package final class BackendsCapability: Capability {
         return ServerDriver(
             server: configured ?? SingleServer(.loadedByServer, launcher: .load), store: starts, worker: workers[0],
             log: log,
-            mayStart: { [router, id = entry.id] in router.mayStart(id) })
+            mayStart: { [meshState, id = entry.id] in meshState.mayStart(id) })
     }
 
     /// Starts polling one server.

@@ -79,7 +79,7 @@ extension BatchesCapability {
         var terms = try api.terms(of: call)
         let metadata = try await fetchMetadata(of: input, call)
         terms.narrow(by: DataLabel(ofFile: metadata))
-        try api.checkMove(of: "the input file", terms.conditions.label, from: input.storingNode.site, to: router.me.site)
+        try api.checkMove(of: "the input file", terms.conditions.label, from: input.storingNode.site, to: meshState.me.site)
         if let table = request.table {
             return await call.json(JSONWriter.text(try await createBatch(ofTable: table, request, terms, call).write))
         }
@@ -122,7 +122,7 @@ extension BatchesCapability {
     func manifest(of request: CreateBatchRequest, _ terms: RequestTerms, _ call: HTTPCall) throws(APIError) -> BatchManifest
     {
         var manifest = try manifest(
-            StoredObjectID(.batch, at: router.me), route: request.route, inputFile: request.file,
+            StoredObjectID(.batch, at: meshState.me), route: request.route, inputFile: request.file,
             window: (request.window, request.windowSeconds), terms, call)
         manifest.metadata = request.metadata
         manifest.outputSeconds = request.outputSeconds
@@ -139,8 +139,8 @@ extension BatchesCapability {
         _ = try api.project(under: terms)
         var stored = terms
         stored.narrow(by: try api.label(under: terms))
-        let output = StoredObjectID(.file, at: router.me)
-        let errors = StoredObjectID(.file, at: router.me)
+        let output = StoredObjectID(.file, at: meshState.me)
+        let errors = StoredObjectID(.file, at: meshState.me)
         return BatchManifest(
             id: "\(id)", owner: try api.owner(of: id, call), terms: StoredTerms(stored), endpoint: "\(route.path)",
             inputFile: inputFile, window: window.text, windowSeconds: window.seconds, createdAt: wallSeconds(),
@@ -241,8 +241,8 @@ extension BatchesCapability {
                 "input_file_id", "\(id) was not uploaded with the purpose `batch`, so its lines were not validated")
         }
         let utf16 = TextEncoding.utf16(ofStart: try await content(of: id, 0..<TextEncoding.utf16MarkBytes, call))
-        if id.storingNode == router.me, utf16 == nil { return ("\(id)", false) }
-        let copy = StoredObjectID(.file, at: router.me)
+        if id.storingNode == meshState.me, utf16 == nil { return ("\(id)", false) }
+        let copy = StoredObjectID(.file, at: meshState.me)
         try await storeTemporaryFile(copy, for: owner, manager) { (file) throws(APIError) in
             try await self.fetch(id, bytes: Int(bytes), in: utf16 ?? .utf8, to: file, manager, call)
         }

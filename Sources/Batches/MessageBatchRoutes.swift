@@ -69,7 +69,7 @@ extension BatchesCapability {
         do throws(HTTPSyntaxError) { body = try await call.readBody(limit: limit) } catch { throw APIError(error) }
         let (bytes, limits) = (call.bytes(body), manager.settings.input)
         let lines = try await offLoop(.parsing(body.count)) { () throws(APIError) in try MessageBatch.Lines(bytes, limits) }
-        let file = StoredObjectID(.file, at: router.me)
+        let file = StoredObjectID(.file, at: meshState.me)
         var manifest = try manifest(of: CreateBatchRequest(.messages, in: file), try api.terms(of: call), call)
         manifest.requests = lines.count
         // This API has no state for a batch that failed as a whole.

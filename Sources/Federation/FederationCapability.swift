@@ -23,15 +23,15 @@ package struct FederationCapability: Capability {
         let environment = node.environment
         (self.node, self.meshPort) = (node, meshPort)
         trustService = TrustService(
-            trust: node.trust, router: node.api.router, mesh: node.mesh, workers: environment.workers, store: store,
+            trust: node.trust, meshState: node.meshState, mesh: node.mesh, workers: environment.workers, store: store,
             issuer: issuer, ownNames: environment.configuration.hostNames,
             recovery: recovery, audit: environment.audit, log: environment.log)
         reachability = Reachability(mesh: node.mesh, trustService: trustService)
-        let (router, audit, log) = (node.api.router, environment.audit, environment.log)
+        let (meshState, audit, log) = (node.meshState, environment.audit, environment.log)
         role = try FederationRole(
             environment.configuration, issuer: issuer, ledger: trustService.ledger, meshURL: meshURL,
             thread: environment.disk, log: log,
-            mesh: { router.view.mesh },
+            mesh: { meshState.view.mesh },
             publish: { [trustService] in _ = await trustService.importStatements([$0], from: nil) },
             recordEvent: { kind, actor, subject, detail in
                 audit.record(kind, actor: actor, subject: subject, detail: detail)

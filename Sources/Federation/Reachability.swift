@@ -49,11 +49,11 @@ final class Reachability: Sendable {
 
     private var isReached: Bool {
         trustService.trust.gate.wasCalled(byOtherThan: trustService.me)
-            || trustService.router.view.mesh[trustService.me]?.identity?.via?.isEmpty == false
+            || trustService.meshState.view.mesh[trustService.me]?.identity?.via?.isEmpty == false
     }
 
     private var peers: [NodeView] {
-        trustService.router.view.mesh.nodes.filter { $0.id != trustService.me && $0.state == .alive }
+        trustService.meshState.view.mesh.nodes.filter { $0.id != trustService.me && $0.state == .alive }
     }
 
     private func requestDialBack(port: UInt16) async {

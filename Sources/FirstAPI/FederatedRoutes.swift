@@ -113,7 +113,7 @@ extension FirstCapability {
         let models = api.listedModels(needs, call.caller).compactMap { routes -> (FirstModel, [String])? in
             guard name == nil || routes.id == wanted?.routes.id else { return nil }
             let usable = routes.candidates.filter {
-                router.choice.permits($0, for: needs) && (name == nil || $0.node.siteName == wanted?.site)
+                meshState.choice.permits($0, for: needs) && (name == nil || $0.node.siteName == wanted?.site)
             }
             return FirstModel(id: routes.id, usable).map { ($0, usable.endpointNames) }
         }

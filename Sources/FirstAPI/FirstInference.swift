@@ -38,11 +38,11 @@ extension FirstCapability {
     /// The models that the caller may use, by site.
     private func firstSites(_ needs: RequestNeeds, _ caller: Caller?) -> [String: FirstCluster] {
         var sites: [String: FirstCluster] = [:]
-        let view = router.view
+        let view = meshState.view
         for id in view.models {
             guard let routes = view.routes[id], api.mayUse(routes, needs, caller) else { continue }
             let usable = routes.candidates.filter {
-                router.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
+                meshState.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
             }
             for (site, candidates) in Dictionary(grouping: usable, by: \.node.siteName) {
                 guard let model = FirstModel(id: id, candidates) else { continue }
@@ -54,7 +54,7 @@ extension FirstCapability {
     }
 
     private func isSite(_ name: String) -> Bool {
-        let view = router.view
+        let view = meshState.view
         return view.mesh.nodes.contains { $0.id.siteName == name } || view.linked.contains { $0.id.siteName == name }
     }
 
@@ -83,7 +83,7 @@ extension FirstCapability {
 
     /// All candidates of a site, regardless of access rules.
     func firstCandidates(at site: String) -> [Candidate] {
-        let view = router.view
+        let view = meshState.view
         return view.models.flatMap { id in
             (view.routes[id]?.candidates ?? []).filter { $0.node.siteName == site }
         }
@@ -148,7 +148,7 @@ extension FirstCapability {
         }
         // If only this model lacks the capability, routing gives a better error.
         guard atSite.isEmpty else { return }
-        let others = Set(found.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }.map(\.node.siteName))
+        let others = Set(found.filter { meshState.choice.policyExclusion(of: $0, for: needs) == nil }.map(\.node.siteName))
         throw APIError(noModel: model, at: place, others: others)
     }
 }

@@ -137,7 +137,7 @@ struct JobDriver {
         var situation = Planner.Situation()
         situation.calendarOffsetSeconds = JobClock.calendarOffsetSeconds
         let calendarSeconds = wallSeconds()
-        let maintenance = node.api.router.view.mesh[node.environment.me]?.identity?.maintenance
+        let maintenance = node.meshState.view.mesh[node.environment.me]?.identity?.maintenance
         if let maintenance, !maintenance.isOver(at: calendarSeconds) { situation.maintenanceAt = Double(maintenance.from) }
         if maintenance?.contains(calendarSeconds) == true {
             situation.withdrawalReason = "its node is in maintenance"
@@ -169,7 +169,7 @@ struct JobDriver {
                 situation.apply(ownership(of: model.id, with: [entry.model], now: now))
             }
         }
-        if !node.api.router.mayStart(model.id) { situation.blockedReason = "its node is drained, or it is blocked" }
+        if !node.meshState.mayStart(model.id) { situation.blockedReason = "its node is drained, or it is blocked" }
         if entry.lends { situation.federation = node.api.router.federationState(of: model.id) }
         return (situation, situation.withdrawalReason == nil)
     }
@@ -183,7 +183,7 @@ struct JobDriver {
 
     private mutating func ownership(of id: String, with models: [LocalModel], now: Double) -> Ownership.Decision {
         let me = node.environment.me
-        let siblings = models.flatMap { node.api.router.view.routes[$0.id]?.candidates ?? [] }.filter {
+        let siblings = models.flatMap { node.meshState.view.routes[$0.id]?.candidates ?? [] }.filter {
             !$0.isLocal && $0.node.siteName == me.siteName && $0.variant.runsAsJobs
         }
         let claims = siblings.filter {

@@ -163,7 +163,7 @@ extension JobsCapability {
 
     private func makeScript(_ call: HTTPCall) async throws(APIError) {
         let wanted = try await field("model", of: call)
-        let id = router.view.routes[wanted]?.id ?? wanted
+        let id = meshState.view.routes[wanted]?.id ?? wanted
         guard let model = models.first(where: { $0.id == id }), let backend = model.state.withLock({ $0.entry?.backend })
         else {
             throw APIError(

@@ -46,6 +46,7 @@ extension Capability {
     package var log: Logger { node.environment.log }
     package var api: NodeAPI { node.api }
     package var router: Router { node.api.router }
+    package var meshState: MeshState { node.meshState }
     package var mesh: MeshShell { node.mesh }
 }
 
@@ -53,6 +54,7 @@ extension Capability {
 package final class NodeContext: Sendable {
     package let environment: NodeEnvironment
     package let api: NodeAPI
+    package let meshState: MeshState
     package let mesh: MeshShell
     package let trust: MeshTrust
     package let links: MeshLinks
@@ -60,6 +62,7 @@ package final class NodeContext: Sendable {
     package init(environment: NodeEnvironment, api: NodeAPI, mesh: MeshShell, trust: MeshTrust, links: MeshLinks) {
         self.environment = environment
         self.api = api
+        meshState = api.meshState
         self.mesh = mesh
         self.trust = trust
         self.links = links

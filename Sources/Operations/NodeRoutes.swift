@@ -71,7 +71,7 @@ extension OperationsCapability {
     /// nodes, but not this call.
     func showDraining(_ call: HTTPCall) async {
         let identity = await mesh.identity
-        let others = router.counters.runningForOthers.load(ordering: .relaxed)
+        let others = meshState.counters.runningForOthers.load(ordering: .relaxed)
         await call.json(
             JSONWriter.object {
                 $0.field("draining", identity.draining)

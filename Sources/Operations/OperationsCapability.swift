@@ -16,7 +16,7 @@ package struct OperationsCapability: Capability {
         self.node = node
         state = StateMetrics(directory: directory, api: node.api)
         healthExchange = HealthExchange(
-            mesh: node.mesh, router: node.api.router, state: state, api: node.api, clocks: node.trust.clocks)
+            mesh: node.mesh, meshState: node.meshState, state: state, api: node.api, clocks: node.trust.clocks)
         historyFile = HistoryFile(stateDirectory: directory, log: node.environment.log)
     }
 

@@ -63,9 +63,9 @@ package actor QuotaService {
     }
 
     /// Starts borrowing and lending quota in the background.
-    package nonisolated func start(_ mesh: MeshShell, _ router: Router, _ trust: MeshTrust) {
+    package nonisolated func start(_ mesh: MeshShell, _ meshState: MeshState, _ trust: MeshTrust) {
         ledger.connect { node, body in
-            guard let address = router.view.mesh[node]?.identity?.mesh else { return nil }
+            guard let address = meshState.view.mesh[node]?.identity?.mesh else { return nil }
             do throws(TransportError) {
                 let response = try await mesh.post(
                     QuotaLedger.path, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
@@ -84,23 +84,23 @@ package actor QuotaService {
             } catch { return nil }
         }
         ledger.connectMonths { node, body in
-            guard let address = router.view.mesh[node]?.identity?.mesh else { return nil }
+            guard let address = meshState.view.mesh[node]?.identity?.mesh else { return nil }
             let response = try? await mesh.post(
                 QuotaLedger.monthPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
                 limit: QuotaLedger.questionBytes, seconds: Self.questionTimeoutSeconds)
             return response.map { ($0.status, Array($0.body)) }
         }
-        Task(executorPreference: loop) { await self.run(router) }
+        Task(executorPreference: loop) { await self.run(meshState) }
     }
 
     /// Saves the final state. Call this after the last request.
     nonisolated func end() { file.save(ledger.memory(isComplete: true)) }
 
-    private func run(_ router: Router) async {
+    private func run(_ meshState: MeshState) async {
         var step = 0
         while true {
             if step == 0 {
-                ledger.onTick(Self.nodes(router))
+                ledger.onTick(Self.nodes(meshState))
                 saveIfChanged()
             } else {
                 ledger.onDeadlines()
@@ -111,10 +111,10 @@ package actor QuotaService {
     }
 
     /// The nodes and their states. Peers that our operator has blocked cannot be queried, so they count as dead.
-    private static func nodes(_ router: Router) -> [(id: NodeID, state: Gossip.NodeState)] {
+    private static func nodes(_ meshState: MeshState) -> [(id: NodeID, state: Gossip.NodeState)] {
         let now = wallSeconds()
-        let blocks = router.blocks.current
-        return router.view.mesh.nodes.map { node in
+        let blocks = meshState.blocks.current
+        return meshState.view.mesh.nodes.map { node in
             (id: node.id, state: blocks?.peer(node.id, nowSeconds: now) == nil ? node.state : .dead)
         }
     }

@@ -36,9 +36,9 @@ package struct QuotasCapability: Capability {
         registry.metrics.append(addMetrics)
     }
 
-    package func start() { service.start(mesh, router, node.trust) }
+    package func start() { service.start(mesh, meshState, node.trust) }
 
-    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { router.quotas?.replace(with: next.quotas) } }
+    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { meshState.quotas?.replace(with: next.quotas) } }
 
     package func stop() { service.end() }
 
@@ -59,7 +59,7 @@ package struct QuotasCapability: Capability {
         let prefix = "user:"
         guard subject.hasPrefix(prefix) else { return nil }
         let person = String(subject.dropFirst(prefix.count))
-        return router.blocks.names.latestName(of: person)
+        return meshState.blocks.names.latestName(of: person)
     }
 
     private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
@@ -83,9 +83,9 @@ package struct QuotasCapability: Capability {
         guard let caller = call.caller else { return }
         var needs = RequestNeeds(model: "")
         try api.admit(caller, &needs)
-        let (view, identity) = (router.view, caller.user.identity)
+        let (view, identity) = (meshState.view, caller.user.identity)
         let keys = caller.key.map { [$0] } ?? api.keys?.list(of: identity.subject) ?? []
-        let allowances = await router.quotas?.allowances(
+        let allowances = await meshState.quotas?.allowances(
             of: caller.user, keys: keys.filter { $0.expiresAt > needs.nowSeconds }.map { ($0.id, $0.limits.tokensPerDay) },
             projects: api.projects?.membership(of: identity).names ?? [],
             models: view.models.filter { view.routes[$0].map { api.mayUse($0, needs, caller) } ?? false },
@@ -109,7 +109,7 @@ package struct QuotasCapability: Capability {
 
     /// Adds the metrics of quota rejections and of leases between nodes.
     private func addMetrics(to page: inout MetricsPage) {
-        if let quotas = router.quotas {
+        if let quotas = meshState.quotas {
             page.family(
                 .counter, "meshnode_quota_refusals_total",
                 "Requests that a quota refused, by quota name; API key limits have none."

@@ -21,9 +21,11 @@ package struct UsageCapability: Capability {
         let (mesh, router, me) = (node.mesh, node.api.router, node.environment.me)
         (self.node, self.recorder) = (node, recorder)
         requests = RequestLookup(mesh: mesh, router: router, accounts: recorder.accounts, receipts: recorder.receipts?.store)
-        provenance = recorder.requests.map { ProvenanceSigner(writer: $0, trust: node.trust, mesh: mesh, router: router) }
+        provenance = recorder.requests.map {
+            ProvenanceSigner(writer: $0, trust: node.trust, mesh: mesh, meshState: node.meshState)
+        }
         reconciler = AccountReconciler(
-            recorder.accounts, me: me, mesh: mesh, router: router, trust: node.trust,
+            recorder.accounts, me: me, mesh: mesh, meshState: node.meshState, trust: node.trust,
             settings: node.environment.configuration.accounts)
         recorder.journal.addReader { [recent = router.recent] records, _ in
             recent.take(records, at: me, now: mesh_monotonic_ns())
@@ -46,7 +48,7 @@ package struct UsageCapability: Capability {
 
     private func addMetrics(to page: inout MetricsPage) {
         recorder.metrics.addEntered(to: &page)
-        recorder.metrics.addServed(router.localModels, to: &page)
+        recorder.metrics.addServed(meshState.localModels, to: &page)
         recorder.accounts.addMetrics(to: &page)
         reconciler.addMetrics(to: &page)
         recorder.traces?.addMetrics(to: &page)
@@ -54,7 +56,7 @@ package struct UsageCapability: Capability {
 
     package func start() {
         reconciler.start()
-        recorder.accounts.start { api.inFlightCount > 0 || router.localModels.contains { $0.gate.counts.running > 0 } }
+        recorder.accounts.start { api.inFlightCount > 0 || meshState.localModels.contains { $0.gate.counts.running > 0 } }
     }
 
     package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { recorder.requestLog.adopt(next.log) } }

@@ -59,7 +59,7 @@ extension UserPageCapability {
                 "address", "address takes a URL such as https://inference.example.org, without a final slash")
         }
         let (routes, needs) = try api.usableModel(name, for: call)
-        let usable = routes.candidates.filter { router.choice.permits($0, for: needs) }
+        let usable = routes.candidates.filter { meshState.choice.permits($0, for: needs) }
         let requests = FirstRequest.all(for: usable.capabilityNames, endpoints: usable.endpointNames)
         let request = requests.first { $0.ability == call.exchange.query("ability") } ?? requests[0]
         let guides = SetupGuide.all(

@@ -87,8 +87,8 @@ package struct UserPageCapability: Capability {
         await call.json(
             JSONWriter.object { root in
                 root.field("at", Timestamp.now)
-                root.field("site", router.me.site)
-                root.field("title", page.title ?? "Language models at \(router.me.site)")
+                root.field("site", meshState.me.site)
+                root.field("title", page.title ?? "Language models at \(meshState.me.site)")
                 root.field("about", page.about)
                 root.field("contact", page.contact)
                 root.field("recommendedModel", page.recommendedModel.map { api.routes(of: $0)?.id ?? $0 })
@@ -123,7 +123,7 @@ package struct UserPageCapability: Capability {
 
     /// Lists the models' states. A model with an access rule of its own is left out, since even its name may be confidential.
     private func writePublicStatus(_ list: inout JSONWriter) {
-        let view = router.view
+        let view = meshState.view
         for id in view.models {
             let candidates = (view.routes[id]?.candidates ?? []).filter { !$0.variant.access.contains(where: \.isOfModel) }
             guard !candidates.isEmpty else { continue }

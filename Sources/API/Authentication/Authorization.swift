@@ -42,7 +42,7 @@ extension NodeAPI {
         var caller: Caller
         do throws(APIError) {
             caller = try self.caller(of: call.exchange, found)
-            if endUserKeys.hasAny { caller = try endUserKeys.namingEndUser(of: call, caller, at: router) }
+            if endUserKeys.hasAny { caller = try endUserKeys.namingEndUser(of: call, caller, at: meshState) }
         } catch {
             auditRefusal(of: call, error)
             throw error
@@ -74,7 +74,7 @@ extension NodeAPI {
     /// Rejects any request from a caller whom this node's operator has blocked.
     @inline(never)
     package func checkBlocks(_ caller: Caller) throws(APIError) {
-        guard let blocks = router.blocks.current else { return }
+        guard let blocks = meshState.blocks.current else { return }
         let identity = caller.user.identity
         let now = wallSeconds()
         guard
@@ -85,7 +85,7 @@ extension NodeAPI {
             .refusal, actor: caller.user.identity.auditName, subject: "API",
             detail: "\(block.kind.rawValue) \(block.subject) is blocked")
         throw APIError(
-            403, type: "permission_error", code: block.kind.failure.rawValue, block.message(at: router.me))
+            403, type: "permission_error", code: block.kind.failure.rawValue, block.message(at: meshState.me))
     }
 
     @inline(never)
@@ -186,11 +186,11 @@ extension NodeAPI {
     package func admit(_ caller: Caller?, _ needs: inout RequestNeeds, label: DataLabel = DataLabel()) throws(APIError) {
         needs.user = caller?.user
         needs.nowSeconds = wallSeconds()
-        needs.blocks = router.blocks.current
+        needs.blocks = meshState.blocks.current
         if !label.isEmpty || hasDataPolicy { needs.data = try demands(of: caller?.user.identity, label) }
         guard !rules.isEmpty, let refusal = self.rules.refusal(of: caller?.user.identity, nowSeconds: needs.nowSeconds)
         else { return }
-        router.counters.forbidden.add(1, ordering: .relaxed)
+        meshState.counters.forbidden.add(1, ordering: .relaxed)
         var error = APIError(403, type: "permission_error", code: "access_denied", "\(refusal)")
         if refusal.part == .authenticationAge, let user = caller?.user.identity, !user.isProgram, !user.isOpenID {
             error.loginRequirements = loginRequirements(error.message, needsLogin: true)
@@ -202,7 +202,7 @@ extension NodeAPI {
     package func mayUse(_ routes: ModelRoutes, _ needs: RequestNeeds, _ caller: Caller?) -> Bool {
         if let key = caller?.key, !allows(key, model: routes.id) { return false }
         if needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) != nil { return false }
-        return routes.candidates.contains { router.choice.policyExclusion(of: $0, for: needs) == nil }
+        return routes.candidates.contains { meshState.choice.policyExclusion(of: $0, for: needs) == nil }
     }
 
     /// A key may list any alias of a model, a model that it has replaced, or a group that it is in.

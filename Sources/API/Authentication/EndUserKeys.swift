@@ -32,7 +32,7 @@ package final class EndUserKeys: Sendable {
     ///
     /// - Throws: 401 if the key may name end users, and the header is not valid.
     @inline(never)
-    func namingEndUser(of call: HTTPCall, _ caller: Caller, at router: Router) throws(APIError) -> Caller {
+    func namingEndUser(of call: HTTPCall, _ caller: Caller, at meshState: MeshState) throws(APIError) -> Caller {
         guard let token = call.exchange.text(named: "x-openwebui-user-jwt"), let secret = secret(of: caller) else {
             return caller
         }
@@ -41,8 +41,8 @@ package final class EndUserKeys: Sendable {
         let identity = caller.user.identity
         let id = String(SHA256Digest.of("\(caller.key?.id ?? identity.subject) \(subject)").hex.prefix(Self.idDigits))
         let name = [claims["email"]?.text, subject].compactMap(\.self).first(where: EndUser.isValid) ?? id
-        let user = router.blocks.names.register(
-            endUserOf: RequestUser(identity, endUser: EndUser(id: id, name: name)), from: router.me.site,
+        let user = meshState.blocks.names.register(
+            endUserOf: RequestUser(identity, endUser: EndUser(id: id, name: name)), from: meshState.me.site,
             nowSeconds: wallSeconds())
         return Caller(user: user, role: caller.role, key: caller.key, token: caller.token)
     }

@@ -69,7 +69,7 @@ extension NodeAPI {
             Project.isName(name) ? "you are not a member of the project \(name)" : "that is not a valid project name"
         throw APIError(
             403, type: "permission_error", code: "project_not_allowed", parameter: "OpenAI-Project",
-            "\(subject); \(membership.description(site: router.me.site))")
+            "\(subject); \(membership.description(site: meshState.me.site))")
     }
 
 }

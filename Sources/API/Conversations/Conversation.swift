@@ -42,13 +42,13 @@ extension NodeAPI {
             try checkBackground(body)
             draft.body = try await expand(body, size: size, call, &draft)
             draft.background = BackgroundLine(
-                id: "\(StoredObjectID(.response, at: router.me))", previous: body.previous,
+                id: "\(StoredObjectID(.response, at: meshState.me))", previous: body.previous,
                 previousModel: draft.previousModel)
             return nil
         }
         // The lines of a batch would displace all of their user's conversations.
         let isStored = responses != nil && body.store ?? (settings.storesResponsesByDefault && !call.isBatchLine)
-        let id = isStored ? StoredObjectID(.response, at: router.me) : nil
+        let id = isStored ? StoredObjectID(.response, at: meshState.me) : nil
         if let expanded = try await expand(body, size: size, call, &draft) { draft.body = expanded }
         var input: InputToStore?
         if isStored, let expanded = draft.body {

@@ -74,7 +74,7 @@ extension NodeAPI {
                     guard head.isEventStream else { continue }
                     // A reader waits only between whole events.
                     exchange.respondsWithEvents = true
-                    exchange.startKeepAlives(every: router.timeouts.streamKeepAlive)
+                    exchange.startKeepAlives(every: meshState.timeouts.streamKeepAlive)
                     try await exchange.flush()
                 case .bytes(let chunk): try await exchange.write(array: chunk)
                 case .end: return try await exchange.finishResponse()

@@ -71,11 +71,11 @@ extension NodeAPI {
         let shown = Set(listedModels(needs, call.caller).map(\.id))
         let models = listedModels(needs, call.caller, includesOffline: true)
         let usable = Set(models.map(\.id))
-        let names = Set(router.view.routes.keys).union(router.policies.aliases.keys).subtracting(usable).sorted()
+        let names = Set(meshState.view.routes.keys).union(meshState.policies.aliases.keys).subtracting(usable).sorted()
         let aliases = names.compactMap { name in routes(of: name).flatMap { usable.contains($0.id) ? (name, $0) : nil } }
         let entries = (models.map { ($0.id, $0) } + aliases).compactMap { name, routes -> CodexCatalog.Entry? in
             let candidates = routes.candidates.filter {
-                router.choice.permits($0, for: needs) && $0.mayHave([.chat, .tools])
+                meshState.choice.permits($0, for: needs) && $0.mayHave([.chat, .tools])
             }
             return candidates.isEmpty
                 ? nil : CodexCatalog.Entry(name: name, candidates: candidates, isShown: shown.contains(name))

@@ -25,7 +25,7 @@ extension NodeAPI {
             let prepared = try request(parsed, at: member.routes, member.needs, for: call)
             prepared.request.isForGroup = true
             call.retirement = retirement(of: member.routes, for: member.needs)
-            conversation.remember(member.routes.id, in: router.affinities)
+            conversation.remember(member.routes.id, in: meshState.affinities)
             guard hasNext else { return try await dispatch(prepared, call) }
             // A model that can be started is, unless the next one runs.
             let canStart = member.routes.candidates.contains { $0.variant.start != nil }
@@ -50,15 +50,16 @@ extension NodeAPI {
             // The tie holds for all members, so that the next one cannot take the task to another site.
             let endpoint = JSONScanner.text(parsed.bytes(of: call), in: member.name)
             let able = usable.filter { $0.candidates.endpointNames.contains(endpoint) }
-            if let site = try combined(able, as: group.name).tiedSite(for: needs, router) { needs.sites = [site] }
+            if let site = try combined(able, as: group.name).tiedSite(for: needs, meshState) { needs.sites = [site] }
         }
         let tokens = parsed.facts.longestPromptTokens + (parsed.facts.scan.maxTokens ?? 0)
-        let earlier = parsed.draft.previousModel ?? usable.map(\.id).first { conversation.isWith($0, in: router.affinities) }
+        let earlier =
+            parsed.draft.previousModel ?? usable.map(\.id).first { conversation.isWith($0, in: meshState.affinities) }
         let rated = usable.compactMap { routes -> Member? in
             guard let own = try? self.needs(of: parsed, at: routes, needs, for: call) else { return nil }
             // A model that is known to lack tools would be left to reject them.
             guard !parsed.facts.scan.hasTools || own.capabilities.contains(.tools) else { return nil }
-            return Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, router))
+            return Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, meshState))
         }
         let able = rated.filter { $0.fitness != .cannotAnswer }
         guard !able.isEmpty else {

@@ -184,7 +184,8 @@ extension NodeAPI {
         let client = call.client
         let now = call.worker.loop.now
         let deadline = try deadline(client, now: now)
-        let startDeadline = client.head.first(.meshDeadline) == nil ? min(deadline, now &+ router.timeouts.start) : deadline
+        let startDeadline =
+            client.head.first(.meshDeadline) == nil ? min(deadline, now &+ meshState.timeouts.start) : deadline
         let resumes = try resumes(client)
         let terms = try terms(of: call)
         let needs = try needs(under: terms)
@@ -215,7 +216,7 @@ extension NodeAPI {
         needs.model = routes.id
         needs.capabilities = route.capability.union(capabilities(scan))
         if let member = scan.endpoint {
-            try routes.route(endpoint: JSONScanner.text(bytes, in: member.name), &needs, router)
+            try routes.route(endpoint: JSONScanner.text(bytes, in: member.name), &needs, meshState)
         }
         if scan.hasImages, !routes.offers(.images) {
             guard facts.hasToolImagesOnly else {
@@ -233,7 +234,7 @@ extension NodeAPI {
         // Texts are counted in order to split those that are too long.
         if !route.countsOnly {
             needs.contextTokens = routes.contextNeeded(
-                prompt: facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, router.choice)
+                prompt: facts.longestPromptTokens, output: scan.maxTokens ?? 0, for: needs, meshState.choice)
         }
         needs.promptTokens = scan.estimatedPromptTokens
         needs.bodyBytes = bytes.count
@@ -249,7 +250,7 @@ extension NodeAPI {
         let scan = parsed.facts.scan
         let bytes = parsed.bytes(of: call)
         let lengths = ResponseLengthTable.key(user: call.caller?.name ?? "", model: routes.id)
-        let typicalTokens = router.lengths.upperEstimate(of: lengths)
+        let typicalTokens = meshState.lengths.upperEstimate(of: lengths)
         needs.answerTokens = min(
             scan.maxTokens ?? Self.maxEstimatedOutputTokens, typicalTokens ?? scan.maxTokens ?? Self.defaultOutputTokens,
             Self.maxEstimatedOutputTokens)
@@ -259,7 +260,7 @@ extension NodeAPI {
         needs.affinity = AffinityKey.of(
             scan, bytes, model: routes.id,
             sharedBy: routes.cacheSharers(user: call.caller?.name, project: parsed.draft.project))
-        needs.servedBy = router.affinities.place(of: needs.affinity)
+        needs.servedBy = meshState.affinities.place(of: needs.affinity)
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
             call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
@@ -288,7 +289,7 @@ extension NodeAPI {
         request.resumes = parsed.draft.resumes
         request.isShared = call.isShared
         request.lengths = lengths
-        if router.recordsUsage || router.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
+        if router.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
             request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))
     }
@@ -322,8 +323,8 @@ extension NodeAPI {
 
     /// Finds a model by ID or alias. An ID takes precedence over an alias of the same name.
     package func routes(of name: String) -> ModelRoutes? {
-        let view = router.view
-        return view.routes[name] ?? router.policies.aliases[name].flatMap { view.routes[$0] }
+        let view = meshState.view
+        return view.routes[name] ?? meshState.policies.aliases[name].flatMap { view.routes[$0] }
     }
 
     /// Resolves a model name and records its retirement for the response headers.

@@ -80,16 +80,16 @@ enum MemberFitness: Comparable {
     case cannotAnswer
 
     /// - Parameter tokens: the estimated prompt and the output's limit.
-    init(_ member: ModelRoutes, _ needs: RequestNeeds, tokens: Int = 0, _ router: Router) {
+    init(_ member: ModelRoutes, _ needs: RequestNeeds, tokens: Int = 0, _ meshState: MeshState) {
         var needs = needs
-        router.policies.apply(to: &needs, model: member.id)
-        let running = member.candidates.filter { router.choice.exclusion(of: $0, for: needs) == nil }
+        meshState.policies.apply(to: &needs, model: member.id)
+        let running = member.candidates.filter { meshState.choice.exclusion(of: $0, for: needs) == nil }
         if running.contains(where: { tokens <= $0.maxContextTokens }) {
             self = .runs
         } else if !running.isEmpty {
             self = .runsWithLittleContext
         } else {
-            self = router.expectedStart(needs, member) == nil ? .cannotAnswer : .starts
+            self = meshState.expectedStart(needs, member) == nil ? .cannotAnswer : .starts
         }
     }
 }

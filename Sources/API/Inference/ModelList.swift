@@ -28,7 +28,7 @@ extension NodeAPI {
 
     /// The models and groups that a caller may use, sorted by ID.
     package func listedModels(_ needs: RequestNeeds, _ caller: Caller?, includesOffline: Bool = false) -> [ModelRoutes] {
-        let view = router.view
+        let view = meshState.view
         let usable = view.models.compactMap { view.routes[$0] }.filter { mayUse($0, needs, caller) }
         return (usable + usableGroups(needs, caller)).filter { includesOffline || isListed($0) }.sorted { $0.id < $1.id }
     }
@@ -75,10 +75,10 @@ extension NodeAPI {
         if let block = needs.blocks?.model(routes.id, nowSeconds: needs.nowSeconds) {
             throw APIError(
                 403, type: "permission_error", code: block.kind.failure.rawValue, parameter: "model",
-                block.message(at: router.me))
+                block.message(at: meshState.me))
         }
-        let refusals = routes.candidates.compactMap { router.choice.policyExclusion(of: $0, for: needs) }
-        if refusals.count == routes.candidates.count, let refusal = router.policyFailure(routes, needs) {
+        let refusals = routes.candidates.compactMap { meshState.choice.policyExclusion(of: $0, for: needs) }
+        if refusals.count == routes.candidates.count, let refusal = meshState.policyFailure(routes, needs) {
             throw APIError(refusal)
         }
     }
@@ -96,7 +96,7 @@ extension NodeAPI {
                     of: needs.user?.identity, requested: [name], nowSeconds: needs.nowSeconds)
             else { return false }
             labelled.data = data
-            return candidates.contains { router.choice.policyExclusion(of: $0, for: labelled) == nil }
+            return candidates.contains { meshState.choice.policyExclusion(of: $0, for: labelled) == nil }
         }
     }
 
@@ -104,12 +104,12 @@ extension NodeAPI {
     package func describeSite(_ site: String, _ candidates: [Candidate], _ writer: inout JSONWriter) {
         writer.field("site", site)
         writer.field("state", candidates.bestState.rawValue)
-        writer.field(of: router.view.mesh.maintenance(ofAll: candidates.map(\.node)))
+        writer.field(of: meshState.view.mesh.maintenance(ofAll: candidates.map(\.node)))
     }
 
     /// Writes the start that a request would wait for, if there is one.
     private func describeStart(_ routes: ModelRoutes, _ needs: RequestNeeds, _ writer: inout JSONWriter) {
-        guard let start = router.expectedStart(needs, routes) else { return }
+        guard let start = meshState.expectedStart(needs, routes) else { return }
         let variant = routes.candidates.first { $0.node == start.node }?.variant
         writer.object("start") {
             $0.field("site", start.node.siteName)
@@ -134,7 +134,7 @@ extension NodeAPI {
         _ routes: ModelRoutes, _ needs: RequestNeeds, isAnthropicClient: Bool, continuing origin: String? = nil,
         _ writer: inout JSONWriter
     ) {
-        let usable = routes.candidates.filter { router.choice.permits($0, for: needs) }
+        let usable = routes.candidates.filter { meshState.choice.permits($0, for: needs) }
         writer.object {
             writeIdentity(ofModel: routes.id, to: &$0)
             $0.field("state", usable.bestState.rawValue)
@@ -145,7 +145,7 @@ extension NodeAPI {
             usable.writeFacts(isAnthropicClient: isAnthropicClient, to: &$0)
             if usable.contains(where: { $0.variant.id != routes.id }) { $0.field("members", usable.modelIDs) }
             if !usable.endpointNames.isEmpty { $0.field("endpoints", usable.endpointNames) }
-            if let summary = usable.summary(preferring: router.me.siteName) { $0.field("description", summary) }
+            if let summary = usable.summary(preferring: meshState.me.siteName) { $0.field("description", summary) }
             $0.fields(of: usable.retirement)
             if usable.bestState != .running { describeStart(routes, needs, &$0) }
             $0.array("sites") { list in

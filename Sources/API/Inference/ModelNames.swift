@@ -16,14 +16,14 @@ extension NodeAPI {
         }
         guard let group = group(called: name) else { return try resolvePinnedOrRetired(name, &needs, caller).routes }
         let usable = try usableMembers(of: group, &needs, caller)
-        return usable.min { MemberFitness($0, needs, router) < MemberFitness($1, needs, router) } ?? usable[0]
+        return usable.min { MemberFitness($0, needs, meshState) < MemberFitness($1, needs, meshState) } ?? usable[0]
     }
 
     func resolvePinnedOrRetired(
         _ name: String, _ needs: inout RequestNeeds, _ caller: Caller?
     ) throws(APIError) -> (routes: ModelRoutes, retirement: Retirement?) {
-        let view = router.view
-        let name = router.policies.aliases[name] ?? name
+        let view = meshState.view
+        let name = meshState.policies.aliases[name] ?? name
         if let found = try successor(of: name, at: nil) { return found }
         if let at = name.lastIndex(of: "@") {
             let (model, site) = (String(name[..<at]), site(called: String(name[name.index(after: at)...])))
@@ -41,7 +41,7 @@ extension NodeAPI {
             }
             // The site's catalog may not have arrived yet.
             if let routes, !readiness.mayLackCatalogs {
-                let usable = routes.candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+                let usable = routes.candidates.filter { meshState.choice.policyExclusion(of: $0, for: needs) == nil }
                 let sites = Set(usable.map(\.node.siteName)).sorted().joined(separator: ", ")
                 throw APIError(
                     404, code: "model_not_found", parameter: "model",
@@ -74,7 +74,7 @@ extension NodeAPI {
     /// - Parameter site: the site that the name was pinned to, if any; its own date and successor then apply.
     /// - Returns: nil if no such model was retired.
     func successor(of name: String, at site: String?) throws(APIError) -> (routes: ModelRoutes, retirement: Retirement)? {
-        let view = router.view
+        let view = meshState.view
         func retirement(of name: String) -> Retirement? {
             view.retired[name]?.filter { site ?? $0.node.siteName == $0.node.siteName }.retirement
         }
@@ -107,7 +107,7 @@ extension NodeAPI {
 
     /// The model that a name currently resolves to.
     func currentModel(_ name: String) -> ModelRoutes? {
-        routes(of: name) ?? (try? successor(of: router.policies.aliases[name] ?? name, at: nil))?.routes
+        routes(of: name) ?? (try? successor(of: meshState.policies.aliases[name] ?? name, at: nil))?.routes
     }
 
     /// The model's retirement for this caller; nil if any site that the caller may use has not set one.
@@ -119,7 +119,7 @@ extension NodeAPI {
     func callersSuccessor(of routes: ModelRoutes, for needs: RequestNeeds) throws(APIError)
         -> (routes: ModelRoutes, retirement: Retirement)?
     {
-        guard let retired = router.view.retired[routes.id], usableOffers(routes.candidates, for: needs).isEmpty,
+        guard let retired = meshState.view.retired[routes.id], usableOffers(routes.candidates, for: needs).isEmpty,
             !usableOffers(retired, for: needs).isEmpty
         else { return nil }
         return try successor(of: routes.id, at: nil)
@@ -127,7 +127,7 @@ extension NodeAPI {
 
     private func usableOffers(_ offers: [Candidate], for needs: RequestNeeds) -> [Candidate] {
         offers.filter {
-            needs.sites?.contains($0.node.siteName) ?? true && router.choice.policyExclusion(of: $0, for: needs) == nil
+            needs.sites?.contains($0.node.siteName) ?? true && meshState.choice.policyExclusion(of: $0, for: needs) == nil
         }
     }
 }

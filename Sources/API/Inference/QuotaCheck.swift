@@ -12,7 +12,9 @@ extension NodeAPI {
 
     /// Whether any quota may apply to the call.
     @inline(never)
-    func hasQuotas(_ call: Call) -> Bool { router.quotas?.isEmpty == false || call.caller?.key?.limits.tokensPerDay != nil }
+    func hasQuotas(_ call: Call) -> Bool {
+        meshState.quotas?.isEmpty == false || call.caller?.key?.limits.tokensPerDay != nil
+    }
 
     /// Reserves room in every quota that applies to a request, before it is routed.
     ///
@@ -22,7 +24,7 @@ extension NodeAPI {
     package func takeQuotas(
         _ call: Call, model: String, parent: String? = nil, project: String?, _ tokens: TokenEstimate
     ) async throws(APIError) -> QuotaReservation? {
-        guard let quotas = router.quotas, hasQuotas(call) else { return nil }
+        guard let quotas = meshState.quotas, hasQuotas(call) else { return nil }
         let request = QuotaRequest(
             user: call.caller?.user, key: call.caller?.key?.id, keyTokensPerDay: call.caller?.key?.limits.tokensPerDay,
             project: project, model: model, parent: parent)

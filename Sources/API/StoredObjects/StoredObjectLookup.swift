@@ -28,12 +28,13 @@ extension NodeAPI {
             let localResponse = await handle(
                 query, id,
                 StoredObjectRequester(
-                    user: caller.user.identity, endUser: caller.user.endUser, entry: router.me, isOurs: true, proof: proof,
+                    user: caller.user.identity, endUser: caller.user.endUser, entry: meshState.me, isOurs: true,
+                    proof: proof,
                     memory: memory,
                     token: caller.token ?? caller.key?.token))
             guard localResponse.status == 404 else { return localResponse }
             // Another node may have this one's former name.
-            if id.storingNode == router.me || router.view.mesh[id.storingNode] == nil {
+            if id.storingNode == meshState.me || meshState.view.mesh[id.storingNode] == nil {
                 return await querySiblings(of: id, query, caller.user, call.worker) ?? localResponse
             }
         }
@@ -78,16 +79,16 @@ extension NodeAPI {
         of id: StoredObjectID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext
     ) async -> MeshResponse? {
         guard id.kind.isMovable else { return nil }
-        let others = router.view.mesh.nodes.filter {
+        let others = meshState.view.mesh.nodes.filter {
             $0.id.site == id.storingNode.site && $0.id != id.storingNode && $0.state == .alive
         }
         for other in others.prefix(Self.maxSiblingQueries) {
             var response: MeshResponse?
-            if other.id == router.me {
+            if other.id == meshState.me {
                 response = await self.handle(
                     query, id,
                     StoredObjectRequester(
-                        user: user.identity, endUser: user.endUser, entry: router.me, isOurs: true,
+                        user: user.identity, endUser: user.endUser, entry: meshState.me, isOurs: true,
                         proof: OwnershipProof.decode(query.proof),
                         memory: memory.account(of: user.identity.username)))
             } else if let reply = try? await ask(other.id, query, user, worker) {
@@ -101,7 +102,7 @@ extension NodeAPI {
     /// The caller's ownership proof for an object; nil if their identity suffices.
     package func proof(_ call: Call, _ id: StoredObjectID) -> [UInt8]? {
         guard call.caller?.user.identity.isStatic == true, let token = bearerToken(call.client) else { return nil }
-        return OwnershipProof.of(Array(call.client.bytes[token]), for: id, from: router.me)
+        return OwnershipProof.of(Array(call.client.bytes[token]), for: id, from: meshState.me)
     }
 
     /// The mesh route on which other nodes query this node's stored objects.
@@ -109,10 +110,11 @@ extension NodeAPI {
         MeshRoute(StoredObjectQuery.path, bodyLimit: StoredObjectQuery.maxBytes, isForUsers: true) { call in
             guard let user = call.user, let query = StoredObjectQuery.decode(call.body),
                 let id = StoredObjectID(query.id),
-                id.storingNode == self.router.me || (id.storingNode.site == self.router.me.site && id.kind.isMovable)
+                id.storingNode == self.meshState.me || (id.storingNode.site == self.meshState.me.site && id.kind.isMovable)
             else { return .refusal(400, "bad_question", "not a valid query for an object stored on this node") }
             let requester = StoredObjectRequester(
-                user: user.identity, endUser: user.endUser, entry: call.peer, isOurs: call.peer.site == self.router.me.site,
+                user: user.identity, endUser: user.endUser, entry: call.peer,
+                isOurs: call.peer.site == self.meshState.me.site,
                 proof: OwnershipProof.decode(query.proof), memory: self.memory.account(of: user.identity.username))
             return await self.handle(query, id, requester)
         }
@@ -137,7 +139,7 @@ extension NodeAPI {
     /// The caller, as a requester of objects stored on this node.
     package func requester(_ call: HTTPCall) -> StoredObjectRequester {
         StoredObjectRequester(
-            user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: router.me, isOurs: true, proof: nil,
+            user: call.caller?.user.identity ?? UserIdentity(staticToken: ""), entry: meshState.me, isOurs: true, proof: nil,
             memory: call.client.memory)
     }
 }

@@ -67,7 +67,7 @@ extension NodeAPI {
         user.subject = owner.subject
         user.username = owner.username
         let label = stored.combined(with: DataLabel(try demands(of: user, DataLabel())))
-        try checkMove(of: name, label, from: router.me.site, to: requester.entry.siteName)
+        try checkMove(of: name, label, from: meshState.me.site, to: requester.entry.siteName)
     }
 
     /// Rejects moving data between two sites if its label forbids that. A class that this node does not know forbids it.

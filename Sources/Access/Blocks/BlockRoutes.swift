@@ -126,12 +126,12 @@ extension AccessCapability {
 
     /// Enforces the current blocks. Requests are ended first, so that each gets an error, and then the connections to blocked peers.
     private func blocksChanged() async {
-        let router = router
-        router.bodies.removeAll()
+        let meshState = meshState
+        meshState.bodies.removeAll()
         for worker in workers {
             Task {
-                await worker.run { await router.enforceBlocks(on: $0) }
-                guard let blocks = router.blocks.current else { return }
+                await worker.run { await meshState.enforceBlocks(on: $0) }
+                guard let blocks = meshState.blocks.current else { return }
                 let now = wallSeconds()
                 let error = TransportError(.revoked, "the peer is blocked by this node's operator")
                 await worker.endConnections(error) { peer in
@@ -161,7 +161,7 @@ extension AccessCapability {
             }
         case .model:
             // Resolve an alias to its model.
-            if let routes = router.view.routes[request.subject] { request.subject = routes.id }
+            if let routes = meshState.view.routes[request.subject] { request.subject = routes.id }
         case .isolation: break
         }
     }
@@ -179,7 +179,7 @@ extension AccessCapability {
                     + "FEDERATION:* for all of it")
         }
         if node.federation != nil { return }
-        if parts.count == 1 ? node.site == router.me.site : node == router.me {
+        if parts.count == 1 ? node.site == meshState.me.site : node == meshState.me {
             throw lockedOut("that is this node\(parts.count == 1 ? "'s own site" : "")")
         }
     }

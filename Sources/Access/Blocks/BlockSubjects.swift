@@ -30,9 +30,9 @@ extension AccessCapability {
             let hint =
                 keys.contains { $0.name == subject } ? "; for the key of that name: meshnode block key \(subject)" : ""
             return "this node knows no user \(subject)\(hint)"
-        case .model: return router.view.routes[subject] == nil ? "no site has a model \(subject)" : nil
+        case .model: return meshState.view.routes[subject] == nil ? "no site has a model \(subject)" : nil
         case .peer:
-            let isKnown = router.view.mesh.nodes.contains { node in
+            let isKnown = meshState.view.mesh.nodes.contains { node in
                 ["\(node.id)", node.id.siteName, node.id.federation.map { "\($0):*" }].contains(subject)
             }
             // The nodes of a linked federation are not in the view of the mesh.
@@ -60,6 +60,6 @@ extension AccessCapability {
             return true
         }
         // Only its own site knows whether a token of that name exists.
-        return router.view.mesh.nodes.contains { $0.id.site != router.me.site && name.hasSuffix("@\($0.id.siteName)") }
+        return meshState.view.mesh.nodes.contains { $0.id.site != meshState.me.site && name.hasSuffix("@\($0.id.siteName)") }
     }
 }

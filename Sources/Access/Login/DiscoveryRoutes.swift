@@ -29,14 +29,14 @@ extension AccessCapability {
 
     /// `GET /.well-known/meshnode`: what a client needs to know before it has a token. Other sites' scopes come from their nodes' signed records.
     private func showWellKnown(_ call: HTTPCall) async {
-        let mesh = router.view.mesh
+        let mesh = meshState.view.mesh
         let scopes = scopesBySite()
         let json = JSONWriter.object {
             $0.field("federation", api.settings.federation)
-            $0.field("site", router.me.site)
-            $0.field("node", router.me.node)
+            $0.field("site", meshState.me.site)
+            $0.field("node", meshState.me.node)
             $0.field("version", api.settings.software)
-            $0.field("draining", mesh[router.me]?.identity?.draining ?? false)
+            $0.field("draining", mesh[meshState.me]?.identity?.draining ?? false)
             $0.field("cutOff", isCutOff(mesh))
             $0.field("dataRules", !api.settings.data.residency.isEmpty || !api.settings.data.assumed.isEmpty)
             $0.field("proof", call.exchange.query("challenge").flatMap { proof(for: $0, call) })
@@ -70,7 +70,7 @@ extension AccessCapability {
 
     /// One entry of `authentication.issuers` in `/.well-known/meshnode`.
     private func describe(_ issuer: OfferedIssuer, _ writer: inout JSONWriter) {
-        let others = router.view.mesh.nodes.filter { $0.id != router.me }
+        let others = meshState.view.mesh.nodes.filter { $0.id != meshState.me }
         writer.object {
             $0.field("name", issuer.name)
             $0.field("title", issuer.title)
@@ -80,12 +80,12 @@ extension AccessCapability {
             $0.field("nativePort", issuer.nativePort)
             $0.field("nativeRedirect", issuer.nativeRedirect.rawValue)
             $0.array("sites") { list in
-                for site in Set([router.me.site] + issuer.sharedWith).sorted() {
+                for site in Set([meshState.me.site] + issuer.sharedWith).sorted() {
                     let apis = others.filter { $0.id.site == site }.compactMap { $0.identity?.api }
                     list.object {
                         $0.field("site", site)
                         $0.field("scope", "openid")
-                        $0.field("apis", (site == router.me.site ? [api.url] : []) + apis)
+                        $0.field("apis", (site == meshState.me.site ? [api.url] : []) + apis)
                     }
                 }
             }
@@ -94,7 +94,7 @@ extension AccessCapability {
 
     /// Whether this node knows of other nodes and reaches none of them.
     private func isCutOff(_ mesh: MeshView) -> Bool {
-        let others = mesh.nodes.filter { $0.id != router.me && $0.state != .left }
+        let others = mesh.nodes.filter { $0.id != meshState.me && $0.state != .left }
         return others.isEmpty ? api.readiness.awaitsOthers : !others.contains { $0.state == .alive || $0.state == .suspect }
     }
 
@@ -112,16 +112,16 @@ extension AccessCapability {
     private func scopesBySite() -> [SiteScope] {
         var claims: [SiteScope] = []
         if let scope = api.login?.scope {
-            claims.append(SiteScope(site: router.me.site, scope: scope, apis: [api.url]))
+            claims.append(SiteScope(site: meshState.me.site, scope: scope, apis: [api.url]))
         }
-        for node in router.view.mesh.nodes where node.id != router.me {
+        for node in meshState.view.mesh.nodes where node.id != meshState.me {
             guard let identity = node.identity, let scope = identity.scope else { continue }
             // An offline site still owns its scope.
             let isOffline = node.state == .dead || node.state == .left
             claims.append(SiteScope(site: node.id.site, scope: scope, apis: isOffline ? [] : [identity.api]))
         }
         return SiteScope.credibleClaims(
-            claims, site: router.me.site, scope: api.login?.scope, isShared: api.login?.isShared ?? false)
+            claims, site: meshState.me.site, scope: api.login?.scope, isShared: api.login?.isShared ?? false)
     }
 
     /// `GET /.well-known/oauth-protected-resource` (RFC 9728 §3.2).
@@ -135,7 +135,7 @@ extension AccessCapability {
             $0.field("authorization_servers", servers)
             if let scope = api.login?.scope { $0.field("scopes_supported", [scope]) }
             $0.field("bearer_methods_supported", ["header"])
-            $0.field("resource_name", "MeshNode \(api.settings.federation), site \(router.me.site)")
+            $0.field("resource_name", "MeshNode \(api.settings.federation), site \(meshState.me.site)")
         }
         await call.json(json)
     }

@@ -63,7 +63,7 @@ extension AccessCapability {
         let offered = try webLogins()
         let wanted = call.exchange.query("issuer") ?? (offered.count == 1 ? offered[0].name : nil)
         guard let login = offered.first(where: { $0.name == wanted }) else {
-            let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: router.me.site)
+            let page = LoginPage.choice(offered.map { ($0.name, $0.title) }, site: meshState.me.site)
             return await show(call, wanted == nil ? 200 : 400, page)
         }
         await redirect(call, to: login, for: .keyForm)
@@ -141,7 +141,7 @@ extension AccessCapability {
             await show(
                 call, 200,
                 LoginPage.form(
-                    user: identity.username, site: router.me.site, ticket: ticket,
+                    user: identity.username, site: meshState.me.site, ticket: ticket,
                     maximumDays: api.keys?.settings.maximumDays ?? 1))
         }
     }

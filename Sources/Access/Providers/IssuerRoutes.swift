@@ -40,7 +40,7 @@ extension AccessCapability {
         await call.json(
             JSONWriter.object { root in
                 root.objects("issuers", rows) { item, row in
-                    let (source, isOwn) = (row.key, row.key.site == router.me.site)
+                    let (source, isOwn) = (row.key, row.key.site == meshState.me.site)
                     let admitted =
                         isOwn
                         ? [Vouching.any]
@@ -64,7 +64,7 @@ extension AccessCapability {
     /// What sites declare, and what their users have shown: older nodes declare nothing.
     private func namesSeen() -> [Source: Int] {
         var counts: [Source: Int] = [:]
-        for node in router.view.mesh.nodes {
+        for node in meshState.view.mesh.nodes {
             for (issuer, domains) in node.catalog?.issuers ?? [:] {
                 for domain in domains { counts[Source(site: node.id.siteName, issuer: issuer, domain: domain)] = 0 }
             }

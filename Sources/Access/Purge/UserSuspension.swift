@@ -31,13 +31,13 @@ struct UserSuspension: Sendable {
         block = Block(id: "of a purge", kind: .user, subject: user, reason: "", by: "", at: 0)
         self.node = node
         self.spared = ObjectIdentifier(spared)
-        let router = node.api.router
-        router.blocks.addTemporary(block)
+        let meshState = node.meshState
+        meshState.blocks.addTemporary(block)
         startedAt = mesh_monotonic_ns()
-        for worker in node.environment.workers { worker.spawn { await router.enforceBlocks(on: $0) } }
+        for worker in node.environment.workers { worker.spawn { await meshState.enforceBlocks(on: $0) } }
     }
 
-    func lift() { node.api.router.blocks.removeTemporary(block) }
+    func lift() { node.meshState.blocks.removeTemporary(block) }
 
     /// - Returns: false if some have not ended in time.
     func awaitEndOfRequests() async -> Bool {
@@ -64,7 +64,7 @@ struct UserSuspension: Sendable {
             if count > 0 { hasExchanges = true }
         }
         if hasExchanges || node.api.idempotency?.hasRun(where: isUser) == true { return true }
-        let blocks = BlockSet([block], names: node.api.router.blocks.names)
+        let blocks = BlockSet([block], names: node.meshState.blocks.names)
         for worker in node.environment.workers where await worker.run({ blocks.hasUsersRequest(on: $0) }) { return true }
         return false
     }

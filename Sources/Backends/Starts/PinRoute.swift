@@ -53,7 +53,7 @@ extension BackendsCapability {
     }
 
     private func ownModel(_ name: String) -> LocalModel? {
-        for case .local(let model) in router.view.routes[name]?.targets ?? [] { return model }
+        for case .local(let model) in meshState.view.routes[name]?.targets ?? [] { return model }
         return nil
     }
 }

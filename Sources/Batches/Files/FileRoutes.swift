@@ -254,7 +254,7 @@ extension BatchesCapability {
         // Reject early, before the client uploads the whole file.
         if let length = exchange.announcedLength, length > limit + Self.maxFormBytes { throw Self.tooLarge(limit) }
         // Read the token now: the body overwrites the head in the buffer.
-        let id = StoredObjectID(.file, at: router.me)
+        let id = StoredObjectID(.file, at: meshState.me)
         let owner = try api.owner(of: id, call)
         var file = StoredFile(
             id: "\(id)", owner: owner, name: "", purpose: "", createdAt: id.createdAt ?? wallSeconds(), bytes: 0,

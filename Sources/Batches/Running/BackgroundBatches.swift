@@ -21,7 +21,7 @@ struct BackgroundResponse: Codable, Sendable, Equatable {
 extension BatchesCapability: BackgroundRunner {
     package func start(_ request: BackgroundRequest, _ call: Call) async throws(APIError) {
         let manager = try requireManager()
-        let input = StoredObjectID(.file, at: router.me)
+        let input = StoredObjectID(.file, at: meshState.me)
         var manifest = try manifest(
             StoredObjectID(.batch, of: request.id), route: .responses, inputFile: "\(input)",
             window: ("\(request.windowSeconds)s", request.windowSeconds), request.terms, call)

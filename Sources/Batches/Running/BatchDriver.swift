@@ -149,7 +149,7 @@ struct BatchDriver: Sendable {
     }
 
     /// Publishes the batch's progress to the node's event stream.
-    private func publishProgress() { api.events.add([(.batch, job.event(at: api.router.me))]) }
+    private func publishProgress() { api.events.add([(.batch, job.event(at: api.meshState.me))]) }
 
     // MARK: Input
 

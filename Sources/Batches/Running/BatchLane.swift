@@ -117,7 +117,7 @@ struct BatchLane: Sendable {
         }
     }
 
-    private var diskProblem: String { "node \(api.router.me) cannot write the results to its disk" }
+    private var diskProblem: String { "node \(api.meshState.me) cannot write the results to its disk" }
 
     /// Adds a label to the batch. It must be on disk before any result that has it.
     ///

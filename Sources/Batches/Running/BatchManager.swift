@@ -175,10 +175,10 @@ package final class BatchManager: Sendable {
 
     private func tickWaitingRoom(_ api: NodeAPI, _ context: WorkerContext) async {
         let alarm = Alarm(loop: context.loop)
-        var knownBlocks = api.router.blocks.current
+        var knownBlocks = api.meshState.blocks.current
         while !isShuttingDown.load(ordering: .relaxed), let due = waitingRoom.tick(now: context.loop.now, api) {
             for id in due { resume(id, api) }
-            if let blocks = api.router.blocks.current, blocks !== knownBlocks {
+            if let blocks = api.meshState.blocks.current, blocks !== knownBlocks {
                 knownBlocks = blocks
                 for job in waitingRoom.waitingBatches.compactMap(find) where job.isBlocked(by: blocks) { wake(job, api) }
             }

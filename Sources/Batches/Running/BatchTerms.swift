@@ -13,7 +13,7 @@ extension BatchJob {
     ///
     /// - Throws: if the caller may send nothing now.
     func terms(at api: NodeAPI) throws(APIError) -> RequestTerms {
-        let creator = try caller(api.keys, at: api.router.me, nowSeconds: wallSeconds())
+        let creator = try caller(api.keys, at: api.meshState.me, nowSeconds: wallSeconds())
         let user = RequestUser(creator.user.identity, endUser: manifest.terms.endUser)
         let caller = Caller(user: user, role: creator.role, key: creator.key, token: creator.token)
         try api.checkBlocks(caller)
@@ -32,7 +32,7 @@ extension BatchJob {
             try api.checkKey(terms.caller, model: try api.resolve(model, &needs, terms.caller).id)
             guard manifest.endpoint == InferenceRoute.tasks.path.description else { return nil }
             // If several sites have the model, each line gets the error.
-            return try? api.currentRoutes(of: model)?.tiedSite(for: needs, api.router)
+            return try? api.currentRoutes(of: model)?.tiedSite(for: needs, api.meshState)
         } catch {
             // Not a failure: the lines will wait for the creator too.
             if error.code == BatchLineOutcome.waitingForCreatorCode { return nil }

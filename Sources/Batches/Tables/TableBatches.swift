@@ -40,13 +40,13 @@ extension BatchesCapability {
         let first = try await tablePage(at: 0, call)
         try terms.narrow(by: try RequestConditions(fields: first.fields))
         let source = try batchID(inPathOf: call).storingNode
-        try api.checkMove(of: "the table", terms.conditions.label, from: source.site, to: router.me.site)
+        try api.checkMove(of: "the table", terms.conditions.label, from: source.site, to: meshState.me.site)
         guard first.hasEnded else {
             throw APIError(400, code: "batch_has_not_ended", "the batch is still running: wait for its end, or cancel it")
         }
         var table = first.table
         if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
-        var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: router.me)), terms, call)
+        var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: meshState.me)), terms, call)
         manifest.metadata = first.metadata
         var position: Int? = 0
         let job = try await createBatch(of: table, manifest, terms, call) { () async throws(APIError) in
@@ -69,8 +69,8 @@ extension BatchesCapability {
             throw APIError(error)
         }
         try checkModel(of: table.task, terms, call)
-        let rowsID = StoredObjectID(.file, at: router.me)
-        let inputID = StoredObjectID(.file, at: router.me)
+        let rowsID = StoredObjectID(.file, at: meshState.me)
+        let inputID = StoredObjectID(.file, at: meshState.me)
         let outcome: Result<BatchJob, APIError>
         do throws(APIError) {
             try await storeTemporaryFile(rowsID, for: manifest.owner, manager) { (rows) throws(APIError) in
@@ -81,7 +81,7 @@ extension BatchesCapability {
             var complete = manifest
             complete.requests = writer.requestCount
             complete.table = table
-            complete.table?.file = "\(StoredObjectID(.file, at: router.me))"
+            complete.table?.file = "\(StoredObjectID(.file, at: meshState.me))"
             complete.table?.rowCount = writer.rowCount
             let job = try await createBatch(complete, manager) { (manifest) throws(APIError) in
                 do throws(StorageError) {

@@ -94,7 +94,8 @@ extension WaitList.Destination {
         // A group stands for all its members.
         let routes = api.currentRoutes(of: Self.withoutSite(name, needs)) ?? chosen
         let allowed = routes.candidates.filter {
-            needs.sites?.contains($0.node.siteName) ?? true && api.router.choice.policyExclusion(of: $0, for: needs) == nil
+            needs.sites?.contains($0.node.siteName) ?? true
+                && api.meshState.choice.policyExclusion(of: $0, for: needs) == nil
         }
         model = routes.id
         nodes = Set(allowed.map(\.node)).sorted()

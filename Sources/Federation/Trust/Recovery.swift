@@ -140,9 +140,9 @@ package struct Recovery: Sendable {
             "the authority has not learned what \(others.listed) may have revoked: start that node, or revoke it if it is gone"
         )
         try require(trustService.hasReceivedRevocations, "the authority has just started")
-        try MeshTrust.admit(node, trustService.router.blocks)
+        try MeshTrust.admit(node, trustService.meshState.blocks)
         // An old key, perhaps from a backup, must not take over the name of a node that has a newer one.
-        let newest = trustService.router.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
+        let newest = trustService.meshState.view.mesh[node]?.identity.flatMap { PeerGate.decode($0.certificate) }
         try require(newest?.notAfter ?? 0 <= leaf.notAfter, "\(node) has a newer certificate")
         try require(trustService.renewals.allow(node, now: monotonicNanoseconds()), "\(node) renews too often")
         // Release ce80511 let revocations expire with the certificate. The audit log still has them.

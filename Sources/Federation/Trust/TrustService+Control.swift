@@ -34,7 +34,7 @@ extension TrustService {
 
     func revoke(site: String, node: String?, reason: String) async throws(APIError) {
         guard let issuer = issuer?.issuer else {
-            let others = router.view.mesh.nodes.filter { $0.identity?.issues == true }.compactMap { $0.identity?.api }
+            let others = meshState.view.mesh.nodes.filter { $0.identity?.issues == true }.compactMap { $0.identity?.api }
             let hint = others.isEmpty ? "" : "; these are: \(others.joined(separator: ", "))"
             throw APIError(409, code: "no_authority", "this node is not a registration authority\(hint)")
         }
@@ -55,7 +55,7 @@ extension TrustService {
     }
 
     private func expiry(of site: String, _ node: String?, _ now: Int64) -> Int64 {
-        let known = router.view.mesh.nodes.filter { $0.id.site == site && (node == nil || $0.id.node == node) }
+        let known = meshState.view.mesh.nodes.filter { $0.id.site == site && (node == nil || $0.id.node == node) }
         return Self.expiry(of: known.compactMap(\.identity), now: now)
     }
 
@@ -102,7 +102,7 @@ extension TrustService {
             }
             root.field("ledger", ledger.digest)
             root.object("bundle") { describe(bundle, &$0) }
-            root.array("members") { list in for node in router.view.mesh.nodes { describe(node, &list) } }
+            root.array("members") { list in for node in meshState.view.mesh.nodes { describe(node, &list) } }
             root.array("admissions") { list in for entry in held { describeAdmission(entry, &list) } }
             root.array("revocations") { list in for entry in held { describeRevocation(entry, &list) } }
             root.field("statements", held.map { String(decoding: $0.token, as: UTF8.self) })
@@ -180,7 +180,7 @@ extension TrustService {
             .gauge, "meshnode_peer_certificate_expires_timestamp_seconds",
             "Expiry of another node's certificate, seconds since 1970.", beyond: .minimum
         ) { series in
-            for node in router.view.mesh.nodes where node.id != me {
+            for node in meshState.view.mesh.nodes where node.id != me {
                 guard let identity = node.identity else { continue }
                 series.add(["site": node.id.site, "node": node.id.node], identity.certificateExpires)
             }

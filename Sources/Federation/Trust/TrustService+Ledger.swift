@@ -122,7 +122,7 @@ extension TrustService {
     // MARK: Spreading
 
     private func peers() -> [(id: NodeID, mesh: String)] {
-        router.view.mesh.nodes.compactMap { node in
+        meshState.view.mesh.nodes.compactMap { node in
             guard node.id != me, node.state == .alive || node.state == .suspect, let identity = node.identity else {
                 return nil
             }
@@ -142,7 +142,7 @@ extension TrustService {
         let digest = ledger.digest
         let now = mesh_monotonic_ns()
         if nextExchangeAt.count > 4096 { nextExchangeAt.removeAll() }
-        let nodes = router.view.mesh.nodes
+        let nodes = meshState.view.mesh.nodes
         guard let first = nodes.indices.randomElement(using: &random) else { return }
         for offset in 0..<min(nodes.count, Self.maxComparedPeers) {
             let node = nodes[(first + offset) % nodes.count]

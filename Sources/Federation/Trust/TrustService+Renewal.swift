@@ -133,7 +133,7 @@ extension TrustService {
             } catch { throw RenewalFailure(description: "\(error)") }
         }
         if hasExpired { return try await obtainCertificateAfterExpiry(request, key) }
-        let authorities = router.view.mesh.nodes.filter {
+        let authorities = meshState.view.mesh.nodes.filter {
             $0.id != me && $0.identity?.issues == true && ($0.state == .alive || $0.state == .suspect)
         }
         guard !authorities.isEmpty else {

@@ -16,7 +16,7 @@ package actor TrustService {
     package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
 
     nonisolated let trust: MeshTrust
-    nonisolated let router: Router
+    nonisolated let meshState: MeshState
     nonisolated let log: Logger
     nonisolated let audit: AuditLog
     nonisolated let issuer: RegistrationAuthority?
@@ -49,13 +49,13 @@ package actor TrustService {
 
     /// - Parameter issuer: the registration authority that this node runs, if any.
     init(
-        trust: MeshTrust, router: Router, mesh: MeshShell, workers: [Worker], store: StatementStore,
+        trust: MeshTrust, meshState: MeshState, mesh: MeshShell, workers: [Worker], store: StatementStore,
         issuer: RegistrationAuthority?, ownNames: [String], recovery: Recovery, audit: AuditLog, log: Logger
     ) {
         self.recovery = recovery
         otherAuthorities = KnownAuthorities(directory: recovery.stateDirectory)
         self.trust = trust
-        self.router = router
+        self.meshState = meshState
         self.mesh = mesh
         self.workers = workers
         self.store = store
@@ -117,7 +117,7 @@ package actor TrustService {
     /// Whether a peer that is alive holds the same statements as this node.
     nonisolated var agreesWithPeer: Bool {
         let digest = ledger.digest
-        return router.view.mesh.nodes.contains { node in
+        return meshState.view.mesh.nodes.contains { node in
             guard node.id != me, node.id.federation == nil, node.state == .alive, let identity = node.identity else {
                 return false
             }
@@ -126,7 +126,7 @@ package actor TrustService {
     }
 
     private func saveAuthorities() {
-        let view = router.view
+        let view = meshState.view
         let digest = ledger.digest
         if let authoritiesSource, authoritiesSource.view === view, authoritiesSource.ledger == digest { return }
         authoritiesSource = (view, digest)
@@ -144,8 +144,8 @@ package actor TrustService {
                 "a clock is too far off for the mesh: correct it (timedatectl); node=\(node) aheadSeconds=\(seconds.rounded())"
             )
         }
-        guard !router.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
-            router.blocks.current == nil, let address = recovery.addresses.randomElement()
+        guard !meshState.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
+            meshState.blocks.current == nil, let address = recovery.addresses.randomElement()
         else { return }
         Task(executorPreference: loop) { _ = await self.recover(at: address, request: nil) }
     }

@@ -21,7 +21,7 @@ extension FirstCapability {
             guard let batches = siteBatches else {
                 if query.verb == .list { return Self.jsonResponse([SiteBatchReport]()) }
                 throw query.verb == .begin
-                    ? APIError(noBatchesAt: query.arguments["cluster"] ?? router.me.site) : APIError(noBatch: query.id)
+                    ? APIError(noBatchesAt: query.arguments["cluster"] ?? meshState.me.site) : APIError(noBatch: query.id)
             }
             switch query.verb {
             case .begin: return Self.jsonResponse(SiteBatchReport(try await begin(query, id, requester, batches)))
@@ -60,9 +60,9 @@ extension FirstCapability {
         if !requester.isOurs { try await chargePeerQuotas(of: user, from: requester.entry, "\(id)", model: model) }
         let terms = SiteBatches.Terms(
             user: user, proof: requester.proof, token: requester.token,
-            key: requester.entry == router.me ? arguments["key"] : nil, label: label, entry: requester.entry)
+            key: requester.entry == meshState.me ? arguments["key"] : nil, label: label, entry: requester.entry)
         let batch = try await batches.begin(
-            request, id, under: terms, cluster: arguments["cluster"] ?? router.me.site,
+            request, id, under: terms, cluster: arguments["cluster"] ?? meshState.me.site,
             framework: arguments["framework"] ?? "vllm")
         // The ID already belongs to another user's batch.
         guard requester.owns(batch.owner) else { throw APIError(noBatch: "\(id)") }
@@ -76,10 +76,10 @@ extension FirstCapability {
         let request = QuotaRequest(user: user, project: user.project, model: model, peer: entry.siteName)
         do throws(QuotaRefusal) {
             let now = mesh_realtime_ns() / 1_000_000
-            let reservation = try await router.quotas?.take(
+            let reservation = try await meshState.quotas?.take(
                 request, .any, now: now, deadline: mesh_monotonic_ns() &+ QuotaRules.peerTimeoutNanoseconds)
             reservation?.settle(0)
-            router.quotas?.remember(reservation, for: id)
+            meshState.quotas?.remember(reservation, for: id)
         } catch { throw APIError(error) }
     }
 
@@ -87,7 +87,7 @@ extension FirstCapability {
     private func checkAccess(
         of model: String, for user: RequestUser, dataClasses: [String], _ requester: StoredObjectRequester
     ) throws(APIError) {
-        guard let local = router.view.routes[model]?.candidates.first(where: \.isLocal) else {
+        guard let local = meshState.view.routes[model]?.candidates.first(where: \.isLocal) else {
             throw APIError(404, code: "model_not_found", "this node has no model \(model.prefix(200))")
         }
         let variant = local.variant
@@ -98,13 +98,13 @@ extension FirstCapability {
             throw APIError(403, code: "access_denied", "\(model) is not available to you: \(refusal)")
         }
         let restrictions = api.settings.data.demands(forwarded: dataClasses)
-        if let refusal = restrictions.refusal(by: variant, at: router.me.site, isRemote: !requester.isOurs) {
+        if let refusal = restrictions.refusal(by: variant, at: meshState.me.site, isRemote: !requester.isOurs) {
             throw APIError(403, code: "data_policy_refused", "\(model) is not available for this data: \(refusal)")
         }
-        if let block = router.blocks.current?.user(of: user, nowSeconds: wallSeconds()) {
-            throw APIError(403, code: "blocked", block.message(at: router.me))
+        if let block = meshState.blocks.current?.user(of: user, nowSeconds: wallSeconds()) {
+            throw APIError(403, code: "blocked", block.message(at: meshState.me))
         }
-        if router.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
+        if meshState.blocks.current?.model(model, nowSeconds: wallSeconds()) != nil {
             throw APIError(403, code: "blocked", "\(model) is blocked by this node's operator")
         }
     }
@@ -134,7 +134,7 @@ extension FirstCapability {
     /// The site at which a batch entered has seen its paths anyway.
     private func checkRelease(of batch: SiteBatch, to requester: StoredObjectRequester) throws(APIError) {
         guard NodeID(batch.entry)?.site != requester.entry.site else { return }
-        try api.checkMove(of: "this batch", batch.label, from: router.me.site, to: requester.entry.siteName)
+        try api.checkMove(of: "this batch", batch.label, from: meshState.me.site, to: requester.entry.siteName)
     }
 
     // MARK: Progress reports
@@ -175,17 +175,17 @@ extension FirstCapability {
     /// token may be blocked or removed.
     private func refusal(of batch: SiteBatch) -> String? {
         let identity = UserIdentity(subject: batch.owner.subject, username: batch.owner.username)
-        let (entry, now) = (NodeID(batch.entry) ?? router.me, wallSeconds())
-        if let blocks = router.blocks.current {
+        let (entry, now) = (NodeID(batch.entry) ?? meshState.me, wallSeconds())
+        if let blocks = meshState.blocks.current {
             let onUser = blocks.user(of: RequestUser(identity, endUser: batch.endUser), nowSeconds: now)
             let onSender =
-                entry == router.me
+                entry == meshState.me
                 ? blocks.key(batch.key, of: identity, nowSeconds: now) : blocks.peer(entry, nowSeconds: now)
             if let block = onUser ?? blocks.model(batch.model, nowSeconds: now) ?? onSender {
-                return block.message(at: router.me)
+                return block.message(at: meshState.me)
             }
         }
-        guard entry == router.me, let keys = api.keys else { return nil }
+        guard entry == meshState.me, let keys = api.keys else { return nil }
         if let key = batch.key {
             switch keys.identify(id: key, nowSeconds: now) {
             case .caller: return nil

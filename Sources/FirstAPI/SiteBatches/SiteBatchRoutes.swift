@@ -30,7 +30,7 @@ extension FirstCapability {
         let label = try api.label(under: terms)
         arguments["data_classes"] = label.classes.joined(separator: ",")
         arguments["data_sites"] = label.sites?.joined(separator: ",")
-        if storingNode == router.me { arguments["key"] = terms.caller.key?.id }
+        if storingNode == meshState.me { arguments["key"] = terms.caller.key?.id }
         // Require some remaining token quota. The site that runs the batch counts the actual usage once it is known.
         let quotas = try await api.takeQuotas(call, model: model, project: project, .any)
         let report: SiteBatchReport
@@ -39,8 +39,8 @@ extension FirstCapability {
             throw error
         }
         quotas?.settle(0)
-        router.quotas?.remember(quotas, for: "\(id)")
-        if storingNode != router.me {
+        meshState.quotas?.remember(quotas, for: "\(id)")
+        if storingNode != meshState.me {
             router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: storingNode)
         }
         await call.json(report.creationJSON)
@@ -71,17 +71,17 @@ extension FirstCapability {
         let candidates = found?.candidates ?? []
         let atSite = candidates.filter { $0.node.siteName == site }
         guard let found, !atSite.isEmpty else {
-            let others = candidates.filter { router.choice.policyExclusion(of: $0, for: needs) == nil }
+            let others = candidates.filter { meshState.choice.policyExclusion(of: $0, for: needs) == nil }
             throw APIError(noModel: name, at: place, others: Set(others.map(\.node.siteName)))
         }
         try api.checkKey(caller, model: found.id)
         let capable = atSite.filter { $0.variant.backend == "globusCompute" && $0.node.federation == nil }
         guard let first = capable.first else { throw APIError(noBatchesAt: place.cluster) }
         let permitted = capable.filter {
-            router.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
+            meshState.choice.permits($0, for: needs) && ($0.isLocal || $0.variant.policy != "local")
         }
         guard !permitted.isEmpty else {
-            let reason = router.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
+            let reason = meshState.choice.policyExclusion(of: first, for: needs).map { ": \($0)" } ?? ""
             throw APIError(403, code: "access_denied", "Permission denied to model '\(found.id)'\(reason)")
         }
         guard let best = permitted.first(where: { $0.isLocal && !$0.isDown }) ?? permitted.first(where: { !$0.isDown })
@@ -115,7 +115,7 @@ extension FirstCapability {
     ///
     /// - Parameter site: nil for all sites.
     func ownBatches(_ call: HTTPCall, at site: String? = nil) async -> (batches: [SiteBatchReport], missing: [String]) {
-        let candidates = router.view.routes.values.flatMap(\.candidates).filter {
+        let candidates = meshState.view.routes.values.flatMap(\.candidates).filter {
             $0.variant.backend == "globusCompute" && $0.node.federation == nil && (site == nil || $0.node.siteName == site)
         }
         let storingNodes = Dictionary(candidates.map { ($0.node, $0.nodeState) }, uniquingKeysWith: { first, _ in first })
@@ -176,7 +176,7 @@ extension Router {
         guard let caller else { return }
         let labels = RequestLabels(
             user: caller.name, subject: caller.user.accountSubject, key: caller.key?.id, project: project, model: model,
-            route: .chat, entry: me, server: storingNode, outcome: .answered, status: 200)
+            route: .chat, entry: state.me, server: storingNode, outcome: .answered, status: 200)
         take(
             RequestRecord(
                 id: RequestID(id), at: mesh_realtime_ns() / 1_000_000, labels: SharedLabels(labels), tokens: TokenCount(),

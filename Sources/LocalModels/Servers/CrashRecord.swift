@@ -22,7 +22,7 @@ public struct CrashRecord: Sendable, Equatable {
     private static let maxCount = 3
 
     /// - Parameter isOnlySuspect: whether the request was a suspect already, and no other may have caused this crash.
-    mutating func add(afterRunning nanoseconds: UInt64, isOnlySuspect: Bool) {
+    public mutating func add(afterRunning nanoseconds: UInt64, isOnlySuspect: Bool) {
         count += 1
         runNanoseconds = nanoseconds
         isProven = isOnlySuspect || count >= Self.maxCount

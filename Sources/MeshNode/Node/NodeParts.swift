@@ -84,20 +84,23 @@ struct NodeParts {
         _ recorder: UsageRecorder, _ memory: MemoryBudget
     ) -> Router {
         let (configuration, me, log) = (environment.configuration, environment.me, environment.log)
-        return Router(
-            me: me, choice: choice, timeouts: ForwardTimeouts(configuration), receipts: recorder.ring,
+        let state = MeshState(
+            me: me, choice: choice, policies: configuration.routing.policies, timeouts: ForwardTimeouts(configuration),
+            blocks: access.blocks.blocks,
+            quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
+            bodies: BodyCache(within: memory),
             directUses: DirectUses { use, site in
                 log.info(
                     "direct: \(use.requestID) of \(use.user) for \(use.model) goes to the endpoint of \(site), whose node is offline"
                 )
             },
+            seed: UInt64.random(in: 0 ... .max))
+        return Router(
+            state: state, receipts: recorder.ring,
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
-            blocks: access.blocks.blocks, policies: configuration.routing.policies, headers: configuration.routing.headers,
-            quotas: QuotaRules(configuration.quotas, site: configuration.site, ledger: quotas.ledger),
-            log: { log.info($0) }, warn: { log.warning($0) }, signsRecords: recorder.requests != nil,
-            journal: recorder.journal,
-            tracer: recorder.tracer(configuration.tracing), bodies: BodyCache(within: memory),
-            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), seed: UInt64.random(in: 0 ... .max))
+            headers: configuration.routing.headers, warn: { log.warning($0) }, signsRecords: recorder.requests != nil,
+            journal: recorder.journal, tracer: recorder.tracer(configuration.tracing),
+            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log))
     }
 
     private static func api(
@@ -130,7 +133,7 @@ struct NodeParts {
         local.globus?.batches(
             on: node.environment.disk, log: node.environment.log,
             onRecord: { [journal = recorder.journal] in journal.put($0) },
-            quotas: node.api.router.quotas)
+            quotas: node.meshState.quotas)
     }
 
     /// Builds the mesh port's handler, which serves other nodes' inference requests, gossip, and the capabilities' peer routes.
@@ -148,7 +151,7 @@ struct NodeParts {
             vouches: { node in
                 guard let other = node.federation else { return ledger.admission(of: node.site)?.domains }
                 return linked.first { $0.federation == other }?.vouches
-            }, terms: configuration.vouchingTerms, names: router.blocks.names, counters: router.counters
+            }, terms: configuration.vouchingTerms, names: node.meshState.blocks.names, counters: node.meshState.counters
         ) {
             gate.certificate(of: $0, keyID: $1)
         }

@@ -8,7 +8,7 @@ import Transport
 /// Keeps a worker's connections to other nodes warm, so that no request waits for a handshake. It dials in advance, sends keep-alive pings, and
 /// reconnects in the background after a failure or a certificate renewal.
 package struct LinkWarmer: Sendable {
-    private let router: Router
+    private let meshState: MeshState
     private let keepWarmPolicy: ConnectionPool.KeepWarmPolicy
     private let workerCount: Int
     private let log: @Sendable (String) -> Void
@@ -23,11 +23,11 @@ package struct LinkWarmer: Sendable {
     private static let maxSpareDials = 8
 
     package init(
-        router: Router, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, workerCount: Int,
+        meshState: MeshState, keepWarmPolicy: ConnectionPool.KeepWarmPolicy, workerCount: Int,
         log: @escaping @Sendable (String) -> Void
     ) {
         self.workerCount = workerCount
-        self.router = router
+        self.meshState = meshState
         self.keepWarmPolicy = keepWarmPolicy
         self.log = log
     }
@@ -56,7 +56,7 @@ package struct LinkWarmer: Sendable {
         let alarm = Alarm(loop: context.loop)
         let state = context.attachment(State.self) { State() }
         while true {
-            let view = router.view
+            let view = meshState.view
             let links = view.links
             let spares = SpareConnections(links, nodes: view.mesh.nodes.count, workers: workerCount, now: context.loop.now)
             let known = Set(links.map { ObjectIdentifier($0.upstream) })
@@ -90,7 +90,7 @@ package struct LinkWarmer: Sendable {
     }
 
     private func isBlocked(_ node: NodeID) -> Bool {
-        router.blocks.current?.peer(node, nowSeconds: wallSeconds()) != nil
+        meshState.blocks.current?.peer(node, nowSeconds: wallSeconds()) != nil
     }
 
     private func entry(of link: MeshLink, _ state: State) -> Entry {

@@ -18,7 +18,7 @@ package struct MeshCapability: Capability {
 
     package func register(in registry: inout Registry) {
         registry.metrics.append(addMetrics)
-        registry.personalData.append(CachedBodies(cache: router.bodies))
+        registry.personalData.append(CachedBodies(cache: meshState.bodies))
         registry.peerRoutes.append(mesh.catalogRoute)
         registry.healthReports.append { health in
             let gaps = mesh.catalogGaps.withLock { $0 }
@@ -30,13 +30,13 @@ package struct MeshCapability: Capability {
     private func addMetrics(to page: inout MetricsPage) async {
         await mesh.metrics.add(to: &page)
         links.metrics.add(to: &page)
-        router.bodies.add(to: &page)
+        meshState.bodies.add(to: &page)
     }
 
     package func start() {
         FederationLinks(configuration.links, trust: node.trust, links: links, mesh: mesh, log: log, loop: workers[0].loop)
             .start()
-        let bodies = router.bodies
+        let bodies = meshState.bodies
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)
             while true {
@@ -49,7 +49,7 @@ package struct MeshCapability: Capability {
     /// Starts keeping links to other nodes warm and, if this node accepts no inbound connections, maintains reverse connections to its relays.
     package func maintainLinks(_ meshService: HTTPService) {
         let log = log
-        let warmer = LinkWarmer(router: router, keepWarmPolicy: links.keepWarmPolicy, workerCount: workers.count) {
+        let warmer = LinkWarmer(meshState: meshState, keepWarmPolicy: links.keepWarmPolicy, workerCount: workers.count) {
             log.debug($0)
         }
         for worker in workers { warmer.start(on: worker) }
@@ -59,7 +59,7 @@ package struct MeshCapability: Capability {
         settings.keepAlive = links.keepAlive
         let mesh = mesh
         let reversePool = ReverseConnectionPool(
-            me: router.me,
+            me: meshState.me,
             relays: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
             settings: settings, workers: workers, service: meshService,
             changed: { relays in

@@ -10,7 +10,7 @@ extension MeshShell {
     package var metrics: GossipMetrics {
         GossipMetrics(
             counters: machine.counters, recordBytes: machine.recordBytes, tombstones: machine.tombstoneCount,
-            nodes: Dictionary(grouping: router.view.mesh.nodes, by: \.state).mapValues(\.count))
+            nodes: Dictionary(grouping: meshState.view.mesh.nodes, by: \.state).mapValues(\.count))
     }
 
     /// Handles an exchange that a peer started.
@@ -101,7 +101,7 @@ extension MeshShell {
         _ contact: Contact, _ message: Message, timeoutSeconds: Double
     ) async throws(TransportError) -> (peer: NodeID, reply: Message) {
         if let node = contact.node { try checkBlocks(node) }
-        guard let upstream = upstreams.upstream(for: contact, in: router.view) else {
+        guard let upstream = upstreams.upstream(for: contact, in: meshState.view) else {
             throw TransportError(.unknownHost, "\(contact.address) is not a valid address")
         }
         let deadline = mesh_monotonic_ns() &+ UInt64(timeoutSeconds * 1e9)
@@ -139,7 +139,7 @@ extension MeshShell {
         limit: Int, seconds: Double
     ) async throws(TransportError) -> BufferedHTTPResponse {
         try checkBlocks(node)
-        guard let upstream = upstreams.upstream(for: Contact(node: node, address: address), in: router.view) else {
+        guard let upstream = upstreams.upstream(for: Contact(node: node, address: address), in: meshState.view) else {
             throw TransportError(.unknownHost, "\(address) is not a valid address")
         }
         return try await pool.request(
@@ -154,13 +154,13 @@ extension MeshShell {
 
     /// Paces messages to all nodes at once. Returns when a connection to this node exists or may be opened.
     package func awaitTurn(for contact: Contact, seconds: Double) async throws(TransportError) {
-        guard let upstream = upstreams.upstream(for: contact, in: router.view) else { return }
+        guard let upstream = upstreams.upstream(for: contact, in: meshState.view) else { return }
         try await pool.awaitTurn(for: upstream, deadline: mesh_monotonic_ns() &+ UInt64(seconds * 1e9))
     }
 
     /// Throws if our operator has blocked the node.
     private func checkBlocks(_ node: NodeID) throws(TransportError) {
-        guard router.blocks.current?.peer(node, nowSeconds: wallSeconds) != nil else { return }
+        guard meshState.blocks.current?.peer(node, nowSeconds: wallSeconds) != nil else { return }
         throw TransportError(.revoked, "it is blocked here")
     }
 }
@@ -179,15 +179,15 @@ extension MeshShell {
     private static let usesReportIntervalSeconds = 5.0
 
     func reportDirectUses() {
-        let sites = router.directUses.sites
+        let sites = meshState.directUses.sites
         guard !sites.isEmpty, nextUsesReportAt <= now else { return }
         for site in sites {
-            let reachable = router.view.mesh.nodes.first {
+            let reachable = meshState.view.mesh.nodes.first {
                 $0.id.site == site && $0.state == .alive
-                    && router.blocks.current?.peer($0.id, nowSeconds: wallSeconds) == nil
+                    && meshState.blocks.current?.peer($0.id, nowSeconds: wallSeconds) == nil
             }
             guard let node = reachable, let address = node.identity?.mesh else { continue }
-            let uses = router.directUses.take(of: site)
+            let uses = meshState.directUses.take(of: site)
             nextUsesReportAt = now.adding(seconds: Self.usesReportIntervalSeconds)
             if !uses.isEmpty { Task(executorPreference: loop) { await self.send(uses, to: node.id, at: address) } }
         }
@@ -202,7 +202,7 @@ extension MeshShell {
             guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
             log.info("notified \(node) of \(uses.count) requests submitted to its endpoints while it was offline")
         } catch {
-            router.directUses.putBack(uses, of: node.site)
+            meshState.directUses.putBack(uses, of: node.site)
             log.warnThrottled("uses \(node)", "\(node) could not be notified of the use of its endpoints: \(error.message)")
         }
     }

@@ -69,6 +69,7 @@ package actor MeshShell {
 
     var machine: GossipMachine
     package let authority: RecordSigner
+    package let meshState: MeshState
     package let router: Router
     package var local: [LocalModel]
     let generationStore: GenerationStore
@@ -119,6 +120,7 @@ package actor MeshShell {
     package init(_ parts: Parts, loop: Loop) {
         machine = parts.machine
         authority = parts.authority
+        meshState = parts.router.state
         router = parts.router
         local = parts.local
         identity = parts.identity
@@ -163,7 +165,7 @@ package actor MeshShell {
             if fetchedCatalogs.values.contains(where: { $0.isDue(now: now.nanoseconds) }) { refreshSchedule.note(.now) }
             perform(machine.onTick(now: now, wallSeconds: wallSeconds, authority: authority))
             refreshView()
-            memory?.save(router.view, me: machine.me, nowSeconds: wallSeconds)
+            memory?.save(meshState.view, me: machine.me, nowSeconds: wallSeconds)
             reportDirectUses()
             await sleep()
         }
@@ -184,7 +186,7 @@ package actor MeshShell {
     }
 
     private var nextWork: UInt64 {
-        min(machine.nextTick.nanoseconds, refreshSchedule.dueAt(nodes: router.view.mesh.nodes.count))
+        min(machine.nextTick.nanoseconds, refreshSchedule.dueAt(nodes: meshState.view.mesh.nodes.count))
     }
 
     /// Call this after anything that may have made the next work due earlier.
@@ -204,7 +206,7 @@ package actor MeshShell {
     package func leave() async {
         isRunning = false
         alarm.ring()
-        await memory?.saveNow(router.view, me: machine.me, nowSeconds: wallSeconds)
+        await memory?.saveNow(meshState.view, me: machine.me, nowSeconds: wallSeconds)
         let directives = machine.leave(now: now, wallSeconds: wallSeconds, authority: authority)
         for case .exchange(let id, let contact, let message, _) in directives {
             await send(id, contact, message, timeoutSeconds: 1, lateSeconds: 0)
@@ -234,12 +236,12 @@ extension MeshShell {
     }
 
     /// The active blocks that our catalog depends on. They expire with time.
-    var activeBlocks: [String] { router.blocks.current?.publishedKey(nowSeconds: wallSeconds) ?? [] }
+    var activeBlocks: [String] { meshState.blocks.current?.publishedKey(nowSeconds: wallSeconds) ?? [] }
 
     /// Publishes the catalog after the models have changed.
     package func publishCatalog() {
         publishedBlocks = activeBlocks
-        let blocks = router.blocks.current
+        let blocks = meshState.blocks.current
         let seconds = wallSeconds
         let models = local.map { blocks?.published($0.variant, nowSeconds: seconds) ?? $0.variant }
         let offered = linkedFederations.offered(of: models)
@@ -325,12 +327,12 @@ extension MeshShell {
     /// Builds a new view if one is due.
     func refreshView() {
         let now = mesh_monotonic_ns()
-        guard refreshSchedule.dueAt(nodes: router.view.mesh.nodes.count) <= now else { return }
+        guard refreshSchedule.dueAt(nodes: meshState.view.mesh.nodes.count) <= now else { return }
         refreshSchedule.didRefresh(at: now)
         var view = machine.view
         completeCatalogs(in: &view)
         witness(view)
-        router.setView(builder.build(view, linked: linked, now: now))
+        meshState.setView(builder.build(view, linked: linked, now: now))
     }
 
     /// Records the audit log heads that other nodes publish.

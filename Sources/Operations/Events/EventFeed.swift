@@ -17,6 +17,7 @@ struct EventFeed {
     private static let maxEntriesPerPoll = 100
 
     let router: Router
+    var meshState: MeshState { router.state }
     let audit: AuditLog?
     let buffer: EventBuffer
     let history: StateHistory
@@ -42,7 +43,7 @@ struct EventFeed {
     }
 
     private mutating func publishChanges() {
-        let current = router.view
+        let current = meshState.view
         guard current !== view else { return }
         view = current
         let changes = watch.changes(in: current)
@@ -57,7 +58,7 @@ struct EventFeed {
         let (trails, next) = router.receipts.since(nextReceipt, atMost: buffer.hasReaders ? Self.maxRequestsPerPoll : 0)
         defer { nextReceipt = next }
         guard buffer.hasReaders else { return }
-        let entry = "\(router.me)"
+        let entry = "\(meshState.me)"
         buffer.add(
             trails.map { (.route, $0.event(entry: entry)) }, leftOut: next - nextReceipt - UInt64(trails.count))
     }

@@ -17,7 +17,7 @@ struct HealthExchange {
     static let maxNodesQueried = 64
 
     let mesh: MeshShell
-    let router: Router
+    let meshState: MeshState
     let state: StateMetrics
     let api: NodeAPI
     let clocks: ClockSkewTable
@@ -47,11 +47,11 @@ struct HealthExchange {
     private func localHealth(withOutcomes: Bool) -> NodeHealth {
         var health = NodeHealth(
             at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.queuedCount)
-        health.isIsolated = router.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
+        health.isIsolated = meshState.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
         health.wrongClocks = clocks.current
         for describe in api.registry.current.healthReports { describe(&health) }
-        router.journal?.drain()
-        let outcomes = router.recent.counts(now: mesh_monotonic_ns())
+        api.router.journal?.drain()
+        let outcomes = api.router.recent.counts(now: mesh_monotonic_ns())
         let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
         if withOutcomes { health.outcomes = outcomes }
@@ -69,8 +69,8 @@ struct HealthExchange {
     }
 
     func queryAll() async -> [HealthResult] {
-        let others = router.view.mesh.nodes.filter {
-            $0.id != router.me && ($0.state == .alive || $0.state == .suspect)
+        let others = meshState.view.mesh.nodes.filter {
+            $0.id != meshState.me && ($0.state == .alive || $0.state == .suspect)
         }
         let results = await withTaskGroup(of: HealthResult.self) { group in
             for node in others.prefix(HealthExchange.maxNodesQueried) { group.addTask { await query(node) } }
@@ -78,7 +78,7 @@ struct HealthExchange {
             for await result in group { results.append(result) }
             return results
         }
-        return [HealthResult(node: router.me, health: localHealth(withOutcomes: true), clockAheadSeconds: 0)]
+        return [HealthResult(node: meshState.me, health: localHealth(withOutcomes: true), clockAheadSeconds: 0)]
             + results.sorted { $0.node < $1.node }
     }
 

@@ -65,7 +65,7 @@ extension OperationsCapability {
         page.family(
             .gauge, "meshnode_findings", "Number of /mesh/health findings at this node; the labels identify the node."
         ) {
-            $0.add(["site": router.me.site, "node": router.me.node], findings.count)
+            $0.add(["site": meshState.me.site, "node": meshState.me.node], findings.count)
         }
         page.family(.gauge, "meshnode_finding", "1 for each finding of /mesh/health that has an alert.") { series in
             for finding in findings {
@@ -98,7 +98,7 @@ extension OperationsCapability {
 
     /// The sum of the nodes' request counts, for the models and sites in the catalog.
     private func outcomes(of nodes: [HealthResult]) -> [RequestCounts] {
-        let view = router.view
+        let view = meshState.view
         var sums: [RequestCounts.Key: RequestCounts] = [:]
         for counts in nodes.flatMap({ ($0.health?.outcomes ?? []).prefix(RecentRequests.seriesLimit) }) {
             guard let routes = view.routes[counts.model],

@@ -34,7 +34,7 @@ extension OperationsCapability {
     }
 
     private func addRouting(to page: inout MetricsPage) {
-        let counters = router.counters
+        let counters = meshState.counters
         func count(_ name: String, _ help: String, _ value: borrowing Atomic<Int>) {
             page.counter(name, help, value.load(ordering: .relaxed))
         }
@@ -52,16 +52,17 @@ extension OperationsCapability {
         count(
             "meshnode_crashing_requests_total", "Requests that were found to crash servers, and are refused.",
             counters.crashingRequests)
-        count("meshnode_retries_total", "Attempts made because another one had failed.", router.retries.taken)
+        count("meshnode_retries_total", "Attempts made because another one had failed.", meshState.retries.taken)
         count(
             "meshnode_retries_denied_total", "Attempts not made because the retry budget was exhausted.",
-            router.retries.denied)
+            meshState.retries.denied)
         count(
             "meshnode_batch_retries_total", "Batch lines retried because no slot was free or after a failure.",
             counters.batchRetries)
-        count("meshnode_hedged_total", "Hedged attempts started because the first byte was late.", router.hedges.started)
-        count("meshnode_hedges_won_total", "Hedged attempts that won.", router.hedges.won)
-        count("meshnode_hedges_denied_total", "Hedged attempts skipped because of the hedge budget.", router.hedges.denied)
+        count("meshnode_hedged_total", "Hedged attempts started because the first byte was late.", meshState.hedges.started)
+        count("meshnode_hedges_won_total", "Hedged attempts that won.", meshState.hedges.won)
+        count(
+            "meshnode_hedges_denied_total", "Hedged attempts skipped because of the hedge budget.", meshState.hedges.denied)
         count("meshnode_continued_total", "Interrupted streams resumed at another site.", counters.continued)
         count("meshnode_clients_gone_total", "Clients that disconnected before their response ended.", counters.clientsGone)
         count("meshnode_forbidden_total", "Requests that an access rule refused.", counters.forbidden)
@@ -86,7 +87,7 @@ extension OperationsCapability {
 
     /// Adds the state and load of each model at each site.
     private func addModels(to page: inout MetricsPage) {
-        let view = router.view
+        let view = meshState.view
         let offers = view.models.flatMap { id in (view.routes[id]?.candidates ?? []).map { (id: id, candidate: $0) } }
         func gauge(_ name: String, _ help: String, _ value: (Candidate) -> Int?) {
             page.family(.gauge, name, help) { series in

@@ -23,7 +23,7 @@ extension OperationsCapability {
 
     /// `GET /mesh/catalog`: each model's variants and their sites.
     func catalog(now: UInt64) -> String {
-        let view = router.view
+        let view = meshState.view
         return JSONWriter.object { root in
             root.field("at", Timestamp.now)
             root.array("models") { list in
@@ -88,12 +88,12 @@ extension OperationsCapability {
 
     /// `GET /mesh/load`: each model's load, as known to this node.
     private func load(now: UInt64) -> String {
-        let view = router.view
+        let view = meshState.view
         return JSONWriter.object { root in
             root.field("at", Timestamp.now)
             root.array("sites") { list in
                 for node in view.mesh.nodes {
-                    let isSelf = node.id == router.me
+                    let isSelf = node.id == meshState.me
                     list.object { entry in
                         entry.field("site", node.id.site)
                         entry.field("node", node.id.node)

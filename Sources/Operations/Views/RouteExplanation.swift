@@ -37,16 +37,16 @@ extension OperationsCapability {
         needs.user = user.map { RequestUser($0) }
         needs.nowSeconds = wallSeconds()
         needs.ignoresAccess = user == nil
-        needs.blocks = router.blocks.current
+        needs.blocks = meshState.blocks.current
         let label = try api.label(requestedBy: call.exchange)
         if user != nil || !label.isEmpty { needs.data = try api.demands(of: user, label) }
         let routes = try api.resolve(model, &needs, call.caller)
         needs.model = routes.id
-        let (step, candidates) = router.explain(needs, routes, now: call.exchange.worker.loop.now)
+        let (step, candidates) = meshState.explain(needs, routes, now: call.exchange.worker.loop.now)
         let explanation = RouteExplanation(
             model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
             reason: step?.reason, queues: step?.queues,
-            start: step == nil ? router.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
+            start: step == nil ? meshState.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
             scaling: router.explainScaling(routes), candidates: candidates)
         guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
         await call.json(text)
@@ -82,7 +82,7 @@ private struct RouteExplanation: Encodable {
         var underWay: Bool
         var etaSeconds: Double?
 
-        init(_ expectedStart: Router.ExpectedStart) {
+        init(_ expectedStart: MeshState.ExpectedStart) {
             site = expectedStart.node.siteName
             node = expectedStart.node.node
             underWay = expectedStart.isInFlight

@@ -18,13 +18,13 @@ extension OperationsCapability {
 
     /// `GET /mesh/topology`: the federation as this node sees it.
     package func topology(now: UInt64) -> String {
-        let view = router.view
+        let view = meshState.view
         let mesh = view.mesh
         return JSONWriter.object { root in
             root.field("federation", api.settings.federation)
             root.object("self") {
-                $0.field("site", router.me.site)
-                $0.field("node", router.me.node)
+                $0.field("site", meshState.me.site)
+                $0.field("node", meshState.me.node)
             }
             root.field("at", Timestamp.now)
             root.array("sites") { list in
@@ -38,7 +38,7 @@ extension OperationsCapability {
             }
             root.array("linked") { list in for node in view.linked { describe(node, &list, now: now) } }
             root.array("links") { list in
-                for node in mesh.nodes where node.id != router.me { link(node, &list, now: now) }
+                for node in mesh.nodes where node.id != meshState.me { link(node, &list, now: now) }
             }
         }
     }
@@ -48,7 +48,7 @@ extension OperationsCapability {
     }
 
     private func describe(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {
-        let isSelf = node.id == router.me
+        let isSelf = node.id == meshState.me
         writer.object {
             $0.field("node", node.id.node)
             $0.field("state", node.state.rawValue)
@@ -90,7 +90,7 @@ extension OperationsCapability {
     }
 
     private func link(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {
-        let isBlocked = router.blocks.current?.peer(node.id, nowSeconds: wallSeconds()) != nil
+        let isBlocked = meshState.blocks.current?.peer(node.id, nowSeconds: wallSeconds()) != nil
         let isUp = (node.state == .alive || node.state == .suspect) && !isBlocked
         writer.object {
             $0.field("from", api.entry)

@@ -58,8 +58,8 @@ extension Router {
         }
         request.inFlight.addPart(
             ResponsePart(
-                server: request.inFlight.target ?? me,
-                tokens: tokens(of: request, from: request.inFlight.target ?? me, isComplete: isComplete),
+                server: request.inFlight.target ?? state.me,
+                tokens: tokens(of: request, from: request.inFlight.target ?? state.me, isComplete: isComplete),
                 firstAt: request.inFlight.tap.firstAt,
                 isDirect: request.attempt.endpointSite != nil, isContinuation: request.attempt.isContinuation))
     }
@@ -69,7 +69,7 @@ extension Router {
         if request.route == .tasks { return TokenCount(isEstimated: false) }
         let tap = request.inFlight.tap
         var reported = tap.reportedUsage
-        if server != me, server.siteName != me.siteName {
+        if server != state.me, server.siteName != state.me.siteName {
             // A query is counted once for each document.
             let repeats = request.route.pairsTexts ? request.longestList : 1
             reported = reported.within(promptBytes: request.receivedBytes.count * repeats, responseBytes: tap.bytes)
@@ -95,7 +95,7 @@ extension Router {
             ? .clientGone : failure != nil || status >= 400 ? .failed : slot.trail.wasInterrupted ? .interrupted : .answered
         var labels = RequestLabels(
             user: request.user, subject: request.needs.user?.accountSubject ?? request.user, key: request.key,
-            project: request.project, model: routes.id, route: request.route, entry: me, server: nil, outcome: outcome,
+            project: request.project, model: routes.id, route: request.route, entry: state.me, server: nil, outcome: outcome,
             status: status)
         if outcome != .answered {
             if let failure { labels.failedSite = slot.trail.failedSite(failure) }
@@ -118,7 +118,7 @@ extension Router {
             // The input of a continuation is not the user's prompt.
             if labels.isContinuation { record.tokens.input = 0 }
             journal.put(record, from: request.worker)
-            if labels.wasContinued { labels.earlierServers.append(labels.isDirect ? me : parts[index].server) }
+            if labels.wasContinued { labels.earlierServers.append(labels.isDirect ? state.me : parts[index].server) }
         }
     }
 
@@ -135,7 +135,7 @@ extension Router {
         var labels = RequestLabels(
             user: request.user, subject: request.inFlight.user?.accountSubject ?? request.user, project: request.project,
             model: model.id,
-            variant: model.served.text, route: request.route, entry: peer, server: me, outcome: outcome,
+            variant: model.served.text, route: request.route, entry: peer, server: state.me, outcome: outcome,
             status: request.sink.status)
         labels.isContinuation = request.attempt.isContinuation
         labels.run = part.run
@@ -177,7 +177,7 @@ extension Router {
 
     /// Uses the precomputed text from the routes, to avoid formatting it for each request.
     private func variantText(_ server: NodeID, _ model: String) -> String? {
-        view.routes[model]?.candidates.first { $0.node == server }?.variantText
+        state.view.routes[model]?.candidates.first { $0.node == server }?.variantText
     }
 
     /// Milliseconds from the arrival of the request to `until`.
@@ -242,13 +242,13 @@ extension Router {
         if let failure {
             if failure.kind == .clientGone {
                 progress.receipt.outcome = .clientGone(taskKeepsRunning: progress.taskKeepsRunning)
-                counters.clientsGone.increment()
+                state.counters.clientsGone.increment()
             } else if isRetried {
                 progress.receipt.outcome = .retried(failure.message)
-                if !request.didFallBack { counters.batchRetries.increment() }
+                if !request.didFallBack { state.counters.batchRetries.increment() }
             } else {
                 progress.receipt.outcome = .failed(failure.message)
-                counters.failed.increment()
+                state.counters.failed.increment()
                 if failure.isMeshFault {
                     recordFailure(request, routes, at: progress.receipt.failedSite(failure), failure.message)
                 }

@@ -9,7 +9,7 @@ extension Router {
     /// The salt of a request for a model whose cache has this scope. A client's own salt divides its share further.
     @inline(never)
     func cacheSalt(of request: InferenceRequest, in scope: PromptCacheScope) -> String {
-        let site = request.inFlight.peer?.siteName ?? me.site
+        let site = request.inFlight.peer?.siteName ?? state.me.site
         let sharers: String
         switch (scope, request.project) {
         case (.site, _): sharers = "site \(site)"

@@ -35,41 +35,19 @@ extension Router {
             if let end = await awaitStart(request, model, failure, fields) { return end }
             // A model that takes turns may make room again before this request has its slot. The deadline ends such waits.
             round = request.loop.now &- waitedSince < Self.pollInterval ? round + 1 : 0
-            guard let routes = view.routes[model] else { return failure }
-            if request.sink.isHeadCommitted { request.sink.startKeepAlives(every: timeouts.streamKeepAlive) }
+            guard let routes = state.view.routes[model] else { return failure }
+            if request.sink.isHeadCommitted { request.sink.startKeepAlives(every: state.timeouts.streamKeepAlive) }
             progress.attemptPlan = AttemptPlan()
             progress.lastFailure = nil
             progress.unreached = 0
             progress.receipt.begin(
-                requestID: request.id, user: request.user, entry: me, needs: request.needs,
+                requestID: request.id, user: request.user, entry: state.me, needs: request.needs,
                 candidates: routes.candidates, at: mesh_realtime_ns(), now: request.loop.now)
             guard let next = await tryCandidates(request, routes, &progress, fields) else { return nil }
             guard next.isStale else { return next }
             failure = next
         }
         return failure
-    }
-
-    /// The start that a request for a stopped model would wait for.
-    public struct ExpectedStart: Sendable {
-        public let node: NodeID
-        /// Whether the start is in progress; otherwise the request would trigger it.
-        public let isInFlight: Bool
-        /// Estimated seconds until the model runs; nil if unknown.
-        public let seconds: Double?
-    }
-
-    /// The start that a request would wait for; nil if no site would start the model.
-    public func expectedStart(_ needs: RequestNeeds, _ routes: ModelRoutes) -> ExpectedStart? {
-        var needs = needs
-        policies.apply(to: &needs, model: routes.id)
-        switch ColdPlan.plan(routes.candidates, for: needs, choice, site: me.site) {
-        case .none: return nil
-        case .wait(let index, let seconds):
-            return ExpectedStart(node: routes.candidates[index].node, isInFlight: true, seconds: seconds)
-        case .start(let index, let seconds):
-            return ExpectedStart(node: routes.candidates[index].node, isInFlight: false, seconds: seconds)
-        }
     }
 
     /// Waits until the model runs somewhere, and requests a start where a site's policy allows it. A streaming client receives SSE comments
@@ -82,20 +60,20 @@ extension Router {
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         let loop = request.loop
-        var wait = ColdWait(startEstimates, model: model)
+        var wait = ColdWait(state.startEstimates, model: model)
         var hasHadEstimate = false
         var askAt: UInt64 = 0
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
-            nextKeepAliveAt = request.inFlight.startedAt &+ timeouts.streamKeepAlive
+            nextKeepAliveAt = request.inFlight.startedAt &+ state.timeouts.streamKeepAlive
         }
         while true {
-            if let block = checkBlocks(request) { return block }
-            guard let routes = view.routes[model] else { return failure }
+            if let block = state.checkBlocks(request) { return block }
+            guard let routes = state.view.routes[model] else { return failure }
             let candidates = routes.candidates
-            if candidates.contains(where: { choice.exclusion(of: $0, for: request.needs) == nil }) { return nil }
-            let plan = wait.plan(candidates, for: request.needs, choice, site: me.site)
+            if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) { return nil }
+            let plan = wait.plan(candidates, for: request.needs, state.choice, site: state.me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
             case .none: return wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
@@ -141,7 +119,7 @@ extension Router {
                 return failure
             }
             if loop.now >= nextKeepAliveAt {
-                nextKeepAliveAt = loop.now &+ timeouts.streamKeepAlive
+                nextKeepAliveAt = loop.now &+ state.timeouts.streamKeepAlive
                 guard await sendWaitingComment(for: model, at: site, seconds, request.sink, fields) else {
                     return .clientGone
                 }
@@ -155,7 +133,7 @@ extension Router {
         -> RoutingFailure
     {
         let failed = routes.candidates.first {
-            $0.variant.state == .failed && choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
+            $0.variant.state == .failed && state.choice.exclusion(of: $0, for: needs, asIfRunning: true) == nil
         }
         guard let failed, let reason = failed.variant.stateReason else { return failure }
         return RoutingFailure(
@@ -187,12 +165,7 @@ extension Router {
     private func pause(_ nanoseconds: UInt64, _ inFlight: InFlightRequest) async -> RoutingFailure? {
         let deadline = inFlight.worker.loop.now &+ nanoseconds
         guard await OneShotWaiter().wait(for: inFlight.cancellation, deadline: deadline) == .clientGone else { return nil }
-        return inFlight.isAbandoned ? .clientGone : interruptionFailure(nil, inFlight, site: me.site) ?? .clientGone
-    }
-
-    /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
-    public func mayStart(_ model: String) -> Bool {
-        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: wallSeconds()) == nil
+        return inFlight.isAbandoned ? .clientGone : inFlight.blockFailure ?? .clientGone
     }
 
     /// Asks a candidate to start a model.
@@ -226,50 +199,6 @@ extension Router {
                 guard response.status != 202 else { return nil }
                 return StartRefusal(status: response.status, body: response.body)
             } catch { return StartRefusal(reason: error.message) }
-        }
-    }
-}
-
-/// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler
-/// has postponed the start since.
-final class StartEstimates: Sendable {
-    struct Estimate: Sendable {
-        /// Monotonic nanoseconds.
-        let createdAt: UInt64
-        let seconds: Double
-    }
-
-    private struct Key: Hashable {
-        let model: String
-        let node: NodeID
-    }
-
-    private let estimates = Locked<[Key: Estimate]>([:])
-
-    /// Syncs with the catalog, dropping the starts that have finished or been abandoned.
-    func update(_ routes: [String: ModelRoutes], now: UInt64) {
-        estimates.withLock { estimates in
-            var byKey: [Key: Estimate] = [:]
-            for routes in routes.values {
-                for candidate in routes.candidates where candidate.variant.state.isStartPending {
-                    let key = Key(model: routes.id, node: candidate.node)
-                    byKey[key] =
-                        estimates[key]
-                        ?? Estimate(createdAt: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
-                }
-            }
-            estimates = byKey
-        }
-    }
-
-    /// The first estimate of a start; recorded now if the catalog does not show the start yet.
-    func estimate(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> Estimate {
-        estimates.withLock { estimates in
-            let key = Key(model: model, node: node)
-            if let known = estimates[key] { return known }
-            let estimate = Estimate(createdAt: now, seconds: seconds ?? ColdPlan.defaultSeconds)
-            estimates[key] = estimate
-            return estimate
         }
     }
 }

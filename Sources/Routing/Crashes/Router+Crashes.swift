@@ -47,7 +47,7 @@ extension Router {
         let fingerprint = await fingerprint(of: request)
         let record = request.history.crashes
         guard crashLog.add(record, of: fingerprint, now: request.loop.now), record.isProven else { return }
-        counters.crashingRequests.increment()
+        state.counters.crashingRequests.increment()
         warn(
             "a request is refused because it crashes servers; request=\(request.requestID) user=\(jsonQuoted(request.user)) "
                 + "model=\(request.needs.model) crashes=\(record.count)")
@@ -79,8 +79,8 @@ extension Router {
         defer { server.suspects.withLock { $0.remove(fingerprint) } }
         // A server that is dead already must not count against the request.
         guard await server.isUp(for: model, asking: request.cancellation) else {
-            if request.cancellation.reason != nil { return cancelledAttempt(request.inFlight) }
-            var failure = RoutingFailure.serverDoesNotAnswer(at: me.site)
+            if request.cancellation.reason != nil { return request.inFlight.cancelledAttempt() }
+            var failure = RoutingFailure.serverDoesNotAnswer(at: state.me.site)
             failure.isUnreached = true
             return .failed(failure)
         }
@@ -107,7 +107,7 @@ extension Router {
     ///
     /// - Parameter since: when the request first found a server occupied, in monotonic nanoseconds.
     func awaitTurn(of request: InferenceRequest, queues: Bool, since: UInt64) async -> Attempt? {
-        guard queues, request.loop.now < min(since &+ timeouts.queue, request.deadline) else {
+        guard queues, request.loop.now < min(since &+ state.timeouts.queue, request.deadline) else {
             return .refused(retryAfterSeconds: 1)
         }
         return await pause(request, nanoseconds: Self.retryInterval)

@@ -32,7 +32,7 @@ extension MeshPort {
         }
         guard let text = exchange.text(named: "meshnode-base") else { return ReceivedTransfer(owner: owner, base: nil) }
         guard let owner, let base = SHA256Digest(hex: text),
-            router.bodies.body(base, of: owner, now: exchange.stream.now) != nil
+            state.bodies.body(base, of: owner, now: exchange.stream.now) != nil
         else { throw Self.unknownBase }
         return ReceivedTransfer(owner: owner, base: base)
     }
@@ -45,7 +45,7 @@ extension MeshPort {
         -> Range<Int>
     {
         guard let owner = transfer.owner else { return range }
-        let (cache, received) = (router.bodies, UnsafeRawBufferPointer(rebasing: exchange.headBytes[range]))
+        let (cache, received) = (state.bodies, UnsafeRawBufferPointer(rebasing: exchange.headBytes[range]))
         func keep(_ body: [UInt8], _ digest: SHA256Digest, superseding base: SHA256Digest?) {
             // A block that came during the upload has emptied the cache already.
             guard cache.accepts(size: body.count), !isBlocked(exchange.inFlight) else { return }

@@ -37,7 +37,7 @@ extension Router {
         else { return nil }
         let label = request.key.map { String(Digest.hex(Digest.sha256(cacheSecret + $0.utf8)).prefix(32)) } ?? "0"
         let (owner, now) = (BodyOwner(user.identity, label: label, peer: peer.node), request.loop.now)
-        let (bases, memory) = (bodies.outlines(of: owner, now: now), request.inFlight.client.memory)
+        let (bases, memory) = (state.bodies.outlines(of: owner, now: now), request.inFlight.client.memory)
         let (original, splices) = (request.bodyBytes, request.attempt.form.allChanges(model: peer.variant.id))
         return try? await offLoop(.scanning(original.count * 2)) { () throws(MemoryShortage) in
             let body = try GeneratedBody(original, with: splices, charging: memory)
@@ -65,16 +65,16 @@ extension Router {
         let difference = transfer.difference
         if connection.head.first(named: "meshnode-kept", in: connection.headBytes) != nil {
             let superseded = difference?.supersedesBase == true ? difference?.base : nil
-            bodies.remember(transfer.outline, for: transfer.owner, superseding: superseded, sentAt: transfer.sentAt)
+            state.bodies.remember(transfer.outline, for: transfer.owner, superseding: superseded, sentAt: transfer.sentAt)
             if let difference {
-                bodies.savedBytes.add(max(transfer.outline.size - difference.bytes.bytes.count, 0), ordering: .relaxed)
+                state.bodies.savedBytes.add(max(transfer.outline.size - difference.bytes.bytes.count, 0), ordering: .relaxed)
             }
             return false
         }
         // 400 is what a node says that has just been downgraded.
         guard difference != nil, status == 409 || status == 400 else { return false }
-        bodies.forgetOutlines(of: transfer.owner)
-        bodies.misses.increment()
+        state.bodies.forgetOutlines(of: transfer.owner)
+        state.bodies.misses.increment()
         transfer.difference = nil
         await drain(connection)
         request.worker.pool.release(connection, for: request.cancellation)

@@ -60,6 +60,6 @@ extension Router {
     public func keepAlive(_ request: InferenceRequest, fields: @escaping (any ResponseSink, ResponseOrigin?) -> Void) {
         // A stream of speech may be plain audio.
         guard request.route != .speech else { return }
-        request.earlyHead = EarlyHead(request, interval: timeouts.streamKeepAlive, fields: fields)
+        request.earlyHead = EarlyHead(request, interval: state.timeouts.streamKeepAlive, fields: fields)
     }
 }

@@ -41,7 +41,12 @@ public final class InFlightRequest {
     /// Holds a block out of line, since few requests meet one.
     private final class Interruption {
         let block: Block
-        init(_ block: Block) { self.block = block }
+        let failure: RoutingFailure
+
+        init(_ block: Block, at me: NodeID) {
+            self.block = block
+            failure = RoutingFailure(block, at: me)
+        }
     }
 
     /// Storage for the next request's receipt.
@@ -207,13 +212,32 @@ public final class InFlightRequest {
                 user: user, key: key, model: model, from: peer, nowSeconds: nowSeconds)
                 ?? parentModel.flatMap({ blocks.model($0, nowSeconds: nowSeconds) })
         {
-            endedBy = Interruption(block)
+            endedBy = Interruption(block, at: me)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
         } else if !isBlocked, let target, let block = blocks.matchingBlock(sendingTo: target, nowSeconds: nowSeconds) {
-            attemptEndedBy = Interruption(block)
+            attemptEndedBy = Interruption(block, at: me)
             cancellation.interrupt(TransportError(.revoked, block.message(at: me)))
         }
         return isBlocked
+    }
+
+    /// The failure for the block that ended the request or its current attempt.
+    var blockFailure: RoutingFailure? { (endedBy ?? attemptEndedBy)?.failure }
+
+    /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
+    @inline(never)
+    func interruptionFailure(_ error: TransportError, site: String) -> RoutingFailure? {
+        if let blockFailure { return blockFailure }
+        guard error.code == .revoked else { return nil }
+        return RoutingFailure(
+            .peerRevoked, status: 503, "the federation no longer trusts the node at site \(site)", retryAfterSeconds: 5)
+    }
+
+    /// The outcome of a cancelled attempt: the client disconnected, or a block ended the request.
+    @inline(never)
+    func cancelledAttempt() -> Attempt {
+        if !isAbandoned, let blockFailure { return .failed(blockFailure) }
+        return .clientGone
     }
 
     // MARK: Token usage

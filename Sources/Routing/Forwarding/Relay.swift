@@ -22,7 +22,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     let wait: FirstByteWait?
 
     /// Maximum time between two chunks of the response, in nanoseconds.
-    var stall: UInt64 { router.timeouts.stall }
+    var stall: UInt64 { router.state.timeouts.stall }
     var deadline: UInt64 { request.deadline }
     var dialect: Dialect { request.dialect }
     var loop: Loop { request.loop }
@@ -125,7 +125,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             return failed(TransportError(.endOfStream, StreamFault.aborted.message))
         }
         if request.lengths != 0, source.status == 200, let tokens = request.inFlight.tap.reportedUsage.outputTokens {
-            router.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
+            router.state.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
         }
         request.sink.endFields(.length(body.count))
         return nil
@@ -161,7 +161,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Records the token count of a completed stream.
     func recordTokenCount(_ tokens: Int) {
         source.ended(tokens: tokens)
-        if request.lengths != 0, tokens > 0 { router.lengths.add(tokens, to: request.lengths) }
+        if request.lengths != 0, tokens > 0 { router.state.lengths.add(tokens, to: request.lengths) }
     }
 
     /// - Parameter body: bytes to send first.
@@ -175,7 +175,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     }
 
     func interruptionFailure(_ error: TransportError) -> RoutingFailure? {
-        router.interruptionFailure(error, request.inFlight, site: site)
+        request.inFlight.interruptionFailure(error, site: site)
     }
 
     @inline(never)
@@ -265,7 +265,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         request.earlyHead = nil
         if !request.sink.isHeadCommitted { request.sink.endFields(.streamed) }
         // Another node has its link's keep-alives.
-        if request.inFlight.peer == nil { request.sink.startKeepAlives(every: router.timeouts.streamKeepAlive) }
+        if request.inFlight.peer == nil { request.sink.startKeepAlives(every: router.state.timeouts.streamKeepAlive) }
         if let originComment = request.attempt.originComment { try await request.sink.write(originComment) }
     }
 

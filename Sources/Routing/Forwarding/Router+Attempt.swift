@@ -16,7 +16,7 @@ extension Router {
     ) async -> Attempt {
         let since = request.loop.now
         let refused =
-            enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: me.siteName)
+            enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
         if isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused { return refused }
         return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
@@ -27,9 +27,11 @@ extension Router {
     func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
         if let pool = model.pool {
             let site = request.inFlight.peer?.siteName
-            pool.noteArrival(of: request.inFlight.user?.identity, from: site == me.siteName ? nil : site, request.priority)
+            pool.noteArrival(
+                of: request.inFlight.user?.identity, from: site == state.me.siteName ? nil : site, request.priority)
         }
-        request.isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != me.siteName } ?? false
+        request.isGuest =
+            model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
         return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
     }
 
@@ -48,14 +50,14 @@ extension Router {
         } catch {
             switch error {
             case .full, .queueFull, .late: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
-            case .closed: return .failed(.stale("site \(me.site) has just released \(model.id)"))
+            case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
             case .timedOut:
                 if request.loop.now >= request.deadline { return .failed(.deadline) }
                 return .failed(
                     RoutingFailure(
-                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(me.site) in time",
+                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(state.me.site) in time",
                         retryAfterSeconds: gate.retryAfterSeconds))
-            case .clientGone: return cancelledAttempt(inFlight)
+            case .clientGone: return inFlight.cancelledAttempt()
             }
         }
     }
@@ -269,7 +271,7 @@ extension Router {
                     return .ended(failed(error, call, request, isUnreached: isUnreached))
                 }
                 call.relaysLeft -= 1
-                counters.staleRetries.increment()
+                state.counters.staleRetries.increment()
             }
         }
     }
@@ -295,7 +297,7 @@ extension Router {
             RequestWriter.start(
                 request, to: peer, queues: queues, identity: assertion(of: request, for: peer, over: connection.stream),
                 connection)
-            let party: HeaderForwarding.Party = peer.node.siteName == me.siteName ? .ownServer : .otherSite
+            let party: HeaderForwarding.Party = peer.node.siteName == state.me.siteName ? .ownServer : .otherSite
             return RequestWriter.finish(request, to: connection, call.destination, party, headers)
         }
     }
@@ -385,7 +387,7 @@ extension Router {
 
     @inline(never)
     func site(of call: borrowing UpstreamCall) -> String {
-        if case .peer(let peer, _) = call.destination { peer.node.siteName } else { me.site }
+        if case .peer(let peer, _) = call.destination { peer.node.siteName } else { state.me.site }
     }
 
     /// Relays a response to the client, translated to the dialect of the client's route.
@@ -427,14 +429,14 @@ extension Router {
     func callTakingTurns(
         _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let isGuest = request.inFlight.peer.map { $0.siteName != me.siteName } ?? false
+        let isGuest = request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
         let requester = isGuest ? .guest : request.priority.requester
         guard let name = server.turns.name(of: model) else {
             return await callChecked(server, of: model, request, fields: fields)
         }
         guard server.turns.update({ $0.beginRequest(for: name, by: requester, now: $1) }) else {
             model.didLoseTurn()
-            return .failed(.stale("\(model.id) has made room for another model at site \(me.site)"))
+            return .failed(.stale("\(model.id) has made room for another model at site \(state.me.site)"))
         }
         let attempt = await callChecked(server, of: model, request, fields: fields)
         server.turns.update { $0.endRequest(for: name, now: $1) }

@@ -54,7 +54,9 @@ extension Router {
     ///   - now: monotonic nanoseconds.
     func directRoute(_ routes: ModelRoutes, _ needs: RequestNeeds, unreached: UInt64, now: UInt64) -> DirectRoute? {
         routes.directs.first { direct in
-            guard direct.isFresh(now: now), choice.exclusion(of: direct.candidate, for: needs) == nil else { return false }
+            guard direct.isFresh(now: now), state.choice.exclusion(of: direct.candidate, for: needs) == nil else {
+                return false
+            }
             // While any node of the site may still respond, the site makes its own decisions.
             return routes.candidates.indices.allSatisfy { index in
                 let candidate = routes.candidates[index]
@@ -75,7 +77,7 @@ extension Router {
         request.inFlight.setTarget(to: direct.node)
         let attempt = await runLocally(request, direct.model, queues: true, fields: fields)
         if case .refused = attempt { return attempt }
-        directUses.record(
+        state.directUses.record(
             DirectUse(
                 requestID: request.requestID, user: request.user, model: direct.candidate.variant.id,
                 at: wallSeconds()), of: direct.node.site)

@@ -24,7 +24,7 @@ extension Router {
         {
             if !isStale { call.relaysLeft -= 1 }
             call.needsFreshConnection = true
-            counters.staleRetries.increment()
+            state.counters.staleRetries.increment()
             return nil
         }
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
@@ -44,7 +44,7 @@ extension Router {
             return attempt
         }
         if error.code != .cancelled { server.report("a request got no response: \(error.message)") }
-        failure.message = RoutingFailure.serverDoesNotAnswer(at: me.site).message
+        failure.message = RoutingFailure.serverDoesNotAnswer(at: state.me.site).message
         return .failed(failure)
     }
 
@@ -53,7 +53,7 @@ extension Router {
         _ error: TransportError, _ site: String, _ request: InferenceRequest, isUnreached: Bool = false
     ) -> Attempt {
         if request.isAbandoned { return .clientGone }
-        if let failure = interruptionFailure(error, request.inFlight, site: site) { return .failed(failure) }
+        if let failure = request.inFlight.interruptionFailure(error, site: site) { return .failed(failure) }
         var failure = RoutingFailure(.unreachable, status: 502, "site \(site) could not be reached: \(error.message)")
         failure.isUnreached = isUnreached
         return .failed(failure)
@@ -122,7 +122,7 @@ extension Router {
         if request.isAbandoned { return .clientGone }
         guard credential.authorization == nil else { return nil }
         return .failed(
-            RoutingFailure(.unreachable, status: 502, "site \(me.site) currently has no access token for its server"))
+            RoutingFailure(.unreachable, status: 502, "site \(state.me.site) currently has no access token for its server"))
     }
 
     /// Handles the errors of a server that needs a key, or is a gateway.
@@ -151,7 +151,7 @@ extension Router {
             let body = await drain(connection, limit: Self.maxErrorBytes)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
             if !server.isGateway {
-                let message = "the server of site \(me.site) refuses the site's own key"
+                let message = "the server of site \(state.me.site) refuses the site's own key"
                 server.report("\(message): \(FirstError(status: 401, body: body).message.prefix(300))")
                 return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
             }
@@ -163,7 +163,7 @@ extension Router {
         }
         let body = await drain(connection, limit: Self.maxErrorBytes)
         if let refusal = CertificateRefusal(status: status, body: body) {
-            let message = "the FIRST gateway of site \(me.site) \(refusal.description)"
+            let message = "the FIRST gateway of site \(state.me.site) \(refusal.description)"
             return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
         }
         return await handleGatewayError(FirstError(status: status, body: body), seconds, server, request, fields: fields)
@@ -179,10 +179,10 @@ extension Router {
                 error, retryAfterSeconds: retryAfterSeconds, of: model.upstreamModel, now: now)
         {
             model.didFindStarting(start.observation(now: now))
-            return .ended(.failed(.stale("the FIRST gateway of site \(me.site) is starting \(model.id)")))
+            return .ended(.failed(.stale("the FIRST gateway of site \(state.me.site) is starting \(model.id)")))
         }
-        let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: me.site)
-        return .ended(await action.perform(server, request, site: me.site, fields: fields))
+        let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: state.me.site)
+        return .ended(await action.perform(server, request, site: state.me.site, fields: fields))
     }
 }
 

@@ -14,11 +14,11 @@ extension Router {
         after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
     ) -> ModelRoutes? {
         guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
-            let routes = view.routes[exhausted.id]
+            let routes = state.view.routes[exhausted.id]
         else { return nil }
         let hasUsableCandidate = routes.candidates.contains { candidate in
             !progress.rejectedBy.contains(candidate.node)
-                && choice.exclusion(of: candidate, for: request.needs, now: now) == nil
+                && state.choice.exclusion(of: candidate, for: request.needs, now: now) == nil
         }
         guard hasUsableCandidate else { return nil }
         var unreached: UInt64 = 0
@@ -36,7 +36,7 @@ extension Router {
     @inline(never)
     func noCandidateFailure(_ routes: ModelRoutes, _ request: InferenceRequest) -> RoutingFailure {
         let needs = request.needs
-        let exclusions = routes.candidates.compactMap { choice.exclusion(of: $0, for: needs) }
+        let exclusions = routes.candidates.compactMap { state.choice.exclusion(of: $0, for: needs) }
         let serving = zip(routes.candidates, exclusions).map(explanation).joined(separator: "; ")
         if exclusions.allSatisfy({ if case .siteNotAllowed = $0 { true } else { false } }) {
             let sites = Set(routes.candidates.map(\.node.siteName)).sorted().joined(separator: ", ")
@@ -45,7 +45,7 @@ extension Router {
         }
         let others = exclusions.filter { $0 != .siteNotAllowed }
         if others.allSatisfy(\.isPolicy), let first = others.first {
-            counters.forbidden.increment()
+            state.counters.forbidden.increment()
             return RoutingFailure(policy: first, model: routes.id, serving: serving)
         }
         // Candidates that are down now count with the capabilities they reported earlier.
@@ -61,8 +61,8 @@ extension Router {
             return RoutingFailure(
                 .noneRunning, status: 503, "no site is currently running \(routes.id): \(serving)", retryAfterSeconds: retry)
         }
-        for case .blocked(let block) in exclusions { return RoutingFailure(block, at: me) }
-        let mismatches = excluded.map { $1.isTransient ? choice.mismatch(of: $0, with: needs) ?? $1 : $1 }
+        for case .blocked(let block) in exclusions { return RoutingFailure(block, at: state.me) }
+        let mismatches = excluded.map { $1.isTransient ? state.choice.mismatch(of: $0, with: needs) ?? $1 : $1 }
         let reasons = zip(routes.candidates, mismatches).map(explanation).joined(separator: "; ")
         if let longest = mismatches.compactMap({ if case .contextTooShort(let has, _) = $0 { has } else { nil } }).max() {
             return RoutingFailure(
@@ -77,10 +77,11 @@ extension Router {
         var details: [String] = []
         if exclusion.isTransient, let end = endOfMaintenance(at: candidate) {
             details.append("its maintenance ends at \(Timestamp.text(seconds: Int64(end)))")
-        } else if case .notRunning(let state) = exclusion {
+        } else if case .notRunning(let modelState) = exclusion {
             if let reason = candidate.variant.stateReason { details.append(reason) }
-            if state == .stopped, let offer = candidate.variant.start, !ColdPlan.isFor(me.site, candidate, offer) {
-                details.append("it is not started for users of \(me.site)")
+            if modelState == .stopped, let offer = candidate.variant.start, !ColdPlan.isFor(state.me.site, candidate, offer)
+            {
+                details.append("it is not started for users of \(state.me.site)")
             }
         }
         let detail = details.isEmpty ? "" : " (\(details.joined(separator: "; ")))"
@@ -89,7 +90,7 @@ extension Router {
 
     /// In seconds since 1970; nil unless the candidate's node is in its announced maintenance.
     private func endOfMaintenance(at candidate: Candidate) -> UInt64? {
-        guard let maintenance = view.mesh[candidate.node]?.identity?.maintenance, maintenance.contains(wallSeconds())
+        guard let maintenance = state.view.mesh[candidate.node]?.identity?.maintenance, maintenance.contains(wallSeconds())
         else {
             return nil
         }
@@ -107,7 +108,7 @@ extension Router {
 
     /// Whether waiting for a candidate that is down may help. If running ones cannot serve the request, it has to be known to do better.
     private func mayServeLater(_ candidate: Candidate, _ needs: RequestNeeds, _ exclusions: [Exclusion]) -> Bool {
-        guard choice.mismatch(of: candidate, with: needs) == nil else { return false }
+        guard state.choice.mismatch(of: candidate, with: needs) == nil else { return false }
         return candidate.isComing
             || exclusions.allSatisfy { exclusion in
                 switch exclusion {
@@ -123,23 +124,5 @@ extension Router {
             "\($0.node.siteName): \(Exclusion.lacks(needs.capabilities.subtracting($0.usableCapabilities)))"
         }
         .joined(separator: "; ")
-    }
-}
-
-extension Router {
-    /// A dry run for `/mesh/route`: the first step that a request would take now, and the candidates as route selection sees them.
-    public func explain(
-        _ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64
-    ) -> (step: AttemptPlan.Step?, candidates: [Receipt.Seen]) {
-        var needs = needs
-        policies.apply(to: &needs, model: routes.id)
-        var trail = ReceiptTrail()
-        trail.begin(
-            requestID: .empty, user: "", entry: me, needs: needs, candidates: routes.candidates, at: 0, now: now)
-        var attemptPlan = AttemptPlan()
-        // Use a new random draw for each call, as for each request.
-        var random = SplitMix64(seed: seed ^ now)
-        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
-        return (step, trail.candidateSnapshots(choice))
     }
 }

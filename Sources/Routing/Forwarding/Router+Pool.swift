@@ -30,7 +30,7 @@ extension Router {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.holdSlot(slot)
-        if request.inFlight.peer != nil { retries.recordStart() }
+        if request.inFlight.peer != nil { state.retries.recordStart() }
         let preemption = BatchPreemption.of(request, at: model.gate)
         let attempt = await tryServers(of: pool, model, request, queues: queues, fields: fields)
         request.inFlight.releaseSlot()
@@ -41,11 +41,11 @@ extension Router {
         of pool: ServerPool, _ model: LocalModel, _ request: InferenceRequest, queues: Bool,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
-        let seconds = choice.secondsToFinish(request.needs, at: model.gate.load.sample())
+        let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
         // Requests share a cached prompt only if their salts are equal.
         let affinity = request.needs.affinity
         let key = affinity == 0 ? 0 : request.attempt.form.salt.map { AffinityKey.hash($0, affinity) | 1 << 63 } ?? affinity
-        let patience = min(request.deadline, request.loop.now &+ timeouts.start)
+        let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()
         while true {
             switch pool.take(for: key, seconds: seconds, excluding: visit.failed + visit.occupied, now: request.loop.now) {
@@ -69,7 +69,7 @@ extension Router {
             case .none:
                 // Without a server the model is not running, and the request may wait for the next.
                 if let failure = visit.lastFailure, pool.supplier == nil || pool.hasUsableServer { return .failed(failure) }
-                return .failed(.stale("site \(me.site) has no server for \(model.id) now"))
+                return .failed(.stale("site \(state.me.site) has no server for \(model.id) now"))
             }
         }
     }
@@ -119,7 +119,7 @@ extension Router {
         visit.lastFailure = failure
         guard verdict.next != .end, visit.receivedBy < Self.maxServersOfPool else { return false }
         // Without another server there is no retry to pay for.
-        return verdict.next == .tryAnother || !request.attempt.hasOtherServer || retries.take(now: now)
+        return verdict.next == .tryAnother || !request.attempt.hasOtherServer || state.retries.take(now: now)
     }
 
     /// Waits briefly. Returns the end of the attempt if it is to wait no longer.
@@ -127,7 +127,8 @@ extension Router {
     {
         guard limit > 0 else { return .refused(retryAfterSeconds: 10) }
         guard request.loop.now < limit else {
-            let message = "the job of \(model.id) at site \(me.site) ends before this request would, and the next is late"
+            let message =
+                "the job of \(model.id) at site \(state.me.site) ends before this request would, and the next is late"
             return .failed(RoutingFailure(.overloaded, status: 503, message, retryAfterSeconds: 30))
         }
         return await pause(request, nanoseconds: Self.retryInterval)
@@ -136,7 +137,7 @@ extension Router {
     /// Returns the end of the attempt if it is cancelled meanwhile.
     func pause(_ request: InferenceRequest, nanoseconds: UInt64) async -> Attempt? {
         let outcome = await OneShotWaiter().wait(for: request.cancellation, deadline: request.loop.now &+ nanoseconds)
-        return outcome == .clientGone ? cancelledAttempt(request.inFlight) : nil
+        return outcome == .clientGone ? request.inFlight.cancelledAttempt() : nil
     }
 }
 

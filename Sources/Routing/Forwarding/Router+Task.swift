@@ -16,12 +16,14 @@ extension Router {
             return .failed(
                 RoutingFailure(
                     .unsupported, status: 400,
-                    "site \(me.site) runs \(model.id) behind Globus Compute, which accepts only JSON"))
+                    "site \(state.me.site) runs \(model.id) behind Globus Compute, which accepts only JSON"))
         }
         if request.history.crashes.isProven { return .failed(.crashedServers(request.history.crashes)) }
         let loop = request.loop
         // It may have been queued for its slot since before the backend failed.
-        if let reason = backend.unavailableReason(of: model.id, at: me.site, requestID: request.requestID, now: loop.now) {
+        if let reason = backend.unavailableReason(
+            of: model.id, at: state.me.site, requestID: request.requestID, now: loop.now)
+        {
             return .failed(.stale(reason))
         }
         let held = HeldSlot(slot)
@@ -93,7 +95,7 @@ extension Router {
             } else if wait == nil, request.attempt.hasAlternative || task.reportsStart {
                 // Globus Compute is down, or the user endpoint restarts.
                 let isUnsent = request.attempt.hasAlternative && !task.isAccepted
-                if loop.now &- startedAt >= (isUnsent ? task.acceptTimeout : timeouts.firstByte) {
+                if loop.now &- startedAt >= (isUnsent ? task.acceptTimeout : state.timeouts.firstByte) {
                     throw error
                 }
             }
@@ -110,22 +112,22 @@ extension Router {
             head = try await self.head(of: task, request, model, wait: &wait)
         } catch {
             if request.isAbandoned { return .clientGone }
-            if let failure = interruptionFailure(error, request.inFlight, site: me.site) { return .failed(failure) }
-            if let reason = task.stallReason(at: me.site) { return .failed(.stale(reason)) }
+            if let failure = request.inFlight.interruptionFailure(error, site: state.me.site) { return .failed(failure) }
+            if let reason = task.stallReason(at: state.me.site) { return .failed(.stale(reason)) }
             if request.loop.now >= request.deadline { return .failed(.deadline) }
             let isLate = error.code == .timedOut
-            if isLate, let wait { return .failed(firstByteTimeoutFailure(wait, site: me.site, now: request.loop.now)) }
+            if isLate, let wait { return .failed(firstByteTimeoutFailure(wait, site: state.me.site, now: request.loop.now)) }
             let reason = isLate ? "the task did not answer in time" : error.message
             return .failed(
                 RoutingFailure(
-                    .unreachable, status: isLate ? 504 : 502, "site \(me.site): \(reason) (\(task.logFields))"))
+                    .unreachable, status: isLate ? 504 : 502, "site \(state.me.site): \(reason) (\(task.logFields))"))
         }
         if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
         request.inFlight.tap.begin(isEventStream: source.isEventStream, publicName: model.publicName)
         return await self.relay(
             TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
-            site: me.site, server: nil, wait: wait, fields: fields)
+            site: state.me.site, server: nil, wait: wait, fields: fields)
     }
 
     /// The client's body with the model's name as its server knows it.

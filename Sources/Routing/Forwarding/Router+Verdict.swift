@@ -1,4 +1,5 @@
 import Gossip
+import LocalModels
 import Selection
 import Transport
 
@@ -71,13 +72,17 @@ extension Router {
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
         if request.history.crashes.isSuspect { clearSuspicion(of: request) }
         progress.receipt.outcome = .answered
-        counters.answered.increment()
+        state.counters.answered.increment()
         guard placement.index != nil else {
-            counters.ranDirectly.increment()
+            state.counters.ranDirectly.increment()
             return .end(nil)
         }
-        affinities.served(request.needs.affinity, by: placement.candidate.tag)
-        if placement.candidate.isLocal { counters.ranLocally.increment() } else { counters.ranElsewhere.increment() }
+        state.affinities.served(request.needs.affinity, by: placement.candidate.tag)
+        if placement.candidate.isLocal {
+            state.counters.ranLocally.increment()
+        } else {
+            state.counters.ranElsewhere.increment()
+        }
         return .end(nil)
     }
 
@@ -113,9 +118,9 @@ extension Router {
                 break
             }
             progress.failed(failure)
-            if verdict.blame == .candidate || failure.kind == .overloaded { counters.failovers.increment() }
+            if verdict.blame == .candidate || failure.kind == .overloaded { state.counters.failovers.increment() }
         }
-        let continues = verdict.next == .tryAnother || verdict.next == .retry && retries.take(now: request.loop.now)
+        let continues = verdict.next == .tryAnother || verdict.next == .retry && state.retries.take(now: request.loop.now)
         return continues ? .tryAnother : .end(reply)
     }
 
@@ -127,7 +132,7 @@ extension Router {
         case .busy:
             progress.attemptPlan.refused(index)
             progress.receipt.bounces += 1
-            counters.bounces.increment()
+            state.counters.bounces.increment()
             return
         case .rejected: progress.rejectedBy.append(candidate.node)
         case .tooShort:
@@ -144,7 +149,7 @@ extension Router {
     func recordInterruption(_ broken: StreamBreak, _ progress: inout Progress) {
         progress.receipt.outcome = .interrupted(broken.summary)
         progress.isInterruptedByRequest = broken.isRefusal
-        counters.interrupted.increment()
+        state.counters.interrupted.increment()
     }
 }
 

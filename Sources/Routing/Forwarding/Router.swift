@@ -9,25 +9,11 @@ import Trust
 
 /// Selects a candidate for each request and forwards the request to it.
 public final class Router: Sendable {
-    public let me: NodeID
-    public let timeouts: ForwardTimeouts
+    public let state: MeshState
     public let receipts: ReceiptRing
-    public let counters = RoutingCounters()
-    /// Direct uses of other sites' endpoints, to report when their nodes are back.
-    public let directUses: DirectUses
-    public let choice: Choice
-    public let policies: RoutingPolicies
     let headers: HeaderForwarding
-    /// Which node last served each prompt prefix.
-    public let affinities = AffinityTable()
-    /// Recent bodies that need not cross a long link again.
-    public let bodies: BodyCache
-    /// Statistics of users' response lengths.
-    public let lengths = ResponseLengthTable()
     let startRequestThrottle = StartRequestThrottle()
-    /// Logs request events that operators should know about.
-    let log: @Sendable (String) -> Void
-    /// Logs those that they may have to act on.
+    /// Logs request events that operators may have to act on.
     let warn: @Sendable (String) -> Void
     /// Whether records of local runs are signed on request.
     let signsRecords: Bool
@@ -36,70 +22,32 @@ public final class Router: Sendable {
     /// Nil if tracing is off.
     let tracer: Tracer?
     package let demand = DemandBoard()
-    let startEstimates = StartEstimates()
     public let recent = RecentRequests()
     /// Receives the record of each finished request. Nil if nothing consumes them.
     public let journal: RequestJournal?
-    public let retries = SharedRetryBudget()
     let crashLog = CrashLog()
-    /// Hedged attempts, which run alongside the first.
-    public let hedges = HedgeBudget()
-    /// What this node's operator has blocked.
-    public let blocks: Blocks
-    /// The quota rules, if any.
-    public let quotas: QuotaRules?
     /// Signs user identities for serving sites. If nil, those sites reject requests for restricted models.
     let asserter: IdentityAsserter?
-    private let current = Locked(RoutingView.empty)
-    let seed: UInt64
 
     public init(
-        me: NodeID, choice: Choice = Choice(), timeouts: ForwardTimeouts = ForwardTimeouts(),
-        receipts: ReceiptRing = ReceiptRing(), directUses: DirectUses = DirectUses(), asserter: IdentityAsserter? = nil,
-        blocks: Blocks = Blocks(), policies: RoutingPolicies = RoutingPolicies(),
-        headers: HeaderForwarding = HeaderForwarding(), quotas: QuotaRules? = nil,
-        log: @escaping @Sendable (String) -> Void = { _ in }, warn: @escaping @Sendable (String) -> Void = { _ in },
+        state: MeshState, receipts: ReceiptRing = ReceiptRing(), asserter: IdentityAsserter? = nil,
+        headers: HeaderForwarding = HeaderForwarding(), warn: @escaping @Sendable (String) -> Void = { _ in },
         signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
-        bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)),
-        cacheSecret: [UInt8] = Random.bytes(32), seed: UInt64
+        cacheSecret: [UInt8] = Random.bytes(32)
     ) {
-        self.tracer = tracer
-        self.bodies = bodies
-        self.cacheSecret = cacheSecret
-        self.journal = journal
-        self.signsRecords = signsRecords
-        self.directUses = directUses
-        self.blocks = blocks
-        self.quotas = quotas
-        self.policies = policies
-        self.headers = headers
-        self.log = log
-        self.warn = warn
-        self.me = me
-        self.choice = choice
-        self.timeouts = timeouts
+        self.state = state
         self.receipts = receipts
         self.asserter = asserter
-        self.seed = seed
+        self.headers = headers
+        self.warn = warn
+        self.signsRecords = signsRecords
+        self.journal = journal
+        self.tracer = tracer
+        self.cacheSecret = cacheSecret
     }
 
     /// Number of identity assertions signed.
     public var identitiesSigned: Int { asserter?.signatures ?? 0 }
-
-    public var view: RoutingView {
-        get { current.withLock { $0 } }
-        set { current.withLock { $0 = newValue } }
-    }
-
-    public func setView(_ view: RoutingView) {
-        startEstimates.update(view.routes, now: mesh_monotonic_ns())
-        current.withLock { $0 = view }
-    }
-
-    /// The worker's own random number generator.
-    func random(_ worker: WorkerContext) -> WorkerRandom {
-        worker.attachment(WorkerRandom.self) { WorkerRandom(seed: seed &+ UInt64(worker.index)) }
-    }
 }
 
 // A task keeps the frames of its async functions for as long as a stream lasts, and they include every temporary of inlined code. Code that does
@@ -148,17 +96,17 @@ extension Router {
 
     @inline(never)
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
-        policies.apply(to: &request.needs, model: routes.id)
+        state.policies.apply(to: &request.needs, model: routes.id)
         if !request.mayWait, request.priority == .batch, request.needs.policy == .best { request.needs.policy = .spread }
         var progress = Progress(request.inFlight.spareTrail.take() ?? TrailSlot())
         progress.receipt.begin(
-            requestID: request.id, user: request.user, entry: me, needs: request.needs, candidates: routes.candidates,
+            requestID: request.id, user: request.user, entry: state.me, needs: request.needs, candidates: routes.candidates,
             at: mesh_realtime_ns(), now: request.loop.now)
         progress.receipt.isShared = request.isShared
         request.inFlight.begin(
             user: request.needs.user, key: request.key, model: routes.id, parent: routes.parent, startedAt: request.startedAt
         )
-        retries.recordStart()
+        state.retries.recordStart()
         return progress
     }
 
@@ -244,7 +192,7 @@ extension Router {
     @inline(never)
     private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
         if request.isAbandoned { return .clientGone }
-        if let failure = checkBlocks(request) { return failure }
+        if let failure = state.checkBlocks(request) { return failure }
         if request.history.crashes.isProven { return .crashedServers(request.history.crashes) }
         return request.loop.now >= request.deadline ? progress.lastFailure ?? .deadline : nil
     }
@@ -252,15 +200,16 @@ extension Router {
     /// Selects the next candidate and prepares the request for it. Returns nil if none is left.
     @inline(never)
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
-        let (now, random) = (request.loop.now, random(request.worker))
+        let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
-            &progress.attemptPlan, choice, for: request.needs, now: now, random: &random.generator)
+            &progress.attemptPlan, state.choice, for: request.needs, now: now, random: &random.generator)
         guard let step else { return nil }
         if isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
-            let due = choice.claimProbes(beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
+            let due = state.choice.claimProbes(
+                beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
             if due != 0 { probe(due, of: routes, from: request.worker) }
         }
         let site = candidate.node.siteName
@@ -301,20 +250,6 @@ extension Router {
             candidate: routes.candidates[index], index: index, wasLastChoice: plan.choiceQueues, startedAt: plan.startedAt)
         return conclude(attempt, at: placement, request, &progress)
     }
-
-    /// Checks for a block on the whole request. Call this after registering the request, so that later blocks find it.
-    func checkBlocks(_ request: InferenceRequest) -> RoutingFailure? {
-        request.needs.blocks = blocks.current
-        guard let blocks = request.needs.blocks else { return nil }
-        request.needs.nowSeconds = wallSeconds()
-        request.inFlight.setTarget(to: nil)
-        guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
-            let block = request.inFlight.endingBlock
-        else {
-            return nil
-        }
-        return RoutingFailure(block, at: me)
-    }
 }
 
 extension Router.Progress {
@@ -328,10 +263,4 @@ extension Router.Progress {
         }
         lastFailure = failure
     }
-}
-
-/// A worker's random number generator, boxed so that it can be attached to the worker.
-final class WorkerRandom {
-    var generator: SplitMix64
-    init(seed: UInt64) { generator = SplitMix64(seed: seed) }
 }

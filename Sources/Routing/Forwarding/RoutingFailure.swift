@@ -136,20 +136,6 @@ extension RoutingFailure {
     static let deadline = RoutingFailure(.deadline, status: 504, "the deadline passed before a site could answer")
 }
 
-extension Router {
-    /// The failure if policy excludes every candidate of a model, otherwise nil.
-    public func policyFailure(_ routes: ModelRoutes, _ needs: RequestNeeds) -> RoutingFailure? {
-        var first: Exclusion?
-        var serving: [String] = []
-        for candidate in routes.candidates {
-            guard let exclusion = choice.policyExclusion(of: candidate, for: needs) else { return nil }
-            first = first ?? exclusion
-            serving.append("\(candidate.node.siteName): \(exclusion)")
-        }
-        return first.map { RoutingFailure(policy: $0, model: routes.id, serving: serving.joined(separator: "; ")) }
-    }
-}
-
 extension InferenceRequest {
     /// Whether another model is to answer instead: this one is out, broken, or closed to the user. A full one is waited for.
     func leavesToNextModel(_ failure: RoutingFailure) -> Bool {

@@ -13,7 +13,7 @@ extension Router {
     func hedge(
         _ request: InferenceRequest, _ step: AttemptPlan.Step, _ routes: ModelRoutes, _ attemptPlan: AttemptPlan
     ) -> Hedge? {
-        guard let rule = policies.hedge, !step.queues, routes.candidates.count > 1, !request.history.crashes.isSuspect,
+        guard let rule = state.policies.hedge, !step.queues, routes.candidates.count > 1, !request.history.crashes.isSuspect,
             (1...rule.promptTokens).contains(request.needs.promptTokens), request.form.generatedBody == nil,
             request.body.count < RequestWriter.expectAbove / 2,
             routes.candidates[step.index].variant.state == .running
@@ -73,7 +73,7 @@ extension Router {
                     if let second { drop(second, .clientGone, request, hedge) }
                     throw error
                 }
-                if error.code == .timedOut { counters.firstBytesLate.increment() }
+                if error.code == .timedOut { state.counters.firstBytesLate.increment() }
                 abandonFirstAttempt(connection, wait, Self.lost(error), to: second, request, hedge)
                 return .second(second)
             }
@@ -107,10 +107,10 @@ extension Router {
     ) async -> Hedge.Flight? {
         let worker = request.worker
         let now = worker.loop.now
-        let random = random(worker)
-        guard let (index, candidate, upstream) = hedge.pick(choice, request.needs, now: now, random: &random.generator)
+        let random = state.random(worker)
+        guard let (index, candidate, upstream) = hedge.pick(state.choice, request.needs, now: now, random: &random.generator)
         else { return nil }
-        guard hedges.take(hedge.rule, requests: retries.requestCount, now: now) else {
+        guard state.hedges.take(hedge.rule, requests: state.retries.requestCount, now: now) else {
             hedge.cancelSecondAttempt()
             return nil
         }
@@ -153,7 +153,9 @@ extension Router {
         request.inFlight.setTarget(to: flight.candidate.node)
         request.beginAttempt(at: flight.candidate)
         // A block that was set while this was the second attempt has not been applied to it yet.
-        if let current = blocks.current { request.inFlight.applyBlocks(current, me: me, nowSeconds: wallSeconds()) }
+        if let current = state.blocks.current {
+            request.inFlight.applyBlocks(current, me: state.me, nowSeconds: wallSeconds())
+        }
         var call = UpstreamCall(to: flight.connection.upstream, .peer(flight.candidate, queues: false))
         defer { flight.candidate.load.ended(reported: call.isLoadReported) }
         let site = flight.candidate.node.siteName
@@ -161,7 +163,7 @@ extension Router {
             let status = try await readHead(flight.connection, stopAtContinue: false, flight.wait, of: request)
             let attempt = await handleResponse(
                 status, flight.connection, request, &call, flight.wait, fields: fields)
-            if case .answered = attempt { hedges.won.increment() }
+            if case .answered = attempt { state.hedges.won.increment() }
             return attempt
         } catch {
             request.cancellation.attempts = (nil, nil)
@@ -188,7 +190,7 @@ extension Router {
             judge(
                 end, at: Placement(candidate: hedge.routes.candidates[index], index: index, startedAt: wait.startedAt),
                 request)
-            if case .failed = end { counters.failovers.increment() }
+            if case .failed = end { state.counters.failovers.increment() }
         }
         hedge.secondTookOver(flight.index, end.map(ReceiptTrail.End.init) ?? .outrun, now: now)
         connection.stream.close()

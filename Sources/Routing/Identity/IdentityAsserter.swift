@@ -231,7 +231,7 @@ extension Router {
         let status = connection.head.status
         let body = await drain(connection)
         if let failure = blocked(by: site, reason, status, body) { return failure }
-        counters.forbidden.increment()
+        state.counters.forbidden.increment()
         guard let kind = RoutingFailure.Kind(rawValue: reason), kind.isPolicy else {
             // The user cannot fix this. It is a problem between the two nodes.
             return RoutingFailure(

@@ -66,7 +66,9 @@ extension Router {
     func prepareForOllama(
         _ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer, fields: (any ResponseSink) -> Void
     ) async -> Attempt? {
-        if let refusal = await request.refusalUnlessOnSite(model, at: server, site: me.site) { return .failed(refusal) }
+        if let refusal = await request.refusalUnlessOnSite(model, at: server, site: state.me.site) {
+            return .failed(refusal)
+        }
         do throws(RoutingFailure) { try await request.adaptOutputLimitToOllama() } catch { return .failed(error) }
         return await refuseIfCut(request, model, at: server, fields: fields)
     }
@@ -93,7 +95,7 @@ extension Router {
         if let authorization = server.authorization { headers.append(("Authorization", authorization)) }
         let response = try? await request.worker.pool.request(
             server.upstream, method: "POST", target: server.basePath + prompt.path, fields: headers, body: prompt.body,
-            limit: Self.maxErrorBytes, deadline: min(request.loop.now &+ timeouts.firstByte, request.deadline))
+            limit: Self.maxErrorBytes, deadline: min(request.loop.now &+ state.timeouts.firstByte, request.deadline))
         guard let response, OllamaPrompt.isTooLong(status: response.status, response.body) else { return nil }
         let text = Dialect.openAI.error(
             status: 400, type: "invalid_request_error", code: RoutingFailure.Kind.contextTooShort.rawValue, parameter: nil,
@@ -101,8 +103,8 @@ extension Router {
                 + "\(context.map { ", \($0) tokens" } ?? ""): shorten it")
         let error = ServerError(status: 400, body: Array(text.utf8))
         guard request.attempt.canRetryWithLongerContext else {
-            return await request.respond(status: error.status, body: error.body, site: me.site, fields: fields)
+            return await request.respond(status: error.status, body: error.body, site: state.me.site, fields: fields)
         }
-        return .failed(RoutingFailure(error, .promptTooLong, site: me.site))
+        return .failed(RoutingFailure(error, .promptTooLong, site: state.me.site))
     }
 }

@@ -131,7 +131,7 @@ extension MeshPort {
             }
             request = body
         } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
-        let known = router.view.mesh[peer].flatMap { $0.state == .left ? nil : $0.identity?.mesh }
+        let known = state.view.mesh[peer].flatMap { $0.state == .left ? nil : $0.identity?.mesh }
         guard let target = DialBack.target(record: known, source: exchange.stream.remoteAddress, port: request.port) else {
             return await sendError(exchange, 400, "bad_body", "no port to dial in your node record or in the request")
         }
@@ -141,7 +141,7 @@ extension MeshPort {
         let result = await dialBack.dial(target, expecting: peer, exchange.worker)
         let response = DialBackResponse(
             result: result, dialled: target.description, at: mesh_realtime_ns() / 1_000_000,
-            software: router.view.mesh[router.me]?.identity?.software)
+            software: state.view.mesh[state.me]?.identity?.software)
         guard let body = try? JSONEncoder().encode(response) else {
             return await sendError(exchange, 500, "internal", "cannot encode the response")
         }

@@ -26,11 +26,11 @@ extension MeshPort {
         let user: RequestUser?
         do throws(IdentityRefusal) {
             if served.variant.highAssurance {
-                throw IdentityRefusal.highAssurance(api: router.view.mesh[router.me]?.identity?.api)
+                throw IdentityRefusal.highAssurance(api: state.view.mesh[state.me]?.identity?.api)
             }
             user = try identify(exchange, peer, nowSeconds)
         } catch {
-            router.counters.identitiesRefused.increment()
+            state.counters.identitiesRefused.increment()
             refusals(peer, "\(error.code) for the model \(model.id): \(error.message)")
             await forbid(exchange, error.status, type: error.type, code: error.code, "\(model.id): \(error.message)")
             return .rejected
@@ -43,7 +43,7 @@ extension MeshPort {
         }
         if let refusal = dataRefusal(exchange, served, from: peer) {
             refusals(peer, "data for the model \(model.id): \(refusal)")
-            await forbid(exchange, .dataPolicy, "\(model.id) at site \(router.me.site): \(refusal)")
+            await forbid(exchange, .dataPolicy, "\(model.id) at site \(state.me.site): \(refusal)")
             return .rejected
         }
         return .admitted(user)
@@ -54,12 +54,12 @@ extension MeshPort {
         let nowSeconds = wallSeconds()
         do throws(IdentityRefusal) {
             guard let user = try identify(exchange, peer, nowSeconds) else { throw .missing }
-            let block = router.blocks.current?.matchingBlock(
+            let block = state.blocks.current?.matchingBlock(
                 user: user, key: nil, model: "", from: peer, nowSeconds: nowSeconds)
             guard let block else { return .admitted(user) }
             await refuse(exchange, block, nil)
         } catch {
-            router.counters.identitiesRefused.increment()
+            state.counters.identitiesRefused.increment()
             refusals(peer, "\(error.code) for a query: \(error.message)")
             await forbid(exchange, error.status, type: error.type, code: error.code, error.message)
         }
@@ -82,7 +82,7 @@ extension MeshPort {
     private func dataRefusal(_ exchange: HTTPExchange, _ served: ServedVariant, from peer: NodeID) -> DataRefusal? {
         guard exchange.request.head.first(named: "meshnode-data-class", in: exchange.headBytes) != nil else { return nil }
         return forwardedRestrictions(exchange).refusal(
-            by: served.variant, at: router.me.site, isRemote: peer.siteName != router.me.site)
+            by: served.variant, at: state.me.site, isRemote: peer.siteName != state.me.site)
     }
 
     func forwardedRestrictions(_ exchange: HTTPExchange) -> DataRestrictions {
@@ -92,7 +92,7 @@ extension MeshPort {
     }
 
     private func forbid(_ exchange: HTTPExchange, _ kind: RoutingFailure.Kind, _ message: String) async {
-        router.counters.forbidden.increment()
+        state.counters.forbidden.increment()
         await forbid(exchange, 403, type: "permission_error", code: kind.rawValue, message)
     }
 
@@ -113,16 +113,16 @@ extension MeshPort {
 
     /// Whether a block applies to a peer's request. Call this after registering the request, so that later blocks find it.
     func isBlocked(_ inFlight: InFlightRequest) -> Bool {
-        guard let blocks = router.blocks.current else { return false }
-        inFlight.applyBlocks(blocks, me: router.me, nowSeconds: wallSeconds())
+        guard let blocks = state.blocks.current else { return false }
+        inFlight.applyBlocks(blocks, me: state.me, nowSeconds: wallSeconds())
         return inFlight.isEndedByBlock
     }
 
     /// Refuses with the block's own code, which the entry node understands.
     @inline(never)
     func refuse(_ exchange: HTTPExchange, _ block: Block, _ model: LocalModel?) async {
-        router.counters.refusals.increment()
-        let failure = RoutingFailure(block, at: router.me)
+        state.counters.refusals.increment()
+        let failure = RoutingFailure(block, at: state.me)
         let code = failure.kind.rawValue
         let body = errorBody(failure.message, type: "permission_error", code: code)
         await exchange.respond(status: 403, contentType: "application/json", body: body) {
@@ -140,7 +140,7 @@ extension MeshPort {
     func reserveQuotas(
         _ request: InferenceRequest, of user: RequestUser?, from peer: NodeID, _ exchange: HTTPExchange
     ) async throws(QuotaRefusal) -> QuotaReservation? {
-        guard let quotas = router.quotas, peer.siteName != router.me.site else { return nil }
+        guard let quotas = state.quotas, peer.siteName != state.me.site else { return nil }
         let tokens = request.route == .tasks ? 0 : request.needs.promptTokens + request.needs.answerTokens
         return try await quotas.take(
             QuotaRequest(
@@ -154,7 +154,7 @@ extension MeshPort {
     /// Rejects before queueing, as if no slot were free. Older versions treat it as that, and newer ones report the reason to their client.
     @inline(never)
     func refuse(_ exchange: HTTPExchange, _ model: LocalModel, _ refusal: QuotaRefusal) async {
-        router.counters.refusals.increment()
+        state.counters.refusals.increment()
         let body = Dialect.openAI.error(
             status: 429, type: refusal.type, code: refusal.code, parameter: nil, message: refusal.message)
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
@@ -193,7 +193,7 @@ extension MeshPort {
             do throws(HTTPSyntaxError) {
                 _ = try await exchange.readBody(limit: 1024)
             } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
-            let list = link.list(of: router.view.mesh, as: self.federation)
+            let list = link.list(of: state.view.mesh, as: self.federation)
             return await exchange.respond(status: 200, contentType: "application/json", body: list.encode())
         }
         for route in InferenceRoute.allCases where exchange.withPath({ Self.equal($0, route.path) }) {

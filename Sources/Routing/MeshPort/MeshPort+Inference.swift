@@ -47,7 +47,7 @@ extension MeshPort {
         if let model = offered(fields.model, link) {
             let inFlight = exchange.inFlight
             inFlight.begin(user: nil, model: model.id, parent: model.parent, from: peer, startedAt: exchange.startedAt)
-            router.counters.runningForOthers.add(1, ordering: .relaxed)
+            state.counters.runningForOthers.add(1, ordering: .relaxed)
             if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
                 prepare(admitted.request)
                 let ticket = model.pool == nil ? nil : router.beginDemand(admitted.request, at: model, from: peer)
@@ -58,7 +58,7 @@ extension MeshPort {
                     cached: inFlight.tokenCount.cached)
             }
             inFlight.end()
-            router.counters.runningForOthers.subtract(1, ordering: .relaxed)
+            state.counters.runningForOthers.subtract(1, ordering: .relaxed)
         } else {
             await refuse(exchange, nil, "no_such_model")
         }
@@ -101,7 +101,7 @@ extension MeshPort {
                 await refuse(exchange, model, body: error)
                 return nil
             }
-            guard router.quotas?.isEmpty == false else { return (request, nil) }
+            guard state.quotas?.isEmpty == false else { return (request, nil) }
             do throws(QuotaRefusal) {
                 return (request, try await reserveQuotas(request, of: user, from: peer, exchange))
             } catch { await refuse(exchange, model, error) }
@@ -144,7 +144,7 @@ extension MeshPort {
     }
 
     private func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        router.counters.ranForOthers.increment()
+        state.counters.ranForOthers.increment()
         router.account(for: request, by: model, attempt)
     }
 
@@ -154,7 +154,7 @@ extension MeshPort {
         let served = model.served
         if served.variant.state != .running { return "not_running" }
         if served.variant.policy == "local" { return "local_only" }
-        return router.view.mesh.isDraining(router.me) ? "draining" : nil
+        return state.view.mesh.isDraining(state.me) ? "draining" : nil
     }
 
     /// Reads the body of a request that holds its slot. Returns false if the request was refused.
@@ -236,7 +236,7 @@ extension MeshPort {
     ) throws(HTTPSyntaxError) {
         if let member { task.address(to: member, in: bytes) }
         guard let endpoint = task.needs.endpoint, model.variant.lists(endpoint: endpoint) else {
-            throw HTTPSyntaxError(status: 400, reason: "\(model.id) does not list this endpoint at site \(router.me.site)")
+            throw HTTPSyntaxError(status: 400, reason: "\(model.id) does not list this endpoint at site \(state.me.site)")
         }
     }
 

@@ -20,8 +20,8 @@ extension MeshPort {
         inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
         defer { inFlight.end() }
         if isBlocked(inFlight), let block = inFlight.endingBlock { return await refuse(exchange, block, model) }
-        if router.view.mesh[router.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
-        let site = peer.site == router.me.site ? nil : peer.site
+        if state.view.mesh[state.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
+        let site = peer.site == state.me.site ? nil : peer.site
         let priority = exchange.text(named: "meshnode-priority").flatMap(Priority.init) ?? .interactive
         switch model.start(for: site, user?.identity, priority: priority) {
         case .starting(let seconds):

@@ -8,6 +8,7 @@ import Transport
 
 /// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.
 public final class MeshPort: HTTPHandler {
+    let state: MeshState
     let router: Router
     let identities: IdentityVerifier?
     let dialBack: DialBack?
@@ -79,6 +80,7 @@ public final class MeshPort: HTTPHandler {
         self.routes = routes
         self.broker = broker
         self.keepAlive = keepAlive
+        state = router.state
         self.router = router
         self.identities = identities
         self.data = data
@@ -119,7 +121,7 @@ public final class MeshPort: HTTPHandler {
             exchange.closesAfter = true
             return await sendError(exchange, 403, "unknown_peer", "this port is for nodes of the federation")
         }
-        if let blocks = router.blocks.current, await refuse(exchange, peer, ifAmong: blocks) { return }
+        if let blocks = state.blocks.current, await refuse(exchange, peer, ifAmong: blocks) { return }
         // A connection can outlive the trust that its handshake was checked against. The peer may have been revoked since, or its root removed.
         guard exchange.stream.isStillTrusted(asOf: trustRound()) else {
             exchange.closesAfter = true
@@ -211,7 +213,7 @@ public final class MeshPort: HTTPHandler {
         _ exchange: HTTPExchange, _ model: LocalModel?, _ code: String, retryAfterSeconds: Int? = nil,
         history: AttemptHistory? = nil
     ) async {
-        router.counters.refusals.increment()
+        state.counters.refusals.increment()
         let body = #"{"error":{"message":"refused before queueing","type":"server_error","param":null,"code":"\#(code)"}}"#
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)

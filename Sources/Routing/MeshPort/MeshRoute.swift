@@ -80,10 +80,10 @@ extension Router {
         reservation: Reservation? = nil, deadline: UInt64,
         _ worker: WorkerContext
     ) async throws(TransportError) -> BufferedHTTPResponse {
-        if let block = blocks.current?.matchingBlock(sendingTo: node, nowSeconds: wallSeconds()) {
-            throw TransportError(.connectionLost, block.message(at: me))
+        if let block = state.blocks.current?.matchingBlock(sendingTo: node, nowSeconds: wallSeconds()) {
+            throw TransportError(.connectionLost, block.message(at: state.me))
         }
-        guard let upstream = view.upstream(of: node) else {
+        guard let upstream = state.view.upstream(of: node) else {
             throw TransportError(.connectionLost, "its address is unknown")
         }
         return try await worker.pool.request(
@@ -135,7 +135,7 @@ extension Router {
                 guard let report = response?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
                 candidate.load.probeAnswered(
                     slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)
-                self.counters.probes.increment()
+                self.state.counters.probes.increment()
             }
         }
     }

@@ -49,19 +49,20 @@ extension Router {
         _ failedNodes: inout [NodeID], _ progress: inout Progress
     ) async -> Next {
         let loop = request.loop
-        let random = random(request.worker)
+        let random = state.random(request.worker)
         // Use the current view, because the request's routes may be stale.
-        let eligible = (view.routes[routes.id] ?? routes).continuationRoutes(with: origin.variant, besides: failedNodes)
+        let eligible = (state.view.routes[routes.id] ?? routes).continuationRoutes(
+            with: origin.variant, besides: failedNodes)
         // A continuation repeats work, so it is charged to the retry budget.
-        guard !eligible.candidates.isEmpty, retries.take(now: loop.now) else { return .tryAnother }
+        guard !eligible.candidates.isEmpty, state.retries.take(now: loop.now) else { return .tryAnother }
         progress.attemptPlan = AttemptPlan()
         progress.receipt.startPlan(among: eligible.candidates)
-        while loop.now < request.deadline, checkBlocks(request) == nil {
+        while loop.now < request.deadline, state.checkBlocks(request) == nil {
             if request.isAbandoned { return .end(.clientGone) }
             var needs = request.needs
             needs.answerTokens = max(needs.answerTokens - partial.tokens, 1)
             let step = progress.slot.trail.next(
-                &progress.attemptPlan, choice, for: needs, now: loop.now, random: &random.generator)
+                &progress.attemptPlan, state.choice, for: needs, now: loop.now, random: &random.generator)
             guard let step else { break }
             request.trace?.beginAttempt(progress.receipt)
             let candidate = eligible.candidates[step.index]
@@ -74,7 +75,7 @@ extension Router {
             let placement = Placement(
                 candidate: candidate, index: step.index, wasLastChoice: step.queues, startedAt: loop.now)
             let attempt = await sendContinuation(request, step, among: eligible)
-            if partial.hasOutputFromCurrentSite { counters.continued.increment() }
+            if partial.hasOutputFromCurrentSite { state.counters.continued.increment() }
             if case .refused = attempt {} else { failedNodes.append(candidate.node) }
             let next = conclude(attempt, at: placement, request, &progress)
             guard case .tryAnother = next else { return next }
@@ -113,7 +114,7 @@ extension Router {
             try await request.sink.finishResponse()
         } catch { return .clientGone }
         progress.receipt.outcome = .answered
-        counters.answered.increment()
+        state.counters.answered.increment()
         return nil
     }
 
@@ -185,7 +186,7 @@ extension Relay {
     }
 
     private func finish(_ partial: PartialResponse) async -> Attempt {
-        if request.lengths != 0 { router.lengths.add(partial.tokens, to: request.lengths) }
+        if request.lengths != 0 { router.state.lengths.add(partial.tokens, to: request.lengths) }
         return await finish()
     }
 

@@ -15,7 +15,7 @@ extension Router {
     /// Counts a request of this node's user.
     @inline(never)
     func beginDemand(_ request: InferenceRequest, _ routes: ModelRoutes) -> DemandBoard.Ticket? {
-        guard request.needsSlot, routes.parent.map({ view.routes[$0]?.isScaled == true }) ?? true else { return nil }
+        guard request.needsSlot, routes.parent.map({ state.view.routes[$0]?.isScaled == true }) ?? true else { return nil }
         let needs = request.needs
         var (eligible, unfunded, hash): (UInt64, UInt64, UInt64) = (0, 0, 0)
         for (index, candidate) in routes.candidates.enumerated() where candidate.isOwn && mayEverServe(candidate, needs) {
@@ -42,22 +42,23 @@ extension Router {
 
     /// Whether a candidate may serve a request once it and its node are up.
     private func mayEverServe(_ candidate: Candidate, _ needs: RequestNeeds) -> Bool {
-        needs.sites?.contains(candidate.node.site) ?? true && choice.block(on: candidate, for: needs) == nil
-            && choice.policyExclusion(of: candidate, for: needs) == nil && choice.mismatch(of: candidate, with: needs) == nil
+        needs.sites?.contains(candidate.node.site) ?? true && state.choice.block(on: candidate, for: needs) == nil
+            && state.choice.policyExclusion(of: candidate, for: needs) == nil
+            && state.choice.mismatch(of: candidate, with: needs) == nil
     }
 
     /// Counts a request from a node that publishes no demand. Nobody knows where else it may run.
     @inline(never)
     func beginDemand(_ request: InferenceRequest, at model: LocalModel, from peer: NodeID) -> DemandBoard.Ticket? {
         guard request.needsSlot, request.priority == .interactive, model.served.variant.start?.sites.isEmpty == false,
-            view.mesh[peer]?.identity?.port ?? 1 < Identity.currentPort
+            state.view.mesh[peer]?.identity?.port ?? 1 < Identity.currentPort
         else { return nil }
-        let isOwn = peer.siteName == me.siteName
+        let isOwn = peer.siteName == state.me.siteName
         let isFunded = isOwn || model.pool?.refusal(of: request.inFlight.user?.identity, from: peer.siteName) == nil
         let key = DemandBoard.Key(model: model.id, sites: isOwn ? 1 : isFunded ? 2 : 3)
         return demand.begin(key, backlog: nil, now: Self.wallClock) {
-            var demand = ModelDemand(id: model.id, sites: [me.site])
-            (demand.isForGuests, demand.unfunded) = (!isOwn, isFunded ? [] : [me.site])
+            var demand = ModelDemand(id: model.id, sites: [state.me.site])
+            (demand.isForGuests, demand.unfunded) = (!isOwn, isFunded ? [] : [state.me.site])
             return demand
         }
     }
@@ -69,7 +70,7 @@ extension Router {
 
     /// Call this about once a second.
     package func followDemand(_ watches: inout [String: ShortageWatch]) {
-        let view = view
+        let view = state.view
         demand.sample(now: Self.wallClock) { demand in
             (view.routes[demand.id]?.candidates ?? []).reduce(0) { sum, candidate in
                 sum
@@ -83,35 +84,41 @@ extension Router {
     // MARK: The plan
 
     /// What this node knows of a model's servers and demand.
-    package func federationState(of model: String) -> FederationState { stateAndCandidates(of: model, in: view).state }
+    package func federationState(of model: String) -> FederationState { stateAndCandidates(of: model, in: state.view).state }
 
     /// - Returns: also the candidate of each member.
     private func stateAndCandidates(of model: String, in view: RoutingView) -> (
         state: FederationState, candidates: [Candidate]
     ) {
-        var (state, candidates) = (FederationState(), [Candidate]())
-        guard let routes = view.routes[model], routes.id == model else { return (state, candidates) }
-        let (blocks, now) = (blocks.current, wallSeconds())
-        func isHeard(_ node: NodeID) -> Bool { node == me || blocks?.matchingBlock(sendingTo: node, nowSeconds: now) == nil }
+        var (federation, candidates) = (FederationState(), [Candidate]())
+        guard let routes = view.routes[model], routes.id == model else { return (federation, candidates) }
+        let (blocks, now) = (state.blocks.current, wallSeconds())
+        func isHeard(_ node: NodeID) -> Bool {
+            node == state.me || blocks?.matchingBlock(sendingTo: node, nowSeconds: now) == nil
+        }
         for candidate in routes.candidates where candidate.isOwn && isHeard(candidate.node) {
             guard !candidate.isDraining, candidate.state != .disconnected, candidate.state != .maintenance else {
-                state.hasAbsentMembers = true
+                federation.hasAbsentMembers = true
                 continue
             }
-            if candidate.isLocal { state.me = state.members.count }
-            state.members.append(FederationPlan.Member(candidate, view.mesh[candidate.node], nowSeconds: now))
+            if candidate.isLocal { federation.me = federation.members.count }
+            federation.members.append(FederationPlan.Member(candidate, view.mesh[candidate.node], nowSeconds: now))
             candidates.append(candidate)
         }
-        state.demands =
-            demand.demands.filter { $0.id == model }.map { (me.site, $0) }
-            + view.demands[model, default: []].filter { $0.node != me && isHeard($0.node) }.map { ($0.node.site, $0.demand) }
-        return (state, candidates)
+        federation.demands =
+            demand.demands.filter { $0.id == model }.map { (state.me.site, $0) }
+            + view.demands[model, default: []].filter { $0.node != state.me && isHeard($0.node) }.map {
+                ($0.node.site, $0.demand)
+            }
+        return (federation, candidates)
     }
 
     /// Where a server of a model is being added, or why none is.
     package func explainScaling(_ routes: ModelRoutes) -> String {
         let id = routes.parent ?? routes.id
-        guard view.routes[id]?.isScaled == true else { return "no server is being added: no site starts it for others" }
+        guard state.view.routes[id]?.isScaled == true else {
+            return "no server is being added: no site starts it for others"
+        }
         return federationState(of: id).plan(now: Self.wallClock).explanation
     }
 
@@ -128,9 +135,9 @@ extension Router {
         watches = watches.filter { models.contains($0.key) }
         var wanted: [String: NodeID] = [:]
         for model in models {
-            let (state, members) = stateAndCandidates(of: model, in: view)
+            let (federation, members) = stateAndCandidates(of: model, in: view)
             let added = watches[model, default: ShortageWatch()]
-                .additions(in: state.plan(now: Self.wallClock), delaySeconds: Self.startDelaySeconds)
+                .additions(in: federation.plan(now: Self.wallClock), delaySeconds: Self.startDelaySeconds)
             wanted[model] = zip(added, members).first { $0 > 0 && $1.startsOnRequestAlone }?.1.node
         }
         return wanted
@@ -140,10 +147,10 @@ extension Router {
     @inline(never)
     func endDemand(_ ticket: DemandBoard.Ticket, of request: InferenceRequest, wasRefused: Bool) async {
         endDemand(ticket, wasRefused: wasRefused)
-        guard let node = demand.wantedStart(of: ticket), let routes = view.routes[ticket.key.model],
+        guard let node = demand.wantedStart(of: ticket), let routes = state.view.routes[ticket.key.model],
             let index = routes.candidates.firstIndex(where: { $0.node == node }),
             routes.candidates[index].startsOnRequestAlone,
-            choice.exclusion(of: routes.candidates[index], for: request.needs, asIfRunning: true) == nil
+            state.choice.exclusion(of: routes.candidates[index], for: request.needs, asIfRunning: true) == nil
         else { return }
         _ = await requestStart(routes, index, request)
     }

@@ -13,13 +13,13 @@ extension Router {
     func firstByteWait(
         _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
     ) -> FirstByteWait {
-        let finalDeadline = min(now &+ timeouts.firstByte, request.deadline)
+        let finalDeadline = min(now &+ state.timeouts.firstByte, request.deadline)
         let tokens = request.needs.promptTokens
         var deadline = finalDeadline
         var patientDeadline = request.deadline
         if request.attempt.hasAlternative || request.attempt.hasOtherServer || request.attempt.failedServers != nil {
             deadline = min(
-                now &+ firstByteTimeout(with: time, request, queueTime: queues ? timeouts.queue : 0), finalDeadline)
+                now &+ firstByteTimeout(with: time, request, queueTime: queues ? state.timeouts.queue : 0), finalDeadline)
             patientDeadline = deadline &+ min(generationTime(of: request), request.deadline - deadline)
         }
         // A queued request says little about the server, and one from another node has no prompt estimate.
@@ -44,11 +44,11 @@ extension Router {
         request.isStream
             ? FirstByteRule().firstByteTimeout(
                 time.measured, promptTokens: request.needs.promptTokens, queueTime: queueTime,
-                configured: timeouts.firstByte)
+                configured: state.timeouts.firstByte)
             : FirstByteRule.nonStreamed.firstByteTimeout(
                 time.measuredNonStreamed,
                 promptTokens: max(min(request.outputLimit ?? .max, 4096), request.needs.answerTokens),
-                queueTime: queueTime, configured: timeouts.firstByte)
+                queueTime: queueTime, configured: state.timeouts.firstByte)
     }
 
     /// After a client's deadline passed without a byte: whether the candidate was silent for longer than its own timeout. A short client deadline
@@ -57,7 +57,7 @@ extension Router {
         -> Bool
     {
         let silence = now &- min(startedAt, now)
-        let timeout = firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? timeouts.queue : 0)
+        let timeout = firstByteTimeout(with: candidate.load.firstByte, request, queueTime: queues ? state.timeouts.queue : 0)
         return silence > timeout && (silence - timeout > generationTime(of: request) || !isAlive(request))
     }
 
@@ -74,7 +74,7 @@ extension Router {
         else { return false }
         return candidates.indices.contains { other in
             other != index && attempts.failed & (1 << UInt64(other)) == 0
-                && choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
+                && state.choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
         }
     }
 
@@ -87,7 +87,7 @@ extension Router {
     {
         let now = request.loop.now
         guard error.code == .timedOut, request.cancellation.attempts.0?.hasFailed != true else { throw error }
-        let mayRetry = retries.hasRetry(now: now)
+        let mayRetry = state.retries.hasRetry(now: now)
         if let failed = request.attempt.failedServers, let server = request.inFlight.server,
             request.attempt.model?.pool?.hasTrustedServer(besides: failed + [server]) == true
         {
@@ -107,14 +107,14 @@ extension Router {
             return model.lastState == .running && request.inFlight.server?.isDown(for: model) != true
         }
         let target = request.inFlight.target
-        return view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
+        return state.view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
     }
 
     /// Records a first-byte timeout and returns its failure.
     @inline(never)
     func firstByteTimeoutFailure(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
         wait.recordTimeout(now: now)
-        counters.firstBytesLate.increment()
+        state.counters.firstBytesLate.increment()
         let seconds = Double((now - min(wait.startedAt, now)) / 100_000_000) / 10
         return RoutingFailure(.unreachable, status: 504, "site \(site) sent no first byte within \(seconds) s")
     }

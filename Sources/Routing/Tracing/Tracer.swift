@@ -85,7 +85,8 @@ extension Router {
     public func beginTrace(_ client: RequestBytes, requestID: RequestID, startedAt: UInt64, on worker: WorkerContext)
         -> RequestTrace?
     {
-        tracer?.begin(client, requestID: requestID.description, startedAt: startedAt, seed: random(worker).generator.next())
+        tracer?.begin(
+            client, requestID: requestID.description, startedAt: startedAt, seed: state.random(worker).generator.next())
     }
 
     /// Ends a request's trace, whatever its outcome.

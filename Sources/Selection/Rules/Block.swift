@@ -203,7 +203,7 @@ public final class Blocks: Sendable {
 
     private func locked() -> BlockSet? { blockSet.withLock { $0 } }
 
-    /// Applies to all later lookups. In-flight requests need `Router.enforceBlocks`.
+    /// Applies to all later lookups. In-flight requests need `MeshState.enforceBlocks`.
     public func set(_ blocks: [Block]) { change { $0.operators = blocks } }
 
     /// Adds a block that the node needs for a moment. It is neither stored nor listed, and `set` leaves it in place.

@@ -13,7 +13,7 @@ package struct ProvenanceSigner {
     let writer: ProvenanceWriter
     let trust: MeshTrust
     let mesh: MeshShell
-    let router: Router
+    let meshState: MeshState
 
     /// The mesh port route. It takes a request id and responds with the signed record. Only the request's entry node may call it.
     static let path: StaticString = "/meshnode/v1/provenance"
@@ -79,7 +79,7 @@ package struct ProvenanceSigner {
         guard !site.contains(":") else {
             throw .notFound("site \(site) ran the request and signs records only for nodes of its own federation")
         }
-        guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), let address = node.identity?.mesh,
+        guard let node = meshState.view.mesh.nodes.first(where: { "\($0.id)" == name }), let address = node.identity?.mesh,
             node.state == .alive || node.state == .suspect
         else { throw .unreachable(site: site) }
         let response: BufferedHTTPResponse

@@ -82,7 +82,7 @@ extension UsageCapability {
 
     /// Encodes receipts off the event loops: a thousand receipts of fifty candidates take half a second.
     private func encoded(_ trails: [ReceiptTrail], whole: Bool) async -> [String] {
-        let choice = router.choice
+        let choice = meshState.choice
         return await Task.detached { trails.compactMap { $0.receipt(choice, whole: whole).json } }.value
     }
 
@@ -103,7 +103,7 @@ extension UsageCapability {
             guard (1...256).contains(value.utf8.count) else { throw invalid(name, "1 to 256 bytes") }
             switch name {
             // Accept an alias too.
-            case "model": filter.model = router.view.routes[value]?.id ?? value
+            case "model": filter.model = meshState.view.routes[value]?.id ?? value
             case "site": filter.site = value
             case "reason":
                 guard RouteReason(rawValue: value) != nil else {

@@ -12,6 +12,7 @@ import Transport
 package struct RequestLookup {
     let mesh: MeshShell
     let router: Router
+    var meshState: MeshState { router.state }
     let accounts: AccountWriter
     let receipts: ReceiptStore?
 
@@ -29,7 +30,7 @@ package struct RequestLookup {
         var receipt: String?
     }
 
-    private var me: String { "\(router.me)" }
+    private var me: String { "\(meshState.me)" }
 
     // MARK: Querying other nodes
 
@@ -63,7 +64,7 @@ package struct RequestLookup {
 
     private func fetchPart(_ name: String, for requestID: String) async -> RequestPart {
         func missing(_ reason: String) -> RequestPart { RequestPart(node: name, problem: reason) }
-        guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }) else {
+        guard let node = meshState.view.mesh.nodes.first(where: { "\($0.id)" == name }) else {
             return missing(name.contains(":") ? "it belongs to another federation" : "it is not in the mesh any more")
         }
         guard node.state == .alive || node.state == .suspect, let address = node.identity?.mesh else {
@@ -121,7 +122,7 @@ package struct RequestLookup {
     }
 
     private func receipt(of requestID: String) async throws(StorageError) -> String? {
-        if let trail = router.receipts.find(requestID: requestID) { return trail.receipt(router.choice).json }
+        if let trail = router.receipts.find(requestID: requestID) { return trail.receipt(meshState.choice).json }
         return try await receipts?.find(requestID: requestID)
     }
 }

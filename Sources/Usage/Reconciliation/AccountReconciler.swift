@@ -23,19 +23,19 @@ final class AccountReconciler: Sendable {
     private let writer: AccountWriter
     private let me: NodeID
     private let mesh: MeshShell
-    private let router: Router
+    private let meshState: MeshState
     private let trust: MeshTrust
     private let settings: AccountConfiguration
     private let counts = Locked(AccountTally())
 
     init(
-        _ writer: AccountWriter, me: NodeID, mesh: MeshShell, router: Router, trust: MeshTrust,
+        _ writer: AccountWriter, me: NodeID, mesh: MeshShell, meshState: MeshState, trust: MeshTrust,
         settings: AccountConfiguration
     ) {
         self.writer = writer
         self.me = me
         self.mesh = mesh
-        self.router = router
+        self.meshState = meshState
         self.trust = trust
         self.settings = settings
     }
@@ -54,7 +54,7 @@ final class AccountReconciler: Sendable {
     private func reconcileAll() async {
         do throws(StorageError) {
             for name in try await writer.store.unreconciledPeers() {
-                guard let node = router.view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive,
+                guard let node = meshState.view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive,
                     let address = node.identity?.mesh
                 else { continue }
                 try await sendReport(node.id, at: address)
@@ -178,7 +178,7 @@ final class AccountReconciler: Sendable {
     /// nobody is charged.
     private func charge(_ siteBatch: AccountRow) {
         let user = UserIdentity(subject: siteBatch.subject, username: siteBatch.user)
-        router.quotas?.charge(
+        meshState.quotas?.charge(
             siteBatch.inputTokens + siteBatch.outputTokens, for: siteBatch.requestID,
             otherwise: QuotaRequest(
                 user: RequestUser(user, project: siteBatch.project), project: siteBatch.project, model: siteBatch.model),

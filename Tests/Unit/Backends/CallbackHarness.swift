@@ -24,7 +24,7 @@ struct CallbackNode {
     ) async throws {
         workers = [try Worker(index: 0), try Worker(index: 1)]
         client = try Worker(index: 0)
-        let router = Router(me: NodeID(site: "a", node: "a1"), seed: 1)
+        let router = Router(state: MeshState(me: NodeID(site: "a", node: "a1"), seed: 1))
         var identification = NodeAPI.Identification(authenticator: authenticator)
         edit(&identification)
         let api = NodeAPI(

@@ -52,7 +52,7 @@ struct ColdNode {
         self.models = models
         var timeouts = ForwardTimeouts()
         timeouts.streamKeepAlive = keepAlive
-        let router = Router(me: NodeID(site: "home", node: "h1"), timeouts: timeouts, seed: 1)
+        let router = Router(state: MeshState(me: NodeID(site: "home", node: "h1"), timeouts: timeouts, seed: 1))
         self.router = router
         let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
         address = socket.address
@@ -75,13 +75,13 @@ struct ColdNode {
                     variant: variant, load: model.gate.load))
         }
         let routes = ModelRoutes(id: "m", candidates: candidates, targets: models.map { .local($0) })
-        router.setView(
+        router.state.setView(
             RoutingView(
                 routes: ["m": routes], models: ["m"], mesh: MeshView(at: Instant(nanoseconds: 0), nodes: [])))
     }
 
     private static func forward(_ exchange: HTTPExchange, _ router: Router, startTimeout: Double) async {
-        guard let body = try? await exchange.readBody(limit: 1 << 20), let routes = router.view.routes["m"],
+        guard let body = try? await exchange.readBody(limit: 1 << 20), let routes = router.state.view.routes["m"],
             let scan = try? InferenceBody.scan(UnsafeRawBufferPointer(rebasing: exchange.headBytes[body])),
             let model = scan.model
         else { return await exchange.respond(status: 400, contentType: "text/plain", body: "bad") }

@@ -96,7 +96,7 @@ import Testing
         defer { node.stop() }
         node.set(.starting, eta: 5)
         let text = await node.send {
-            node.router.blocks.set([Block(id: "b", kind: .model, subject: "m", reason: "", by: "ops", at: 0)])
+            node.router.state.blocks.set([Block(id: "b", kind: .model, subject: "m", reason: "", by: "ops", at: 0)])
         }
         #expect(text.count(of: "HTTP/1.1 ") == 1 && !text.contains("[DONE]"), "\(text)")
         #expect(text.contains(#""code":"model_blocked","site":null,"tokensDelivered":0,"status":403,"#))
@@ -127,7 +127,7 @@ import Testing
         }
         #expect(text.hasPrefix("HTTP/1.1 200 OK\n") && !text.contains("\"error\""), "\(text)")
         #expect(stream ? isComplete(text, site: 0) : text.contains("\nX-Mesh-Site: s0\n"))
-        #expect(node.router.counters.failovers.load(ordering: .relaxed) == 0, "nobody has failed")
+        #expect(node.router.state.counters.failovers.load(ordering: .relaxed) == 0, "nobody has failed")
     }
 
     @Test func aDisconnectEndsTheWait() async throws {
@@ -135,7 +135,7 @@ import Testing
         defer { node.stop() }
         node.set(.starting, eta: 5)
         _ = await node.send(waits: 1, leaves: true)
-        let counters = node.router.counters
+        let counters = node.router.state.counters
         // Only ends a hang.
         for _ in 0..<3000 where counters.clientsGone.load(ordering: .relaxed) == 0 {
             try await Task.sleep(nanoseconds: 10_000_000)

@@ -4,7 +4,21 @@ import Selection
 import Synchronization
 import Transport
 
-extension Router {
+extension MeshState {
+    /// Checks for a block on the whole request. Call this after registering the request, so that later blocks find it.
+    func checkBlocks(_ request: InferenceRequest) -> RoutingFailure? {
+        request.needs.blocks = blocks.current
+        guard let blocks = request.needs.blocks else { return nil }
+        request.needs.nowSeconds = wallSeconds()
+        request.inFlight.setTarget(to: nil)
+        guard request.inFlight.applyBlocks(blocks, me: me, nowSeconds: request.needs.nowSeconds),
+            let block = request.inFlight.endingBlock
+        else {
+            return nil
+        }
+        return RoutingFailure(block, at: me)
+    }
+
     /// Ends the blocked in-flight requests of a worker, each with its typed error. Returns when they have ended, or aborts the remaining ones
     /// after 4 s. Call this on each worker after the blocks change.
     public func enforceBlocks(on worker: WorkerContext) async {
@@ -41,23 +55,6 @@ extension Router {
 
     /// Grace period for a request to end by itself. With the abort that follows, it stays below the 5 s that operators are promised.
     private static let gracePeriodNanoseconds: UInt64 = 4_000_000_000
-
-    /// The failure of an attempt that was ended by a block or a revocation, or nil for any other cause.
-    @inline(never)
-    func interruptionFailure(_ error: TransportError?, _ inFlight: InFlightRequest, site: String) -> RoutingFailure? {
-        if let block = inFlight.block { return RoutingFailure(block, at: me) }
-        guard error?.code == .revoked else { return nil }
-        let failure = RoutingFailure(
-            .peerRevoked, status: 503, "the federation no longer trusts the node at site \(site)", retryAfterSeconds: 5)
-        return failure
-    }
-
-    /// The outcome of a cancelled attempt: the client disconnected, or a block ended the request.
-    @inline(never)
-    func cancelledAttempt(_ inFlight: InFlightRequest) -> Attempt {
-        if !inFlight.isAbandoned, let failure = interruptionFailure(nil, inFlight, site: me.site) { return .failed(failure) }
-        return .clientGone
-    }
 }
 
 extension BlockSet {

@@ -1,0 +1,80 @@
+import Base
+import CLinux
+import Gossip
+import LocalModels
+import Selection
+import Transport
+
+/// What the node knows: its name and rules, the routing table, and what its requests have taught it. All workers share it. It sends nothing.
+public final class MeshState: Sendable {
+    public let me: NodeID
+    public let choice: Choice
+    public let policies: RoutingPolicies
+    public let timeouts: ForwardTimeouts
+    /// What this node's operator has blocked.
+    public let blocks: Blocks
+    /// The quota rules, if any.
+    public let quotas: QuotaRules?
+    /// Which node last served each prompt prefix.
+    public let affinities = AffinityTable()
+    /// Statistics of users' response lengths.
+    public let lengths = ResponseLengthTable()
+    /// Recent bodies that need not cross a long link again.
+    public let bodies: BodyCache
+    /// Direct uses of other sites' endpoints, to report when their nodes are back.
+    public let directUses: DirectUses
+    public let counters = RoutingCounters()
+    public let retries = SharedRetryBudget()
+    /// Hedged attempts, which run alongside the first.
+    public let hedges = HedgeBudget()
+    let startEstimates = StartEstimates()
+    private let current = Locked(RoutingView.empty)
+    let seed: UInt64
+
+    public init(
+        me: NodeID, choice: Choice = Choice(), policies: RoutingPolicies = RoutingPolicies(),
+        timeouts: ForwardTimeouts = ForwardTimeouts(), blocks: Blocks = Blocks(), quotas: QuotaRules? = nil,
+        bodies: BodyCache = BodyCache(within: MemoryBudget(bytes: 0)), directUses: DirectUses = DirectUses(), seed: UInt64
+    ) {
+        self.me = me
+        self.choice = choice
+        self.policies = policies
+        self.timeouts = timeouts
+        self.blocks = blocks
+        self.quotas = quotas
+        self.bodies = bodies
+        self.directUses = directUses
+        self.seed = seed
+    }
+
+    public var view: RoutingView { current.withLock { $0 } }
+
+    public func setView(_ view: RoutingView) {
+        startEstimates.update(view.routes, now: mesh_monotonic_ns())
+        current.withLock { $0 = view }
+    }
+
+    /// The models that this node runs itself.
+    package var localModels: [LocalModel] {
+        let view = view
+        return view.models.flatMap { id in
+            (view.routes[id]?.targets ?? []).compactMap { if case .local(let model) = $0 { model } else { nil } }
+        }
+    }
+
+    /// Whether one of this node's own models may be started without a request: not while the node is drained, nor while it is blocked.
+    public func mayStart(_ model: String) -> Bool {
+        view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: wallSeconds()) == nil
+    }
+
+    /// The worker's own random number generator.
+    func random(_ worker: WorkerContext) -> WorkerRandom {
+        worker.attachment(WorkerRandom.self) { WorkerRandom(seed: seed &+ UInt64(worker.index)) }
+    }
+}
+
+/// A worker's random number generator, boxed so that it can be attached to the worker.
+final class WorkerRandom {
+    var generator: SplitMix64
+    init(seed: UInt64) { generator = SplitMix64(seed: seed) }
+}

@@ -1,0 +1,47 @@
+import Base
+import Gossip
+import Selection
+
+/// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler
+/// has postponed the start since.
+final class StartEstimates: Sendable {
+    struct Estimate: Sendable {
+        /// Monotonic nanoseconds.
+        let createdAt: UInt64
+        let seconds: Double
+    }
+
+    private struct Key: Hashable {
+        let model: String
+        let node: NodeID
+    }
+
+    private let estimates = Locked<[Key: Estimate]>([:])
+
+    /// Syncs with the catalog, dropping the starts that have finished or been abandoned.
+    func update(_ routes: [String: ModelRoutes], now: UInt64) {
+        estimates.withLock { estimates in
+            var byKey: [Key: Estimate] = [:]
+            for routes in routes.values {
+                for candidate in routes.candidates where candidate.variant.state.isStartPending {
+                    let key = Key(model: routes.id, node: candidate.node)
+                    byKey[key] =
+                        estimates[key]
+                        ?? Estimate(createdAt: now, seconds: candidate.variant.etaSeconds ?? ColdPlan.defaultSeconds)
+                }
+            }
+            estimates = byKey
+        }
+    }
+
+    /// The first estimate of a start; recorded now if the catalog does not show the start yet.
+    func estimate(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> Estimate {
+        estimates.withLock { estimates in
+            let key = Key(model: model, node: node)
+            if let known = estimates[key] { return known }
+            let estimate = Estimate(createdAt: now, seconds: seconds ?? ColdPlan.defaultSeconds)
+            estimates[key] = estimate
+            return estimate
+        }
+    }
+}
