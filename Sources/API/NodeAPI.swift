@@ -62,6 +62,7 @@ package final class NodeAPI: Sendable {
 
     package let router: Router
     package let meshState: MeshState
+    package let recorder: RequestRecorder
     package let settings: Settings
     let hasDataPolicy: Bool
     package let authenticator: any Authenticator
@@ -110,6 +111,7 @@ package final class NodeAPI: Sendable {
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, webLogins, isProxy) = (identification.issuers, identification.webLogins, identification.isProxy)
         meshState = router.state
+        recorder = router.recorder
         self.memory = memory
         self.roots = roots
         advertisedURL = Snapshot(settings.apiURL)

@@ -170,7 +170,7 @@ struct JobDriver {
             }
         }
         if !node.meshState.mayStart(model.id) { situation.blockedReason = "its node is drained, or it is blocked" }
-        if entry.lends { situation.federation = node.api.router.federationState(of: model.id) }
+        if entry.lends { situation.federation = node.demand.federationState(of: model.id) }
         return (situation, situation.withdrawalReason == nil)
     }
 

@@ -55,6 +55,7 @@ package final class NodeContext: Sendable {
     package let environment: NodeEnvironment
     package let api: NodeAPI
     package let meshState: MeshState
+    package let demand: DemandTracker
     package let mesh: MeshShell
     package let trust: MeshTrust
     package let links: MeshLinks
@@ -63,6 +64,7 @@ package final class NodeContext: Sendable {
         self.environment = environment
         self.api = api
         meshState = api.meshState
+        demand = mesh.demand
         self.mesh = mesh
         self.trust = trust
         self.links = links

@@ -22,14 +22,14 @@ extension UsageCapability {
                 text: "They include those that were rejected before routing, and so have no receipt.",
                 query: [.init(name: "user", text: "only this user"), .init(name: "id", text: "only this `X-Request-Id`")],
                 response: ["failures": [.userFailure]]))
-        registry.personalData.append(router.recent.byUser)
+        registry.personalData.append(api.recorder.recent.byUser)
     }
 
     private static let maxListedFailures = 100
 
     private func listFailures(_ call: HTTPCall) async {
         guard let caller = call.caller else { return }
-        let failures = router.recent.byUser.list(of: caller.user.identity).filter {
+        let failures = api.recorder.recent.byUser.list(of: caller.user.identity).filter {
             caller.key == nil || $0.key == caller.key?.id
         }
         await call.json(JSONWriter.object { $0.objects("failures", failures) { $1.write(to: &$0) } })
@@ -38,7 +38,7 @@ extension UsageCapability {
     private func listAllFailures(_ call: HTTPCall) async {
         let user = call.exchange.query("user")?.lowercased()
         let id = call.exchange.query("id")
-        let found = router.recent.byUser.all { name, failure in
+        let found = api.recorder.recent.byUser.all { name, failure in
             (user == nil || name.lowercased() == user) && (id == nil || failure.requestID == id)
         }
         await call.json(

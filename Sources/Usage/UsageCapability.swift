@@ -18,16 +18,18 @@ package struct UsageCapability: Capability {
     private let reconciler: AccountReconciler
 
     package init(_ node: NodeContext, _ recorder: UsageRecorder) {
-        let (mesh, router, me) = (node.mesh, node.api.router, node.environment.me)
+        let (mesh, me) = (node.mesh, node.environment.me)
         (self.node, self.recorder) = (node, recorder)
-        requests = RequestLookup(mesh: mesh, router: router, accounts: recorder.accounts, receipts: recorder.receipts?.store)
+        requests = RequestLookup(
+            mesh: mesh, meshState: node.meshState, ring: recorder.ring, accounts: recorder.accounts,
+            receipts: recorder.receipts?.store)
         provenance = recorder.requests.map {
             ProvenanceSigner(writer: $0, trust: node.trust, mesh: mesh, meshState: node.meshState)
         }
         reconciler = AccountReconciler(
             recorder.accounts, me: me, mesh: mesh, meshState: node.meshState, trust: node.trust,
             settings: node.environment.configuration.accounts)
-        recorder.journal.addReader { [recent = router.recent] records, _ in
+        recorder.journal.addReader { [recent = node.api.recorder.recent] records, _ in
             recent.take(records, at: me, now: mesh_monotonic_ns())
         }
     }

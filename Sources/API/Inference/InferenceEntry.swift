@@ -146,7 +146,7 @@ extension NodeAPI {
         if call.canonicalRoute ?? call.kind.inference != nil, !call.isRouted, call.lineAttempt == nil,
             let caller = call.caller
         {
-            router.recent.byUser.add(
+            recorder.recent.byUser.add(
                 UserFailures.Failure(
                     requestID: call.requestID, at: mesh_realtime_ns() / 1_000_000, model: nil, key: caller.key?.id,
                     status: error.status, code: error.code, reason: error.message),
@@ -159,8 +159,8 @@ extension NodeAPI {
     @inline(never)
     package func ended(_ call: Call, _ route: InferenceRoute, isSecure: Bool) {
         let now = call.worker.loop.now
-        if router.isTracing {
-            router.endTrace(
+        if recorder.isTracing {
+            recorder.endTrace(
                 call.trace, status: call.sink.status, isSecure: isSecure, now: now, requestID: call.id, route: route,
                 user: call.caller?.name)
         }
@@ -174,8 +174,8 @@ extension NodeAPI {
     /// Does nothing if the call already has a trace.
     @inline(never)
     func beginTrace(_ call: Call) {
-        guard router.isTracing, call.trace == nil else { return }
-        call.trace = router.beginTrace(call.client, requestID: call.id, startedAt: call.startedAt, on: call.worker)
+        guard recorder.isTracing, call.trace == nil else { return }
+        call.trace = recorder.beginTrace(call.client, requestID: call.id, startedAt: call.startedAt, on: call.worker)
     }
 
     /// Validates the request's headers before its body is read.
@@ -268,7 +268,7 @@ extension NodeAPI {
         request.isStream = scan.stream
         request.startDeadline = parsed.draft.startDeadline
         request.outputLimit = scan.outputLimit
-        if router.isTracing { request.trace = call.trace }
+        if recorder.isTracing { request.trace = call.trace }
         if parsed.draft.body != nil || !parsed.draft.rewriters.isEmpty {
             request.replace(body: parsed.draft.body, rewriters: parsed.draft.rewriters)
         }
@@ -289,7 +289,7 @@ extension NodeAPI {
         request.resumes = parsed.draft.resumes
         request.isShared = call.isShared
         request.lengths = lengths
-        if router.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
+        if recorder.recordsUsage || meshState.quotas?.isEmpty == false { request.requestUsageEvent(scan, bytes) }
         return Prepared(
             request: request, routes: routes, tokens: TokenEstimate(scan, route, typicalOutputTokens: typicalTokens))
     }

@@ -41,7 +41,7 @@ extension FirstCapability {
         quotas?.settle(0)
         meshState.quotas?.remember(quotas, for: "\(id)")
         if storingNode != meshState.me {
-            router.recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: storingNode)
+            recordRemote(batch: "\(id)", of: call.caller, project: project, model: model, at: storingNode)
         }
         await call.json(report.creationJSON)
     }
@@ -168,7 +168,7 @@ extension FirstCapability {
     }
 }
 
-extension Router {
+extension FirstCapability {
     /// Records a batch that another node runs. Its token usage comes from that node when the accounts are reconciled.
     fileprivate func recordRemote(
         batch id: String, of caller: Caller?, project: String?, model: String, at storingNode: NodeID
@@ -176,8 +176,8 @@ extension Router {
         guard let caller else { return }
         let labels = RequestLabels(
             user: caller.name, subject: caller.user.accountSubject, key: caller.key?.id, project: project, model: model,
-            route: .chat, entry: state.me, server: storingNode, outcome: .answered, status: 200)
-        take(
+            route: .chat, entry: meshState.me, server: storingNode, outcome: .answered, status: 200)
+        api.recorder.journal?.put(
             RequestRecord(
                 id: RequestID(id), at: mesh_realtime_ns() / 1_000_000, labels: SharedLabels(labels), tokens: TokenCount(),
                 milliseconds: 0))

@@ -66,8 +66,8 @@ struct NodeParts {
         identity.port = Identity.currentPort
         let mesh = MeshShell(
             MeshShell.Parts(
-                machine: machine, authority: RecordSigner(trust), router: router, local: local.backends.models,
-                identity: identity,
+                machine: machine, authority: RecordSigner(trust), meshState: router.state, demand: router.demand,
+                local: local.backends.models, identity: identity,
                 generationStore: generations, memory: memory, links: links, audit: environment.audit, log: log,
                 makeDirect: { [globus = local.globus] in globus?.direct($1, $2, of: $0.site) },
                 vouches: { [ledger = trust.ledger] in ledger.admission(of: $0)?.domains },
@@ -95,11 +95,13 @@ struct NodeParts {
                 )
             },
             seed: UInt64.random(in: 0 ... .max))
+        let requestRecorder = RequestRecorder(
+            state, receipts: recorder.ring, journal: recorder.journal, signsRecords: recorder.requests != nil,
+            tracer: recorder.tracer(configuration.tracing))
         return Router(
-            state: state, receipts: recorder.ring,
+            state: state, recorder: requestRecorder,
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
-            headers: configuration.routing.headers, warn: { log.warning($0) }, signsRecords: recorder.requests != nil,
-            journal: recorder.journal, tracer: recorder.tracer(configuration.tracing),
+            headers: configuration.routing.headers, warn: { log.warning($0) },
             cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log))
     }
 

@@ -22,7 +22,8 @@ package actor MeshShell {
     package struct Parts {
         let machine: GossipMachine
         package let authority: RecordSigner
-        package let router: Router
+        let meshState: MeshState
+        let demand: DemandTracker
         package let local: [LocalModel]
         let identity: Identity
         let generationStore: GenerationStore
@@ -42,7 +43,8 @@ package actor MeshShell {
         let withholdsModels: Bool
 
         package init(
-            machine: GossipMachine, authority: RecordSigner, router: Router, local: [LocalModel], identity: Identity,
+            machine: GossipMachine, authority: RecordSigner, meshState: MeshState, demand: DemandTracker,
+            local: [LocalModel], identity: Identity,
             generationStore: GenerationStore, memory: KnownPeerWriter?, links: MeshLinks, audit: AuditLog, log: Logger,
             makeDirect: @escaping @Sendable (NodeID, Variant, DirectOffer) -> LocalModel?,
             vouches: @escaping @Sendable (String) -> [String]?, terms: VouchingTerms, issuers: [String: [String]],
@@ -50,7 +52,8 @@ package actor MeshShell {
         ) {
             self.machine = machine
             self.authority = authority
-            self.router = router
+            self.meshState = meshState
+            self.demand = demand
             self.local = local
             self.identity = identity
             self.generationStore = generationStore
@@ -70,7 +73,7 @@ package actor MeshShell {
     var machine: GossipMachine
     package let authority: RecordSigner
     package let meshState: MeshState
-    package let router: Router
+    let demand: DemandTracker
     package var local: [LocalModel]
     let generationStore: GenerationStore
     package let memory: KnownPeerWriter?
@@ -120,8 +123,8 @@ package actor MeshShell {
     package init(_ parts: Parts, loop: Loop) {
         machine = parts.machine
         authority = parts.authority
-        meshState = parts.router.state
-        router = parts.router
+        meshState = parts.meshState
+        demand = parts.demand
         local = parts.local
         identity = parts.identity
         generationStore = parts.generationStore
@@ -174,7 +177,7 @@ package actor MeshShell {
     private func followDemand() {
         guard now >= nextDemandSampleAt else { return }
         nextDemandSampleAt = now.adding(seconds: 0.9)
-        router.followDemand(&shortages)
+        demand.follow(&shortages)
     }
 
     private func sleep() async {
@@ -228,7 +231,7 @@ extension MeshShell {
         // An adapter has the load of its parent.
         let loads = local.filter { !$0.isAdapter }.map(\.loadReport)
         let recordBytes = machine.settings.maximumRecordBytes
-        let demands = router.demand.demands
+        let demands = demand.demands
         let fitting = publication?.parts.loads(loads, beside: demands, recordBytes: recordBytes)
         var load = Load(models: fitting ?? loads, audit: auditHead)
         load.demand = CatalogPublication.demands(demands, beside: load.models, recordBytes: recordBytes)

@@ -16,8 +16,8 @@ struct EventFeed {
     static let maxChangesPerPoll = 500
     private static let maxEntriesPerPoll = 100
 
-    let router: Router
-    var meshState: MeshState { router.state }
+    let meshState: MeshState
+    let ring: ReceiptRing
     let audit: AuditLog?
     let buffer: EventBuffer
     let history: StateHistory
@@ -27,12 +27,13 @@ struct EventFeed {
     private var nextReceipt: UInt64
     private var lastEntry: UInt64
 
-    init(router: Router, audit: AuditLog?, buffer: EventBuffer, history: StateHistory) {
+    init(meshState: MeshState, ring: ReceiptRing, audit: AuditLog?, buffer: EventBuffer, history: StateHistory) {
         self.history = history
-        self.router = router
+        self.meshState = meshState
+        self.ring = ring
         self.audit = audit
         self.buffer = buffer
-        nextReceipt = router.receipts.since(0, atMost: 0).next
+        nextReceipt = ring.since(0, atMost: 0).next
         lastEntry = audit?.head.sequence ?? 0
     }
 
@@ -55,7 +56,7 @@ struct EventFeed {
     }
 
     private mutating func publishRequests() {
-        let (trails, next) = router.receipts.since(nextReceipt, atMost: buffer.hasReaders ? Self.maxRequestsPerPoll : 0)
+        let (trails, next) = ring.since(nextReceipt, atMost: buffer.hasReaders ? Self.maxRequestsPerPoll : 0)
         defer { nextReceipt = next }
         guard buffer.hasReaders else { return }
         let entry = "\(meshState.me)"
@@ -78,9 +79,10 @@ struct EventFeed {
 extension OperationsCapability {
     /// Starts the background task that feeds `GET /mesh/events`.
     func startEventFeed() {
-        let (buffer, router, audit, history) = (api.events, self.router, self.audit, historyFile.history)
+        let ring = api.recorder.receipts
+        let (buffer, meshState, audit, history) = (api.events, self.meshState, self.audit, historyFile.history)
         Task.detached {
-            var feed = EventFeed(router: router, audit: audit, buffer: buffer, history: history)
+            var feed = EventFeed(meshState: meshState, ring: ring, audit: audit, buffer: buffer, history: history)
             while !Task.isCancelled {
                 await feed.poll()
                 try? await Task.sleep(for: buffer.hasReaders ? EventFeed.interval.active : EventFeed.interval.idle)

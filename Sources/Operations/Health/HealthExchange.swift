@@ -50,8 +50,8 @@ struct HealthExchange {
         health.isIsolated = meshState.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
         health.wrongClocks = clocks.current
         for describe in api.registry.current.healthReports { describe(&health) }
-        api.router.journal?.drain()
-        let outcomes = api.router.recent.counts(now: mesh_monotonic_ns())
+        api.recorder.journal?.drain()
+        let outcomes = api.recorder.recent.counts(now: mesh_monotonic_ns())
         let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
         if withOutcomes { health.outcomes = outcomes }

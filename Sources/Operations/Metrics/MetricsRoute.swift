@@ -19,7 +19,7 @@ extension OperationsCapability {
 
     /// `GET /metrics`: Prometheus' text format, or OpenMetrics if the client requests it.
     func serveMetrics(_ call: HTTPCall) async {
-        router.journal?.drain()
+        api.recorder.journal?.drain()
         var page = MetricsPage(MetricsPage.Format(accept: call.exchange.texts(.accept)))
         for add in api.registry.current.metrics { await add(&page) }
         addRouting(to: &page)

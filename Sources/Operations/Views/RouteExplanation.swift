@@ -47,7 +47,7 @@ extension OperationsCapability {
             model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
             reason: step?.reason, queues: step?.queues,
             start: step == nil ? meshState.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
-            scaling: router.explainScaling(routes), candidates: candidates)
+            scaling: node.demand.explainScaling(routes), candidates: candidates)
         guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
         await call.json(text)
     }

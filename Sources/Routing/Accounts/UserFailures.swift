@@ -73,22 +73,3 @@ public final class UserFailures: Sendable {
         }
     }
 }
-
-extension Router {
-    /// Remembers a routed request that failed or broke off. A batch's lines are left out: its error file has them.
-    @inline(never)
-    func rememberFailure(
-        of request: InferenceRequest, _ labels: RequestLabels, _ failure: RoutingFailure?, _ slot: TrailSlot
-    ) {
-        guard labels.hasFailed, request.isRetried == nil, let user = request.needs.user?.identity else { return }
-        let site = slot.trail.site.map { " at site \($0)" } ?? ""
-        let reason =
-            labels.outcome == .interrupted
-            ? "the answer broke off\(site): send the request again" : "the server\(site) answered \(labels.status)"
-        recent.byUser.add(
-            UserFailures.Failure(
-                requestID: request.id.description, at: slot.trail.at / 1_000_000, model: labels.model, key: labels.key,
-                status: labels.status, code: failure?.kind.rawValue, reason: failure?.message ?? reason),
-            of: user)
-    }
-}

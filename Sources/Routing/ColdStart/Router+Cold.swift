@@ -23,7 +23,7 @@ extension Router {
     /// - Returns: The same as `tryCandidates`.
     @inline(never)
     func tryOnceStarted(
-        _ request: InferenceRequest, _ model: String, _ firstFailure: RoutingFailure, _ progress: inout Progress,
+        _ request: InferenceRequest, _ model: String, _ firstFailure: RoutingFailure, _ progress: inout RequestProgress,
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var failure = firstFailure
@@ -168,10 +168,18 @@ extension Router {
         return inFlight.isAbandoned ? .clientGone : inFlight.blockFailure ?? .clientGone
     }
 
+    /// Ends the count of a request, which then asks for a start that the plan wants.
+    @inline(never)
+    func endDemand(_ ticket: DemandBoard.Ticket, of request: InferenceRequest, wasRefused: Bool) async {
+        demand.end(ticket, wasRefused: wasRefused)
+        guard let start = demand.wantedStart(after: ticket, of: request) else { return }
+        _ = await requestStart(start.routes, start.index, request)
+    }
+
     /// Asks a candidate to start a model.
     ///
     /// - Returns: nil if it will, otherwise the reason why not.
-    func requestStart(
+    private func requestStart(
         _ routes: ModelRoutes, _ index: Int, _ request: InferenceRequest
     ) async -> StartRefusal? {
         let candidate = routes.candidates[index]

@@ -314,3 +314,19 @@ extension InferenceServer {
         }
     }
 }
+
+/// The part of a response that one node produced.
+struct ResponsePart {
+    let server: NodeID
+    let tokens: TokenCount
+    /// Arrival time of the first chunk, in monotonic nanoseconds.
+    let firstAt: UInt64
+    let isDirect: Bool
+    /// Whether this part continues another node's text.
+    let isContinuation: Bool
+    /// Set if this node produced the part.
+    var run: RequestRun?
+    var reported = ReportedTokens()
+
+    var hasRun: Bool { if case .some = run { true } else { false } }
+}

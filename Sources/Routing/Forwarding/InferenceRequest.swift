@@ -244,3 +244,8 @@ struct UpstreamCall: ~Copyable {
         relaysLeft = upstream.isRelayed ? 2 : 0
     }
 }
+
+extension InferenceBody {
+    /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
+    public var outputLimit: Int? { maxTokens.map { $0 * choices } }
+}

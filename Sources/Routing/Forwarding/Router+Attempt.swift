@@ -17,7 +17,7 @@ extension Router {
         let since = request.loop.now
         let refused =
             enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
-        if isTracing { request.trace?.queued(since: since, now: request.loop.now) }
+        if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused { return refused }
         return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
     }
@@ -90,10 +90,10 @@ extension Router {
         if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
             request.attempt.form.salt = cacheSalt(of: request, in: scope)
         }
-        request.attempt.parameters = parameters(of: request)
+        request.attempt.parameters = recorder.parameters(of: request)
         request.attempt.isPreemptible = request.priority == .batch && !queues
         request.earlyHead?.didGetSlot()
-        if isTracing { request.trace?.beginServerCall(now: request.loop.now) }
+        if recorder.isTracing { request.trace?.beginServerCall(now: request.loop.now) }
     }
 
     /// Returns the failure if the request cannot be adapted to the server.
@@ -105,8 +105,8 @@ extension Router {
 
     @inline(never)
     private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        recordRun(of: request, by: model)
-        if isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
+        recorder.recordRun(of: request, by: model)
+        if recorder.isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
     }
 
     @inline(__always)
@@ -404,7 +404,7 @@ extension Router {
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)
         if let partial = request.partialResponse { request.inFlight.tap.textEvents = partial.tokensDelivered - delivered }
         request.inFlight.tap.didSend()
-        if source.status < 300 { recordPart(in: request, attempt) }
+        if source.status < 300 { recorder.recordPart(in: request, attempt) }
         return attempt
     }
 

@@ -17,7 +17,7 @@ extension Router {
     @inline(never)
     func tryDirectly(
         _ request: InferenceRequest, _ routes: ModelRoutes,
-        _ progress: inout Progress, _ fields: (any ResponseSink, ResponseOrigin?) -> Void
+        _ progress: inout RequestProgress, _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> LastResort {
         let now = request.loop.now
         guard !progress.triedDirectly,

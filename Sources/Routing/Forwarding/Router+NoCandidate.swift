@@ -11,7 +11,7 @@ extension Router {
     /// Candidates that rejected this request do not count, because they would do so again.
     @inline(never)
     func refreshedRoutes(
-        after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout Progress, now: UInt64
+        after exhausted: ModelRoutes, _ request: InferenceRequest, _ progress: inout RequestProgress, now: UInt64
     ) -> ModelRoutes? {
         guard progress.failures > 0, progress.failures <= progress.attemptPlan.limits.failovers,
             let routes = state.view.routes[exhausted.id]

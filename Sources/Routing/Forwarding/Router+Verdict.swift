@@ -59,13 +59,13 @@ extension Router {
         case .interrupted(let broken), .broken(let broken): reason = broken.summary
         default: return
         }
-        recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now)
+        recorder.recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now)
     }
 
     /// Judges an attempt, records it in the request's progress, and says what follows.
     @inline(never)
     func conclude(
-        _ attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest, _ progress: inout Progress
+        _ attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest, _ progress: inout RequestProgress
     ) -> Next {
         progress.receipt.ended(ReceiptTrail.End(attempt), now: request.loop.now)
         let verdict = judge(attempt, at: placement, request)
@@ -89,7 +89,7 @@ extension Router {
     @inline(never)
     private func carryOut(
         _ verdict: Verdict, on attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest,
-        _ progress: inout Progress
+        _ progress: inout RequestProgress
     ) -> Next {
         if let exclusion = verdict.exclusion, let index = placement.index {
             exclude(placement.candidate, at: index, exclusion, request, &progress)
@@ -126,7 +126,7 @@ extension Router {
 
     private func exclude(
         _ candidate: Candidate, at index: Int, _ exclusion: Verdict.Exclusion, _ request: InferenceRequest,
-        _ progress: inout Progress
+        _ progress: inout RequestProgress
     ) {
         switch exclusion {
         case .busy:
@@ -146,7 +146,7 @@ extension Router {
     }
 
     /// Records that the client got only part of its response.
-    func recordInterruption(_ broken: StreamBreak, _ progress: inout Progress) {
+    func recordInterruption(_ broken: StreamBreak, _ progress: inout RequestProgress) {
         progress.receipt.outcome = .interrupted(broken.summary)
         progress.isInterruptedByRequest = broken.isRefusal
         state.counters.interrupted.increment()

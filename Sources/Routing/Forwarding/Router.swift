@@ -10,39 +10,30 @@ import Trust
 /// Selects a candidate for each request and forwards the request to it.
 public final class Router: Sendable {
     public let state: MeshState
-    public let receipts: ReceiptRing
+    public let recorder: RequestRecorder
+    public let demand: DemandTracker
     let headers: HeaderForwarding
     let startRequestThrottle = StartRequestThrottle()
     /// Logs request events that operators may have to act on.
     let warn: @Sendable (String) -> Void
-    /// Whether records of local runs are signed on request.
-    let signsRecords: Bool
     /// The key of cache salts.
     let cacheSecret: [UInt8]
-    /// Nil if tracing is off.
-    let tracer: Tracer?
-    package let demand = DemandBoard()
-    public let recent = RecentRequests()
-    /// Receives the record of each finished request. Nil if nothing consumes them.
-    public let journal: RequestJournal?
     let crashLog = CrashLog()
     /// Signs user identities for serving sites. If nil, those sites reject requests for restricted models.
     let asserter: IdentityAsserter?
 
     public init(
-        state: MeshState, receipts: ReceiptRing = ReceiptRing(), asserter: IdentityAsserter? = nil,
+        state: MeshState, recorder: RequestRecorder? = nil, asserter: IdentityAsserter? = nil,
         headers: HeaderForwarding = HeaderForwarding(), warn: @escaping @Sendable (String) -> Void = { _ in },
-        signsRecords: Bool = false, journal: RequestJournal? = nil, tracer: Tracer? = nil,
+
         cacheSecret: [UInt8] = Random.bytes(32)
     ) {
         self.state = state
-        self.receipts = receipts
+        self.recorder = recorder ?? RequestRecorder(state)
+        demand = DemandTracker(state)
         self.asserter = asserter
         self.headers = headers
         self.warn = warn
-        self.signsRecords = signsRecords
-        self.journal = journal
-        self.tracer = tracer
         self.cacheSecret = cacheSecret
     }
 
@@ -70,14 +61,14 @@ extension Router {
             request.earlyHead = nil
             request.inFlight.end()
         }
-        let ticket = routes.isScaled ? beginDemand(request, routes) : nil
+        let ticket = routes.isScaled ? demand.begin(request, routes) : nil
         var failure = await tryCandidates(request, routes, &progress, fields)
         if let firstFailure = failure, firstFailure.kind == .noneRunning, !request.leavesToNextModel(firstFailure) {
             failure = await tryOnceStarted(request, routes.id, firstFailure, &progress, fields)
         }
         if let ticket { await endDemand(ticket, of: request, wasRefused: failure?.kind == .overloaded) }
         let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
-        record(request, routes, failure, &progress)
+        recorder.record(request, routes, failure, &progress)
         guard let failure, failure.kind != .clientGone else { return nil }
         if !request.sink.isHeadCommitted {
             guard failure.kind == .contextTooShort, request.reportsOverflowInStream else { return failure }
@@ -95,10 +86,10 @@ extension Router {
     }
 
     @inline(never)
-    private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> Progress {
+    private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> RequestProgress {
         state.policies.apply(to: &request.needs, model: routes.id)
         if !request.mayWait, request.priority == .batch, request.needs.policy == .best { request.needs.policy = .spread }
-        var progress = Progress(request.inFlight.spareTrail.take() ?? TrailSlot())
+        var progress = RequestProgress(request.inFlight.spareTrail.take() ?? TrailSlot())
         progress.receipt.begin(
             requestID: request.id, user: request.user, entry: state.me, needs: request.needs, candidates: routes.candidates,
             at: mesh_realtime_ns(), now: request.loop.now)
@@ -108,35 +99,6 @@ extension Router {
         )
         state.retries.recordStart()
         return progress
-    }
-
-    /// The state of one request across its attempts.
-    struct Progress {
-        let slot: TrailSlot
-        var attemptPlan = AttemptPlan()
-        /// Bit i is set if candidate i was unreachable.
-        var unreached: UInt64 = 0
-        var lastFailure: RoutingFailure?
-        /// Number of failed attempts, of any kind.
-        var failures = 0
-        /// Healthy nodes that rejected this request.
-        var rejectedBy: [NodeID] = []
-        var triedDirectly = false
-        /// Whether a server has rejected the prompt as too long for its variant.
-        var retriedWithLongerContext = false
-        /// The shortest retry delay among the rejections.
-        var retryAfterSeconds: Int?
-        /// Whether the client disconnected from a task that cannot be cancelled.
-        var taskKeepsRunning = false
-        /// Whether the server rejected the request in the middle of its stream.
-        var isInterruptedByRequest = false
-
-        init(_ slot: TrailSlot) { self.slot = slot }
-
-        var receipt: ReceiptTrail {
-            @inline(__always) _read { yield slot.trail }
-            @inline(__always) _modify { yield &slot.trail }
-        }
     }
 
     /// The candidate and options of one attempt.
@@ -157,7 +119,7 @@ extension Router {
 
     @inline(never)
     func tryCandidates(
-        _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress,
+        _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress,
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         var routes = routes
@@ -190,7 +152,7 @@ extension Router {
 
     /// The reason to make no further attempt, or nil if one is allowed.
     @inline(never)
-    private func reasonToStop(to request: InferenceRequest, _ progress: borrowing Progress) -> RoutingFailure? {
+    private func reasonToStop(to request: InferenceRequest, _ progress: borrowing RequestProgress) -> RoutingFailure? {
         if request.isAbandoned { return .clientGone }
         if let failure = state.checkBlocks(request) { return failure }
         if request.history.crashes.isProven { return .crashedServers(request.history.crashes) }
@@ -199,12 +161,12 @@ extension Router {
 
     /// Selects the next candidate and prepares the request for it. Returns nil if none is left.
     @inline(never)
-    private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout Progress) -> Plan? {
+    private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress) -> Plan? {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
             &progress.attemptPlan, state.choice, for: request.needs, now: now, random: &random.generator)
         guard let step else { return nil }
-        if isTracing { request.trace?.beginAttempt(progress.receipt) }
+        if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
@@ -238,7 +200,7 @@ extension Router {
     @inline(never)
     private func next(
         after attempt: Attempt, _ plan: Plan, _ request: InferenceRequest, _ routes: ModelRoutes,
-        _ progress: inout Progress
+        _ progress: inout RequestProgress
     ) -> Next {
         var attempt = attempt
         request.earlyHead?.attemptEnded()
@@ -249,18 +211,5 @@ extension Router {
         let placement = Placement(
             candidate: routes.candidates[index], index: index, wasLastChoice: plan.choiceQueues, startedAt: plan.startedAt)
         return conclude(attempt, at: placement, request, &progress)
-    }
-}
-
-extension Router.Progress {
-    /// Records a failure to report. An overload or quota error, which has a retry time, takes precedence over a mere connection failure.
-    mutating func failed(_ failure: RoutingFailure) {
-        failures += 1
-        if let last = lastFailure, last.kind == .overloaded || last.kind.isQuota, failure.kind == .unreachable,
-            failure.upstreamResponse == nil
-        {
-            return
-        }
-        lastFailure = failure
     }
 }

@@ -93,7 +93,7 @@ final class Hedge {
     /// Returns the receipt and updates the attempt plan with the outcomes.
     ///
     /// - Returns: The index of the candidate that `attempt` belongs to.
-    func finish(_ progress: inout Router.Progress, _ attempt: inout Attempt, now: UInt64) -> Int {
+    func finish(_ progress: inout RequestProgress, _ attempt: inout Attempt, now: UInt64) -> Int {
         swapReceipt(&progress.receipt)
         guard let firstMark else { return step.index }
         if let winnerIndex {

@@ -22,7 +22,7 @@ extension MeshPort {
         do throws(PeerFieldError) {
             fields = try PeerFields(exchange.request.head, in: exchange.headBytes)
         } catch { return await refuse(exchange, peer, error) }
-        guard router.isTracing else { return await serve(exchange, route, fields, from: peer, link: link) { _ in } }
+        guard recorder.isTracing else { return await serve(exchange, route, fields, from: peer, link: link) { _ in } }
         await serveTraced(exchange, route, fields, from: peer, link: link)
     }
 
@@ -30,10 +30,10 @@ extension MeshPort {
     private func serveTraced(
         _ exchange: HTTPExchange, _ route: InferenceRoute, _ fields: PeerFields, from peer: NodeID, link: LinkedFederation?
     ) async {
-        let trace = router.beginTrace(
+        let trace = recorder.beginTrace(
             exchange.request, requestID: fields.requestID, startedAt: exchange.startedAt, on: exchange.worker)
         await serve(exchange, route, fields, from: peer, link: link) { $0.trace = trace }
-        router.endTrace(
+        recorder.endTrace(
             trace, status: exchange.status, isSecure: exchange.stream.isSecure, now: exchange.worker.loop.now,
             requestID: fields.requestID, route: route, user: fields.user)
     }
@@ -50,9 +50,9 @@ extension MeshPort {
             state.counters.runningForOthers.add(1, ordering: .relaxed)
             if let admitted = await accept(exchange, route, fields, for: model, from: peer, link: link) {
                 prepare(admitted.request)
-                let ticket = model.pool == nil ? nil : router.beginDemand(admitted.request, at: model, from: peer)
+                let ticket = model.pool == nil ? nil : demand.begin(admitted.request, at: model, from: peer)
                 let ran = await run(admitted.request, model, queues: fields.mayQueue, from: peer, exchange)
-                if let ticket { router.endDemand(ticket, wasRefused: !ran && fields.mayQueue) }
+                if let ticket { demand.end(ticket, wasRefused: !ran && fields.mayQueue) }
                 admitted.quotas?.settle(
                     ran ? inFlight.tokensUsed(prompt: admitted.request.needs.promptTokens) : nil,
                     cached: inFlight.tokenCount.cached)
@@ -118,7 +118,7 @@ extension MeshPort {
         let refused =
             router.enterNow(model, request, queues: queues)
             ? nil : await router.queue(request, at: model, queues, from: peer.siteName)
-        if router.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
+        if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused {
             await refuse(exchange, model, withoutSlot: refused)
             return false
@@ -145,7 +145,7 @@ extension MeshPort {
 
     private func account(for request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         state.counters.ranForOthers.increment()
-        router.account(for: request, by: model, attempt)
+        recorder.account(for: request, by: model, attempt)
     }
 
     /// Why a model is currently unavailable to other nodes, or nil if it is available.

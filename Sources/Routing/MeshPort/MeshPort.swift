@@ -10,6 +10,8 @@ import Transport
 public final class MeshPort: HTTPHandler {
     let state: MeshState
     let router: Router
+    let recorder: RequestRecorder
+    let demand: DemandTracker
     let identities: IdentityVerifier?
     let dialBack: DialBack?
     /// This node's relay state, or nil if it is not a relay.
@@ -82,6 +84,8 @@ public final class MeshPort: HTTPHandler {
         self.keepAlive = keepAlive
         state = router.state
         self.router = router
+        recorder = router.recorder
+        demand = router.demand
         self.identities = identities
         self.data = data
         self.models = models

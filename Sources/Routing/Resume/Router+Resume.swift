@@ -21,7 +21,7 @@ extension Router {
     @inline(never)
     func resumeStream(
         _ request: InferenceRequest, _ routes: ModelRoutes, from origin: Candidate, _ broken: StreamBreak, continues: Bool,
-        _ progress: inout Progress
+        _ progress: inout RequestProgress
     ) async -> RoutingFailure? {
         guard let partial = request.partialResponse else {
             preconditionFailure("only a resumable response is interrupted silently")
@@ -46,7 +46,7 @@ extension Router {
     /// Continues at the best capable candidate. Returns `tryAnother` if there is none left.
     private func continueElsewhere(
         _ request: InferenceRequest, _ partial: PartialResponse, _ routes: ModelRoutes, _ origin: Candidate,
-        _ failedNodes: inout [NodeID], _ progress: inout Progress
+        _ failedNodes: inout [NodeID], _ progress: inout RequestProgress
     ) async -> Next {
         let loop = request.loop
         let random = state.random(request.worker)
@@ -108,7 +108,7 @@ extension Router {
     }
 
     /// Completes a response that lacked only its `[DONE]` event.
-    private func sendDone(_ request: InferenceRequest, _ progress: inout Progress) async -> RoutingFailure? {
+    private func sendDone(_ request: InferenceRequest, _ progress: inout RequestProgress) async -> RoutingFailure? {
         do throws(TransportError) {
             try await request.sink.write(array: Array("data: [DONE]\n\n".utf8))
             try await request.sink.finishResponse()
@@ -119,7 +119,7 @@ extension Router {
     }
 
     private func reportInterruption(
-        _ broken: StreamBreak, _ partial: PartialResponse, _ request: InferenceRequest, _ progress: inout Progress
+        _ broken: StreamBreak, _ partial: PartialResponse, _ request: InferenceRequest, _ progress: inout RequestProgress
     ) async -> RoutingFailure? {
         do throws(TransportError) {
             try await request.sink.writeInterruption(broken, tokens: partial.tokensDelivered, .openAI)

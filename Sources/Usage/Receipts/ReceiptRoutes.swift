@@ -32,7 +32,7 @@ extension UsageCapability {
     /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.
     func listReceipts(_ call: HTTPCall) async throws(APIError) {
         let (filter, limit) = try receiptFilter(call.exchange)
-        let (trails, oldest) = router.receipts.latest(limit) { filter.matches($0) }
+        let (trails, oldest) = api.recorder.receipts.latest(limit) { filter.matches($0) }
         var texts = await encoded(trails, whole: false)
         if texts.count < limit, let store = recorder.receipts?.store {
             var older = filter
@@ -49,7 +49,7 @@ extension UsageCapability {
         let name = try pathID(
             call, after: "/mesh/receipts/", "invalid id: expected a receipt's id or a request's X-Request-Id")
         let id = UInt64(name)
-        if let trail = id.flatMap({ router.receipts.find(id: $0) }) ?? router.receipts.find(requestID: name) {
+        if let trail = id.flatMap({ api.recorder.receipts.find(id: $0) }) ?? api.recorder.receipts.find(requestID: name) {
             guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
             return await call.json(text)
         }
@@ -63,7 +63,7 @@ extension UsageCapability {
         guard let storedJSON else {
             throw APIError(
                 404, code: "receipt_not_found", parameter: "id",
-                "this node has no receipt \(name): it remembers the latest \(router.receipts.limits.count), and stores those of "
+                "this node has no receipt \(name): it remembers the latest \(api.recorder.receipts.limits.count), and stores those of "
                     + "requests that had problems")
         }
         await call.json(storedJSON)
@@ -173,7 +173,7 @@ extension UsageCapability {
                 503, type: "server_error", code: "storage_unavailable", "the request history is temporarily unavailable",
                 retryAfterSeconds: 5)
         }
-        let refusal = parts.isEmpty ? router.recent.byUser.all { $1.requestID == id }.first : nil
+        let refusal = parts.isEmpty ? api.recorder.recent.byUser.all { $1.requestID == id }.first : nil
         guard !parts.isEmpty || refusal != nil else {
             throw APIError(
                 404, code: "request_not_found", parameter: "id",

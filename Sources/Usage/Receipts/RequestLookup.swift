@@ -11,8 +11,8 @@ import Transport
 /// Looks up past requests in this node's receipts and usage records, and queries the other nodes that handled them.
 package struct RequestLookup {
     let mesh: MeshShell
-    let router: Router
-    var meshState: MeshState { router.state }
+    let meshState: MeshState
+    let ring: ReceiptRing
     let accounts: AccountWriter
     let receipts: ReceiptStore?
 
@@ -122,7 +122,7 @@ package struct RequestLookup {
     }
 
     private func receipt(of requestID: String) async throws(StorageError) -> String? {
-        if let trail = router.receipts.find(requestID: requestID) { return trail.receipt(meshState.choice).json }
+        if let trail = ring.find(requestID: requestID) { return trail.receipt(meshState.choice).json }
         return try await receipts?.find(requestID: requestID)
     }
 }

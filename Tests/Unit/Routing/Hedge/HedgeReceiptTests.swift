@@ -24,8 +24,8 @@ import Transport
         return ModelRoutes(id: "m", candidates: candidates, targets: candidates.map { _ in .peer(Self.upstream) })
     }
 
-    private func startedProgress(_ routes: ModelRoutes) -> Router.Progress {
-        var progress = Router.Progress(TrailSlot())
+    private func startedProgress(_ routes: ModelRoutes) -> RequestProgress {
+        var progress = RequestProgress(TrailSlot())
         progress.receipt.begin(
             requestID: RequestID("r"), user: "", entry: NodeID(site: "e", node: "e1"), needs: needs,
             candidates: routes.candidates,

@@ -7,14 +7,22 @@ import Selection
 import Transport
 
 /// Connects requests and gossip to the federation's plan for servers.
-extension Router {
+public final class DemandTracker: Sendable {
+    private let state: MeshState
+    private let board = DemandBoard()
+
+    init(_ state: MeshState) { self.state = state }
+
+    /// The demand as of the last sample, the largest first.
+    package var demands: [ModelDemand] { board.demands }
+
     private static var wallClock: Double { Double(mesh_realtime_ns()) * 1e-9 }
 
     // MARK: Counting requests
 
     /// Counts a request of this node's user.
     @inline(never)
-    func beginDemand(_ request: InferenceRequest, _ routes: ModelRoutes) -> DemandBoard.Ticket? {
+    func begin(_ request: InferenceRequest, _ routes: ModelRoutes) -> DemandBoard.Ticket? {
         guard request.needsSlot, routes.parent.map({ state.view.routes[$0]?.isScaled == true }) ?? true else { return nil }
         let needs = request.needs
         var (eligible, unfunded, hash): (UInt64, UInt64, UInt64) = (0, 0, 0)
@@ -29,7 +37,7 @@ extension Router {
         }
         guard eligible != 0 else { return nil }
         let key = DemandBoard.Key(model: routes.parent ?? routes.id, sites: hash)
-        return demand.begin(key, backlog: request.backlog, now: Self.wallClock) {
+        return board.begin(key, backlog: request.backlog, now: Self.wallClock) {
             func sites(_ mask: UInt64) -> [String] {
                 Set(routes.candidates.enumerated().filter { mask >> UInt64($0.offset) & 1 == 1 }.map(\.element.node.site))
                     .sorted()
@@ -49,14 +57,14 @@ extension Router {
 
     /// Counts a request from a node that publishes no demand. Nobody knows where else it may run.
     @inline(never)
-    func beginDemand(_ request: InferenceRequest, at model: LocalModel, from peer: NodeID) -> DemandBoard.Ticket? {
+    func begin(_ request: InferenceRequest, at model: LocalModel, from peer: NodeID) -> DemandBoard.Ticket? {
         guard request.needsSlot, request.priority == .interactive, model.served.variant.start?.sites.isEmpty == false,
             state.view.mesh[peer]?.identity?.port ?? 1 < Identity.currentPort
         else { return nil }
         let isOwn = peer.siteName == state.me.siteName
         let isFunded = isOwn || model.pool?.refusal(of: request.inFlight.user?.identity, from: peer.siteName) == nil
         let key = DemandBoard.Key(model: model.id, sites: isOwn ? 1 : isFunded ? 2 : 3)
-        return demand.begin(key, backlog: nil, now: Self.wallClock) {
+        return board.begin(key, backlog: nil, now: Self.wallClock) {
             var demand = ModelDemand(id: model.id, sites: [state.me.site])
             (demand.isForGuests, demand.unfunded) = (!isOwn, isFunded ? [] : [state.me.site])
             return demand
@@ -64,21 +72,21 @@ extension Router {
     }
 
     @inline(never)
-    func endDemand(_ ticket: DemandBoard.Ticket, wasRefused: Bool) {
-        demand.end(ticket, wasRefused: wasRefused, now: Self.wallClock)
+    func end(_ ticket: DemandBoard.Ticket, wasRefused: Bool) {
+        board.end(ticket, wasRefused: wasRefused, now: Self.wallClock)
     }
 
     /// Call this about once a second.
-    package func followDemand(_ watches: inout [String: ShortageWatch]) {
+    package func follow(_ watches: inout [String: ShortageWatch]) {
         let view = state.view
-        demand.sample(now: Self.wallClock) { demand in
+        board.sample(now: Self.wallClock) { demand in
             (view.routes[demand.id]?.candidates ?? []).reduce(0) { sum, candidate in
                 sum
                     + (candidate.state == .running && demand.sites.contains(candidate.node.site)
                         ? candidate.load.sample().slots : 0)
             }
         }
-        demand.setWantedStarts(wantedStarts(&watches, in: view))
+        board.setWantedStarts(wantedStarts(&watches, in: view))
     }
 
     // MARK: The plan
@@ -106,7 +114,7 @@ extension Router {
             candidates.append(candidate)
         }
         federation.demands =
-            demand.demands.filter { $0.id == model }.map { (state.me.site, $0) }
+            board.demands.filter { $0.id == model }.map { (state.me.site, $0) }
             + view.demands[model, default: []].filter { $0.node != state.me && isHeard($0.node) }.map {
                 ($0.node.site, $0.demand)
             }
@@ -129,7 +137,7 @@ extension Router {
 
     /// Finds the starts that the plan has chosen at nodes which do not follow it themselves.
     private func wantedStarts(_ watches: inout [String: ShortageWatch], in view: RoutingView) -> [String: NodeID] {
-        let models = Set(demand.demands.map(\.id)).filter {
+        let models = Set(board.demands.map(\.id)).filter {
             view.routes[$0]?.candidates.contains(where: \.startsOnRequestAlone) == true
         }
         watches = watches.filter { models.contains($0.key) }
@@ -143,16 +151,14 @@ extension Router {
         return wanted
     }
 
-    /// Ends the count of a request. A site starts a model only in a user's name, so the request then asks for a start that is wanted.
-    @inline(never)
-    func endDemand(_ ticket: DemandBoard.Ticket, of request: InferenceRequest, wasRefused: Bool) async {
-        endDemand(ticket, wasRefused: wasRefused)
-        guard let node = demand.wantedStart(of: ticket), let routes = state.view.routes[ticket.key.model],
+    /// The start that the plan wants, if this request may ask for it. A site starts a model only in a user's name.
+    func wantedStart(after ticket: DemandBoard.Ticket, of request: InferenceRequest) -> (routes: ModelRoutes, index: Int)? {
+        guard let node = board.wantedStart(of: ticket), let routes = state.view.routes[ticket.key.model],
             let index = routes.candidates.firstIndex(where: { $0.node == node }),
             routes.candidates[index].startsOnRequestAlone,
             state.choice.exclusion(of: routes.candidates[index], for: request.needs, asIfRunning: true) == nil
-        else { return }
-        _ = await requestStart(routes, index, request)
+        else { return nil }
+        return (routes, index)
     }
 }
 

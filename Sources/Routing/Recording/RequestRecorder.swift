@@ -1,31 +1,36 @@
+import Base
 import CLinux
 import Gossip
 import LocalModels
 import Selection
 import Transport
 
-/// The part of a response that one node produced.
-struct ResponsePart {
-    let server: NodeID
-    let tokens: TokenCount
-    /// Arrival time of the first chunk, in monotonic nanoseconds.
-    let firstAt: UInt64
-    let isDirect: Bool
-    /// Whether this part continues another node's text.
-    let isContinuation: Bool
-    /// Set if this node produced the part.
-    var run: RequestRun?
-    var reported = ReportedTokens()
+/// Records what has become of each request: its receipt, its entry in the journal, its counters and its trace.
+public final class RequestRecorder: Sendable {
+    let state: MeshState
+    public let receipts: ReceiptRing
+    public let recent = RecentRequests()
+    /// Receives the record of each finished request. Nil if nothing consumes them.
+    public let journal: RequestJournal?
+    /// Whether records of local runs are signed on request.
+    private let signsRecords: Bool
+    /// Nil if tracing is off.
+    let tracer: Tracer?
 
-    var hasRun: Bool { if case .some = run { true } else { false } }
-}
+    public init(
+        _ state: MeshState, receipts: ReceiptRing = ReceiptRing(), journal: RequestJournal? = nil,
+        signsRecords: Bool = false,
+        tracer: Tracer? = nil
+    ) {
+        self.state = state
+        self.receipts = receipts
+        self.journal = journal
+        self.signsRecords = signsRecords
+        self.tracer = tracer
+    }
 
-extension Router {
     /// Whether request usage is recorded.
     public var recordsUsage: Bool { journal != nil }
-
-    /// Records a request that did not pass through this router.
-    public func take(_ record: RequestRecord) { journal?.put(record) }
 
     /// The parameters as the client sent them. The request to the server may be translated.
     func parameters(of request: InferenceRequest) -> ParameterText? {
@@ -87,7 +92,8 @@ extension Router {
 
     /// Records a finished request for which this node is the entry node.
     @inline(never)
-    func account(for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ slot: TrailSlot) {
+    private func account(for request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ slot: TrailSlot)
+    {
         guard let journal else { return }
         let status = failure?.status ?? request.lateStatus ?? request.sink.status
         let outcome: RequestRecord.Outcome =
@@ -184,59 +190,12 @@ extension Router {
     private func milliseconds(_ request: InferenceRequest, _ until: UInt64) -> Int {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
     }
-}
 
-extension InferenceRequest {
-    @inline(never)
-    fileprivate var estimatedInputTokens: Int { route.pairsTexts ? max(receivedBytes.count / 4, 1) : needs.promptTokens }
-
-    /// An estimate from the response so far, and never more than the request allowed.
-    @inline(never)
-    fileprivate var estimatedOutputTokens: Int {
-        let estimate = isStream ? inFlight.tap.textEvents : inFlight.tap.bytes / 4
-        guard let outputLimit else { return estimate }
-        let prompts = route == .completions ? promptRange.map { Self.textCount(receivedBytes, in: $0) } : nil
-        return min(estimate, min(outputLimit, 1 << 32) * (prompts ?? 1))
-    }
-
-    /// The number of texts in the body's longest list, and at least 1.
-    @inline(never)
-    fileprivate var longestList: Int {
-        struct Lists: JSONFieldVisitor {
-            let bytes: UnsafeRawBufferPointer
-            var longest = 1
-            mutating func field(key: Range<Int>, value: Range<Int>, kind: JSONKind) {
-                longest = max(longest, InferenceRequest.textCount(bytes, in: value))
-            }
-        }
-        var lists = Lists(bytes: receivedBytes)
-        guard WorkSize.scanning(lists.bytes.count).fitsLoop else { return Self.mostTexts(in: lists.bytes.count) }
-        try? JSONScanner.object(lists.bytes, visitor: &lists)
-        return lists.longest
-    }
-
-    /// An upper bound for a list that takes too long to count.
-    private static func mostTexts(in bytes: Int) -> Int { bytes / 3 }
-
-    /// The number of texts in a JSON value. A list of numbers is the tokens of one text.
-    private static func textCount(_ bytes: UnsafeRawBufferPointer, in value: Range<Int>) -> Int {
-        guard bytes[value.lowerBound] == UInt8(ascii: "[") else { return 1 }
-        guard WorkSize.scanning(value.count).fitsLoop else { return mostTexts(in: value.count) }
-        var count = 0
-        try? JSONScanner.array(bytes, in: value) { (_, kind) throws(JSONSyntaxError) in if kind != .number { count += 1 } }
-        return max(count, 1)
-    }
-}
-
-extension InferenceBody {
-    /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
-    public var outputLimit: Int? { maxTokens.map { $0 * choices } }
-}
-
-extension Router {
     /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
     @inline(never)
-    func record(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout Progress) {
+    func record(
+        _ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure?, _ progress: inout RequestProgress
+    ) {
         request.didFallBack = failure.map(request.leavesToNextModel) ?? false
         let isRetried = failure.map { request.didFallBack || request.isRetried?($0, request.history) == true } ?? false
         if let failure {
@@ -269,6 +228,23 @@ extension Router {
 
     private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {
         recent.failed(routes.id, at: site, user: request.user, reason, now: request.loop.now)
+    }
+
+    /// Remembers a routed request that failed or broke off. A batch's lines are left out: its error file has them.
+    @inline(never)
+    private func rememberFailure(
+        of request: InferenceRequest, _ labels: RequestLabels, _ failure: RoutingFailure?, _ slot: TrailSlot
+    ) {
+        guard labels.hasFailed, request.isRetried == nil, let user = request.needs.user?.identity else { return }
+        let site = slot.trail.site.map { " at site \($0)" } ?? ""
+        let reason =
+            labels.outcome == .interrupted
+            ? "the answer broke off\(site): send the request again" : "the server\(site) answered \(labels.status)"
+        recent.byUser.add(
+            UserFailures.Failure(
+                requestID: request.id.description, at: slot.trail.at / 1_000_000, model: labels.model, key: labels.key,
+                status: labels.status, code: failure?.kind.rawValue, reason: failure?.message ?? reason),
+            of: user)
     }
 }
 
