@@ -60,9 +60,11 @@ package final class NodeAPI: Sendable {
         }
     }
 
-    package let router: Router
+    /// Capabilities reach it only through the inference routes, which apply the terms of a request.
+    let router: Router
     package let meshState: MeshState
     package let recorder: RequestRecorder
+    package let peers: PeerClient
     package let settings: Settings
     let hasDataPolicy: Bool
     package let authenticator: any Authenticator
@@ -101,17 +103,21 @@ package final class NodeAPI: Sendable {
 
     /// - Parameter onRefusal: called for each inference request that fails before it is routed, and so leaves no record.
     package init(
-        _ settings: Settings, _ identification: Identification, router: Router, memory: MemoryBudget,
+        _ settings: Settings, _ identification: Identification, path: RequestPath, memory: MemoryBudget,
         expectsOthers: Bool = false, roots: Snapshot<[OfferedRoot]> = Snapshot([]),
         responses: ResponseStore? = nil, idempotency: IdempotentRequests? = nil, audit: AuditLog? = nil, log: Logger,
         onRefusal: @escaping @Sendable (RefusedRequest) -> Void = { _ in }
     ) {
-        (self.settings, self.router, self.responses, self.idempotency) = (settings, router, responses, idempotency)
+        self.settings = settings
+        self.responses = responses
+        self.idempotency = idempotency
         (self.audit, self.log, self.onRefusal) = (audit, log, onRefusal)
         (authenticator, keys, login) = (identification.authenticator, identification.keys, identification.login)
         (issuers, webLogins, isProxy) = (identification.issuers, identification.webLogins, identification.isProxy)
-        meshState = router.state
-        recorder = router.recorder
+        router = path.router
+        meshState = path.state
+        recorder = path.recorder
+        peers = path.peers
         self.memory = memory
         self.roots = roots
         advertisedURL = Snapshot(settings.apiURL)

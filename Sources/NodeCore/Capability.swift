@@ -45,7 +45,6 @@ extension Capability {
     package var audit: AuditLog { node.environment.audit }
     package var log: Logger { node.environment.log }
     package var api: NodeAPI { node.api }
-    package var router: Router { node.api.router }
     package var meshState: MeshState { node.meshState }
     package var mesh: MeshShell { node.mesh }
 }

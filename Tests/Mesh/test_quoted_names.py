@@ -171,7 +171,7 @@ def test_every_exception_is_still_quoted():
     ("--tokens-per-week N", "--tokens-per-day N"),
     ("GET /mesh/receipt/ID", "GET /mesh/receipts/ID"),
     ("PUT /mesh/blocks", "POST /mesh/blocks"),
-    ("Routing/Router.swift", "Routing/Forwarding/Router.swift"),
+    ("Routing/Router.swift", "Routing/Router/Router.swift"),
     ("FairLine", "FairQueue"),
 ])
 def test_a_wrong_name_is_noticed(wrong: str, right: str):

@@ -67,7 +67,7 @@ extension NodeAPI {
         _ node: NodeID, _ query: StoredObjectQuery, _ user: RequestUser, _ worker: WorkerContext,
         _ reservation: Reservation? = nil
     ) async throws(TransportError) -> BufferedHTTPResponse {
-        try await router.ask(
+        try await peers.ask(
             node, StoredObjectQuery.path, query.encode(), for: user, limit: 2 * settings.bodyLimit, reservation: reservation,
             deadline: worker.loop.now &+ Self.queryTimeoutNanoseconds, worker)
     }

@@ -25,6 +25,7 @@ struct NodeParts {
     let local: LocalBackends
     let quotas: QuotaService
     let recorder: UsageRecorder
+    private let path: RequestPath
     private let statements: StatementStore
     private let issuer: RegistrationAuthority?
     private let recovery: Recovery
@@ -48,7 +49,7 @@ struct NodeParts {
         local = try LocalBackends(environment, apiURL: ports.apiURL, proxy: links.proxy)
         let choice = Choice()
         recorder = try UsageRecorder(environment, choice: choice, proxy: links.proxy)
-        let router = Self.router(environment, choice, trust, access, quotas, recorder, ports.memory)
+        path = Self.requestPath(environment, choice, trust, access, quotas, recorder, ports.memory)
         let (memory, remembered) = KnownPeerWriter.open(
             directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
         recovery = Recovery(configuration, remembered: remembered, dialPath: links.dialPath)
@@ -66,7 +67,7 @@ struct NodeParts {
         identity.port = Identity.currentPort
         let mesh = MeshShell(
             MeshShell.Parts(
-                machine: machine, authority: RecordSigner(trust), meshState: router.state, demand: router.demand,
+                machine: machine, authority: RecordSigner(trust), meshState: path.state, demand: path.demand,
                 local: local.backends.models, identity: identity,
                 generationStore: generations, memory: memory, links: links, audit: environment.audit, log: log,
                 makeDirect: { [globus = local.globus] in globus?.direct($1, $2, of: $0.site) },
@@ -75,14 +76,14 @@ struct NodeParts {
                 linkedFederations: configuration.links.map(\.link),
                 withholdsModels: expectsOthers),
             loop: environment.workers[0].loop)
-        let api = Self.api(environment, router, ports, access, recorder, expectsOthers: expectsOthers)
+        let api = Self.api(environment, path, ports, access, recorder, expectsOthers: expectsOthers)
         node = NodeContext(environment: environment, api: api, mesh: mesh, trust: trust, links: links)
     }
 
-    private static func router(
+    private static func requestPath(
         _ environment: NodeEnvironment, _ choice: Choice, _ trust: MeshTrust, _ access: NodeAccess, _ quotas: QuotaService,
         _ recorder: UsageRecorder, _ memory: MemoryBudget
-    ) -> Router {
+    ) -> RequestPath {
         let (configuration, me, log) = (environment.configuration, environment.me, environment.log)
         let state = MeshState(
             me: me, choice: choice, policies: configuration.routing.policies, timeouts: ForwardTimeouts(configuration),
@@ -98,15 +99,15 @@ struct NodeParts {
         let requestRecorder = RequestRecorder(
             state, receipts: recorder.ring, journal: recorder.journal, signsRecords: recorder.requests != nil,
             tracer: recorder.tracer(configuration.tracing))
-        return Router(
-            state: state, recorder: requestRecorder,
+        return RequestPath(
+            state, recorder: requestRecorder,
             asserter: IdentityAsserter(me: me, federation: configuration.federation) { trust.key(of: $0) },
-            headers: configuration.routing.headers, warn: { log.warning($0) },
-            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log))
+            headers: configuration.routing.headers,
+            cacheSecret: CacheSecret.open(in: configuration.stateDirectory, log: log), warn: { log.warning($0) })
     }
 
     private static func api(
-        _ environment: NodeEnvironment, _ router: Router, _ ports: Ports, _ access: NodeAccess, _ recorder: UsageRecorder,
+        _ environment: NodeEnvironment, _ path: RequestPath, _ ports: Ports, _ access: NodeAccess, _ recorder: UsageRecorder,
         expectsOthers: Bool
     ) -> NodeAPI {
         let (configuration, workers, log) = (environment.configuration, environment.workers, environment.log)
@@ -116,7 +117,7 @@ struct NodeParts {
         settings.formerNames = configuration.formerNames.map(\.id)
         settings.storesResponsesByDefault = configuration.responses.storeByDefault
         return NodeAPI(
-            settings, access.identification(configuration, apiURL: ports.apiURL), router: router, memory: ports.memory,
+            settings, access.identification(configuration, apiURL: ports.apiURL), path: path, memory: ports.memory,
             expectsOthers: expectsOthers, roots: ports.apiCertificate?.roots ?? Snapshot([]),
             responses: ResponseStore.open(configuration, on: environment.disk, loop: workers[0].loop, log: log),
             idempotency: configuration.idempotency.keptSeconds > 0
@@ -141,9 +142,7 @@ struct NodeParts {
     /// Builds the mesh port's handler, which serves other nodes' inference requests, gossip, and the capabilities' peer routes.
     func meshPort(_ federation: FederationCapability, attachments: any HTTPHandler, routes: [MeshRoute]) -> MeshPort {
         let (configuration, log, audit) = (node.environment.configuration, node.environment.log, node.environment.audit)
-        let (router, mesh, trust, links, trustService) = (
-            node.api.router, node.mesh, node.trust, node.links, federation.trustService
-        )
+        let (mesh, trust, links, trustService) = (node.mesh, node.trust, node.links, federation.trustService)
         let gate = trust.gate
         let ledger = trust.ledger
         let linked = configuration.links.map(\.link)
@@ -158,7 +157,8 @@ struct NodeParts {
             gate.certificate(of: $0, keyID: $1)
         }
         return MeshPort(
-            router: router, models: local.served, identities: identities, broker: links.broker, data: configuration.data,
+            state: path.state, local: path.local, recorder: path.recorder, demand: path.demand,
+            models: local.served, identities: identities, broker: links.broker, data: configuration.data,
             federation: configuration.federation, linked: linked,
             bodyLimit: configuration.limits.bodyBytes, keepAlive: links.keepAlive,
             gossip: { await mesh.exchange(from: $0, $1, isShort: $2) },

@@ -71,7 +71,7 @@ extension OperationsCapability {
             counters.identitiesRefused)
         count("meshnode_requests_ended_total", "In-flight requests ended by an operator's block.", counters.ended)
         page.counter(
-            "meshnode_identities_signed_total", "Identity assertions signed for other sites.", router.identitiesSigned
+            "meshnode_identities_signed_total", "Identity assertions signed for other sites.", api.peers.identitiesSigned
         )
         count(
             "meshnode_identities_verified_total", "Identity assertions from other nodes that were verified.",

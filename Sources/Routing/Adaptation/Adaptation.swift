@@ -277,20 +277,3 @@ extension RoutingFailure {
         self.upstreamResponse = (400, "application/json", Array(body.utf8))
     }
 }
-
-extension Router {
-    /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
-    /// estimate.
-    @inline(never)
-    func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
-        async -> Attempt
-    {
-        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
-            return await callBackend(model, Slot(of: model.gate), request, queues: false, fields: fields)
-        }
-        await request.sink.respond(
-            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
-            fields: fields)
-        return request.isAbandoned ? .clientGone : .answered
-    }
-}

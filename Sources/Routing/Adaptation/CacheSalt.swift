@@ -5,26 +5,26 @@ import Selection
 import Transport
 import Trust
 
-extension Router {
+extension InferenceRequest {
     /// The salt of a request for a model whose cache has this scope. A client's own salt divides its share further.
     @inline(never)
-    func cacheSalt(of request: InferenceRequest, in scope: PromptCacheScope) -> String {
-        let site = request.inFlight.peer?.siteName ?? state.me.site
+    func cacheSalt(in scope: PromptCacheScope, at me: NodeID, secret: [UInt8]) -> String {
+        let site = inFlight.peer?.siteName ?? me.site
         let sharers: String
-        switch (scope, request.project) {
+        switch (scope, project) {
         case (.site, _): sharers = "site \(site)"
         case (.project, let project?): sharers = "project \(project) \(site)"
         default:
-            let user = request.inFlight.user.map { $0.accountSubject(below: $0.identity.subjectInDomain) }
+            let user = inFlight.user.map { $0.accountSubject(below: $0.identity.subjectInDomain) }
             sharers = "user " + (user ?? "unknown of \(site)")
         }
         var message = Array("\(sharers.utf8.count) \(sharers)".utf8)
-        if let range = request.form.saltRange, case let own = UnsafeRawBufferPointer(rebasing: request.receivedBytes[range]),
+        if let range = form.saltRange, case let own = UnsafeRawBufferPointer(rebasing: receivedBytes[range]),
             !own.elementsEqual("null".utf8)
         {
             message += Digest.sha256(own).bytes
         }
-        return Digest.hex(Digest.hmac(message, key: cacheSecret))
+        return Digest.hex(Digest.hmac(message, key: secret))
     }
 }
 

@@ -52,14 +52,3 @@ final class EarlyHead {
         return true
     }
 }
-
-extension Router {
-    /// Makes sure that a streamed request is not silent before its first event. Call it before `run`.
-    ///
-    /// - Parameter fields: as for `run`, which releases it.
-    public func keepAlive(_ request: InferenceRequest, fields: @escaping (any ResponseSink, ResponseOrigin?) -> Void) {
-        // A stream of speech may be plain audio.
-        guard request.route != .speech else { return }
-        request.earlyHead = EarlyHead(request, interval: state.timeouts.streamKeepAlive, fields: fields)
-    }
-}

@@ -132,6 +132,15 @@ public final class InferenceRequest {
         form.generatedBody = body
         form.rewriters = rewriters
     }
+
+    /// How often a request that waits for a server looks again, in nanoseconds.
+    static let retryInterval: UInt64 = 200_000_000
+
+    /// Returns the end of the attempt if it is cancelled meanwhile.
+    func pause(nanoseconds: UInt64 = retryInterval) async -> Attempt? {
+        let outcome = await OneShotWaiter().wait(for: cancellation, deadline: loop.now &+ nanoseconds)
+        return outcome == .clientGone ? inFlight.cancelledAttempt() : nil
+    }
 }
 
 /// Timeouts for the phases of a forwarded request, in nanoseconds.

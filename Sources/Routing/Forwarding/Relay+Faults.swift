@@ -31,7 +31,7 @@ extension Relay {
         if server != nil, let refusal = CertificateRefusal(status: error.status, body: error.body) {
             error.blameSite(site, for: refusal)
         }
-        if let failure = await router.failure(after: error, of: server, request, site: site) {
+        if let failure = await forwarder.failure(after: error, of: server, request, site: site) {
             retract()
             return .failed(failure)
         }
@@ -84,7 +84,7 @@ extension Relay {
         var deadline = wait.deadline
         while true {
             do throws(TransportError) { return try await source.nextBodyPart(deadline: deadline) } catch {
-                deadline = try router.extend(wait, of: request, after: error)
+                deadline = try forwarder.timer.extend(wait, of: request, after: error)
             }
         }
     }
@@ -114,7 +114,7 @@ extension Relay {
             return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
                 .perform(server, request, site: site, fields: decorate)
         }
-        if let failure = await router.failure(
+        if let failure = await forwarder.failure(
             after: ServerError(status: status, body: fault.body), of: server, request, site: site)
         {
             return .failed(failure)
@@ -131,7 +131,7 @@ extension Relay {
         if request.isAbandoned { return .clientGone }
         if error.code == .timedOut, let wait, loop.now < deadline {
             request.attempt.hasTimedOut = true
-            return .failed(router.firstByteTimeoutFailure(wait, site: site, now: loop.now))
+            return .failed(forwarder.timer.timeoutFailure(wait, site: site, now: loop.now))
         }
         // A server that has crashed refuses the next connection. One that has not says why it rejects the translated request.
         if hasOpened, error.code == .connectionLost || error.code == .endOfStream, let model = request.attempt.model,
@@ -157,7 +157,7 @@ extension Relay {
 
     /// Takes over what another node reports with a break.
     func adoptHistory(of fault: StreamFault) async {
-        if request.attempt.model == nil, let history = fault.history { await router.adopt(history, for: request) }
+        if request.attempt.model == nil, let history = fault.history { await forwarder.crashes.adopt(history, for: request) }
     }
 
     /// Ends a stream at a fault that it has reported itself.
@@ -178,7 +178,7 @@ extension Relay {
         request.inFlight.scratch.removeAll()
         var broken = broken
         // This comes first, because the client may send the request again as soon as it has the event.
-        if let server { broken = await router.review(broken, at: server, request) }
+        if let server { broken = await forwarder.crashes.review(broken, at: server, request) }
         if request.inFlight.peer != nil, request.history.crashes.isSuspect { broken.history = request.history }
         do throws(TransportError) {
             if let held = stream.usageFilter?.takeHeldEvent() { try await request.sink.write(array: held) }

@@ -14,15 +14,14 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     let source: Source
     /// Site that runs the request, for the error event.
     let site: String
-    /// Provides the failure of an attempt that a block ended.
-    let router: Router
+    let forwarder: Forwarder
     /// Set if the upstream is one of this node's own servers.
     let server: InferenceServer?
     /// The timeout for the first byte of a stream, or nil to use the stall timeout.
     let wait: FirstByteWait?
 
     /// Maximum time between two chunks of the response, in nanoseconds.
-    var stall: UInt64 { router.state.timeouts.stall }
+    var stall: UInt64 { forwarder.state.timeouts.stall }
     var deadline: UInt64 { request.deadline }
     var dialect: Dialect { request.dialect }
     var loop: Loop { request.loop }
@@ -56,7 +55,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     func runRewritten(decorate: (any ResponseSink) -> Void) async -> Attempt {
         let rewritten = RewrittenResponse(source, request.attempt.form.rewriters, charging: request.inFlight.client.memory)
         return await Relay<RewrittenResponse<Source>>(
-            request: request, source: rewritten, site: site, router: router, server: server,
+            request: request, source: rewritten, site: site, forwarder: forwarder, server: server,
             wait: wait
         ).run(decorate: decorate)
     }
@@ -125,7 +124,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
             return failed(TransportError(.endOfStream, StreamFault.aborted.message))
         }
         if request.lengths != 0, source.status == 200, let tokens = request.inFlight.tap.reportedUsage.outputTokens {
-            router.state.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
+            forwarder.state.lengths.add(min(tokens, ResponseTap.maxTokenCount(in: body.count)), to: request.lengths)
         }
         request.sink.endFields(.length(body.count))
         return nil
@@ -161,7 +160,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Records the token count of a completed stream.
     func recordTokenCount(_ tokens: Int) {
         source.ended(tokens: tokens)
-        if request.lengths != 0, tokens > 0 { router.state.lengths.add(tokens, to: request.lengths) }
+        if request.lengths != 0, tokens > 0 { forwarder.state.lengths.add(tokens, to: request.lengths) }
     }
 
     /// - Parameter body: bytes to send first.
@@ -197,11 +196,11 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         do throws(TransportError) { try await beginEvents() } catch { return .clientGone }
         let stream = EventCutter(request, StreamValidator(server?.rules ?? .openAI))
         defer { request.inFlight.tap.textEvents = stream.observer.tokens }
-        let forwarder = stream.validator == nil ? makeForwarder(stream) : nil
+        let eventForwarder = stream.validator == nil ? makeForwarder(stream) : nil
         var hasBufferedBytes = stream.holdsBytes
         while true {
-            if let forwarder, stream.isBetweenEvents {
-                do throws(TransportError) { try await forwarder.run(source) } catch { return .clientGone }
+            if let eventForwarder, stream.isBetweenEvents {
+                do throws(TransportError) { try await eventForwarder.run(source) } catch { return .clientGone }
             }
             var part: UnsafeRawBufferPointer?
             if !hasBufferedBytes {
@@ -265,7 +264,7 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         request.earlyHead = nil
         if !request.sink.isHeadCommitted { request.sink.endFields(.streamed) }
         // Another node has its link's keep-alives.
-        if request.inFlight.peer == nil { request.sink.startKeepAlives(every: router.state.timeouts.streamKeepAlive) }
+        if request.inFlight.peer == nil { request.sink.startKeepAlives(every: forwarder.state.timeouts.streamKeepAlive) }
         if let originComment = request.attempt.originComment { try await request.sink.write(originComment) }
     }
 
@@ -293,4 +292,7 @@ enum RelayLimits {
     static let maxBufferedBodyBytes = 65_536
     /// Maximum size of a rejection that is passed on whole. It may quote the request.
     static let maxRejectionBytes = 1 << 20
+
+    /// Maximum size of a local server's error body that is read. A longer one is truncated and usually cannot be parsed.
+    static let maxErrorBytes = 256 << 10
 }

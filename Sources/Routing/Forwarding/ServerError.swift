@@ -133,37 +133,3 @@ extension RoutingFailure {
         self.upstreamResponse = response
     }
 }
-
-extension Router {
-    /// Decides what becomes of a server's error, wherever it stood: in a status, in a task's result, or in the first event of a stream.
-    ///
-    /// - Returns: nil if the error is the answer to the request, which the caller then passes on.
-    @inline(never)
-    func failure(after error: ServerError, of server: InferenceServer?, _ request: InferenceRequest, site: String) async
-        -> RoutingFailure?
-    {
-        let cause = request.route == .tasks ? error.causeOfTask : error.cause
-        if let model = request.attempt.model {
-            switch cause {
-            case .lacksModel:
-                // Only a server that is reached directly is polled, which would bring the model back.
-                guard let server else { break }
-                model.didFindMissing(at: server)
-                return .stale("the server at site \(site) no longer has \(model.id)")
-            case .lacksTools: if let server { model.didFindLacking(.tools, at: server) }
-            case .busy: break
-            case .promptTooLong, .badRequest, .broken:
-                do throws(RoutingFailure) {
-                    if try await request.adapt(after: error, by: model) { return .adapted }
-                } catch { return error }
-            }
-        }
-        var failure = RoutingFailure(error, cause, site: site)
-        if request.attempt.isServerDown { failure.isServerDown = true }
-        // The first site has accepted this request, so one that rejects its continuation speaks only for itself.
-        let continues = request.partialResponse?.isHeadSent == true
-        if continues { failure.isSpecificToSite = true }
-        guard error.status < 500, !continues else { return failure }
-        return cause == .badRequest || cause == .promptTooLong && !request.attempt.canRetryWithLongerContext ? nil : failure
-    }
-}

@@ -110,7 +110,6 @@ public func dataClassNames(_ text: String) -> [String] {
 }
 
 extension MeshPort {
-
     /// Whether a block applies to a peer's request. Call this after registering the request, so that later blocks find it.
     func isBlocked(_ inFlight: InFlightRequest) -> Bool {
         guard let blocks = state.blocks.current else { return false }
@@ -162,22 +161,6 @@ extension MeshPort {
             if let seconds = refusal.retryAfterSeconds { $0.field("Retry-After", seconds) }
             $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
-    }
-}
-
-extension Router {
-    /// The failure for a response that says a site's quota is exceeded. The client gets the site's message if no other site serves the request.
-    func overQuota(_ connection: HTTPClientConnection, site: String) async -> RoutingFailure {
-        // No `Retry-After` means that a retry cannot succeed.
-        let seconds =
-            connection.head.first(.retryAfter) == nil
-            ? nil : connection.retryAfterSeconds(maximum: QuotaRefusal.maxRetrySeconds)
-        let upstreamError = FirstError(
-            status: 429, body: await drain(connection),
-            otherwise: "a quota of site \(site) would be exceeded by this request")
-        let kind: RoutingFailure.Kind =
-            upstreamError.code == RoutingFailure.Kind.quotaSpent.rawValue ? .quotaSpent : .overQuota
-        return RoutingFailure(kind, status: 429, String(upstreamError.message.prefix(2000)), retryAfterSeconds: seconds)
     }
 }
 

@@ -116,8 +116,8 @@ extension MeshPort {
     ) async -> Bool {
         let since = request.loop.now
         let refused =
-            router.enterNow(model, request, queues: queues)
-            ? nil : await router.queue(request, at: model, queues, from: peer.siteName)
+            local.enterNow(model, request, queues: queues)
+            ? nil : await local.queue(request, at: model, queues, from: peer.siteName)
         if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused {
             await refuse(exchange, model, withoutSlot: refused)
@@ -125,8 +125,8 @@ extension MeshPort {
         }
         let slot = Slot(of: request.needsSlot ? model.gate : nil, isGuest: request.isGuest)
         guard await read(exchange, model, into: request, queues: queues) else { return false }
-        if !router.crashLog.isEmpty(now: request.loop.now) { await router.recallCrashes(of: request) }
-        let attempt = await router.run(request, model, slot, queues: queues) {
+        if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
+        let attempt = await local.run(request, model, slot, queues: queues) {
             $0.field("Meshnode-Load", Self.loadReport(model).text)
             if request.received?.isKept == true { $0.field("Meshnode-Kept", "1") }
         }

@@ -9,7 +9,7 @@ import Transport
 /// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.
 public final class MeshPort: HTTPHandler {
     let state: MeshState
-    let router: Router
+    let local: LocalRunner
     let recorder: RequestRecorder
     let demand: DemandTracker
     let identities: IdentityVerifier?
@@ -56,8 +56,8 @@ public final class MeshPort: HTTPHandler {
     ///   - refusals: called with what was rejected from a peer, and why.
     ///   - trustRound: a counter that rises whenever trust changes, so that connected peers are checked again.
     public init(
-        router: Router, models: Snapshot<[String: LocalModel]>, identities: IdentityVerifier? = nil,
-        broker: RelayBroker? = nil,
+        state: MeshState, local: LocalRunner, recorder: RequestRecorder, demand: DemandTracker,
+        models: Snapshot<[String: LocalModel]>, identities: IdentityVerifier? = nil, broker: RelayBroker? = nil,
         data: DataPolicy = .none, federation: String = "", linked: [LinkedFederation] = [], bodyLimit: Int,
         keepAlive: UInt64 = 25_000_000_000,
         gossip: @escaping @Sendable (NodeID, [UInt8], _ isShort: Bool) async -> GossipResponse,
@@ -82,10 +82,10 @@ public final class MeshPort: HTTPHandler {
         self.routes = routes
         self.broker = broker
         self.keepAlive = keepAlive
-        state = router.state
-        self.router = router
-        recorder = router.recorder
-        demand = router.demand
+        self.state = state
+        self.local = local
+        self.recorder = recorder
+        self.demand = demand
         self.identities = identities
         self.data = data
         self.models = models

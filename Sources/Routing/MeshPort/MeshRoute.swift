@@ -68,39 +68,6 @@ public struct MeshRoute: Sendable {
     }
 }
 
-extension Router {
-    /// Sends a user's request to another node, on one of its `MeshRoute`s for users.
-    ///
-    /// - Parameters:
-    ///   - limit: maximum size of the response, in bytes.
-    ///   - deadline: the deadline for the whole exchange, in monotonic nanoseconds.
-    /// - Throws: if the node is unreachable or does not respond in time.
-    public func ask(
-        _ node: NodeID, _ path: StaticString, _ body: [UInt8], for user: RequestUser, limit: Int,
-        reservation: Reservation? = nil, deadline: UInt64,
-        _ worker: WorkerContext
-    ) async throws(TransportError) -> BufferedHTTPResponse {
-        if let block = state.blocks.current?.matchingBlock(sendingTo: node, nowSeconds: wallSeconds()) {
-            throw TransportError(.connectionLost, block.message(at: state.me))
-        }
-        guard let upstream = state.view.upstream(of: node) else {
-            throw TransportError(.connectionLost, "its address is unknown")
-        }
-        return try await worker.pool.request(
-            upstream, method: "POST", target: path.description, fields: [("Content-Type", "application/json")], body: body,
-            limit: limit, reservation: reservation, deadline: deadline,
-            checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: node) },
-            identify: { stream -> [(StaticString, String)] in
-                guard
-                    let token = asserter?.assertion(
-                        of: user.identity, for: node.siteName, rules: [], endUser: user.endUser, nowSeconds: wallSeconds(),
-                        link: stream.contextName)
-                else { return [] }
-                return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
-            })
-    }
-}
-
 extension MeshPort {
     /// The path for load probes. The request body is the model ID, and the response body is a `LoadReport`.
     static let loadPath: StaticString = "/meshnode/v1/load"
@@ -114,30 +81,6 @@ extension MeshPort {
             await exchange.respond(
                 status: 200, contentType: "text/plain", body: Self.loadReport(model).text.description)
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
-    }
-}
-
-extension Router {
-    private static let probeTimeoutNanoseconds: UInt64 = 2_000_000_000
-
-    /// Sends load probes to candidates without waiting for the responses.
-    ///
-    /// - Parameter claimed: the bit mask from `Choice.claimProbes`.
-    func probe(_ claimed: UInt64, of routes: ModelRoutes, from context: WorkerContext) {
-        Shortlist.forEach(in: claimed) { index in
-            guard case .peer(let upstream) = routes.targets[index] else { return }
-            let candidate = routes.candidates[index]
-            context.spawn { context in
-                let response = try? await context.pool.request(
-                    upstream, method: "POST", target: MeshPort.loadPath.description, body: Array(candidate.variant.id.utf8),
-                    limit: 1024, deadline: context.loop.now &+ Self.probeTimeoutNanoseconds,
-                    checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) })
-                guard let report = response?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
-                candidate.load.probeAnswered(
-                    slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)
-                self.state.counters.probes.increment()
-            }
-        }
     }
 }
 

@@ -302,15 +302,3 @@ extension Stream {
         }
     }
 }
-
-extension Router {
-    /// Applies the load report in a peer's response. Returns false if there is none.
-    @inline(never)
-    func applyLoadReport(_ connection: HTTPClientConnection, _ load: LiveLoad, now: UInt64) -> Bool {
-        guard let range = connection.head.first(named: "meshnode-load", in: connection.headBytes),
-            let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
-        else { return false }
-        load.update(slots: report.slots, running: report.running, waiting: report.waiting, now: now)
-        return true
-    }
-}

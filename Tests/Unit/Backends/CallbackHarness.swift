@@ -24,12 +24,13 @@ struct CallbackNode {
     ) async throws {
         workers = [try Worker(index: 0), try Worker(index: 1)]
         client = try Worker(index: 0)
-        let router = Router(state: MeshState(me: NodeID(site: "a", node: "a1"), seed: 1))
+        let state = MeshState(me: NodeID(site: "a", node: "a1"), seed: 1)
+        let path = RequestPath(state, recorder: RequestRecorder(state))
         var identification = NodeAPI.Identification(authenticator: authenticator)
         edit(&identification)
         let api = NodeAPI(
             NodeAPI.Settings(federation: "test", software: "0", apiURL: "", bodyLimit: 1 << 20, data: .none), identification,
-            router: router, memory: MemoryBudget(bytes: 1 << 20), log: Logger(level: .error, json: false, source: "test"))
+            path: path, memory: MemoryBudget(bytes: 1 << 20), log: Logger(level: .error, json: false, source: "test"))
         var registry = Registry()
         api.register(in: &registry)
         CallbackRoutes(

@@ -52,7 +52,8 @@ struct ColdNode {
         self.models = models
         var timeouts = ForwardTimeouts()
         timeouts.streamKeepAlive = keepAlive
-        let router = Router(state: MeshState(me: NodeID(site: "home", node: "h1"), timeouts: timeouts, seed: 1))
+        let state = MeshState(me: NodeID(site: "home", node: "h1"), timeouts: timeouts, seed: 1)
+        let router = RequestPath(state, recorder: RequestRecorder(state)).router
         self.router = router
         let socket = try ListeningSocket.bind(SocketAddress(bytes: [127, 0, 0, 1], port: 0), count: 1)
         address = socket.address

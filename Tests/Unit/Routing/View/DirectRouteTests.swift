@@ -56,7 +56,8 @@ private func routes(_ nodes: [NodeView]) -> ModelRoutes? {
 private func direct(_ nodes: [NodeView], at seconds: UInt64 = 150, unreached: UInt64 = 0, needs: RequestNeeds? = nil) -> Bool
 {
     guard let routes = routes(nodes) else { return false }
-    let router = Router(state: MeshState(me: me, seed: 1))
+    let state = MeshState(me: me, seed: 1)
+    let router = RequestPath(state, recorder: RequestRecorder(state)).router
     return router.directRoute(routes, needs ?? RequestNeeds(model: "m"), unreached: unreached, now: seconds * second) != nil
 }
 

@@ -3,14 +3,17 @@ import LocalModels
 import Selection
 import Transport
 
-extension Router {
+/// Decides how long an attempt waits for the first byte of its response.
+struct FirstByteTimer: Sendable {
+    let state: MeshState
+
     /// Sets up the wait for the first byte of a response.
     ///
     /// - Parameters:
     ///   - time: The candidate's statistics.
     ///   - queues: Whether the request may be queued there first.
     @inline(never)
-    func firstByteWait(
+    func beginWait(
         _ request: InferenceRequest, _ time: FirstByteTime, queues: Bool, now: UInt64
     ) -> FirstByteWait {
         let finalDeadline = min(now &+ state.timeouts.firstByte, request.deadline)
@@ -61,23 +64,6 @@ extension Router {
         return silence > timeout && (silence - timeout > generationTime(of: request) || !isAlive(request))
     }
 
-    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
-    func hasAlternative(
-        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ attempts: AttemptPlan, now: UInt64
-    ) -> Bool {
-        let variant = candidates[index].variant
-        guard variant.state == .running,
-            // A peer's first task may have to wait for a cluster node.
-            variant.backend != "globusCompute" || candidates[index].isLocal
-                || candidates[index].load.firstByte.measured.count > 0,
-            attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
-        else { return false }
-        return candidates.indices.contains { other in
-            other != index && attempts.failed & (1 << UInt64(other)) == 0
-                && state.choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
-        }
-    }
-
     /// The next deadline of a wait that has timed out.
     ///
     /// - Throws: `error` if the wait ends.
@@ -112,7 +98,7 @@ extension Router {
 
     /// Records a first-byte timeout and returns its failure.
     @inline(never)
-    func firstByteTimeoutFailure(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
+    func timeoutFailure(_ wait: FirstByteWait, site: String, now: UInt64) -> RoutingFailure {
         wait.recordTimeout(now: now)
         state.counters.firstBytesLate.increment()
         let seconds = Double((now - min(wait.startedAt, now)) / 100_000_000) / 10

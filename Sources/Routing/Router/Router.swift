@@ -7,44 +7,44 @@ import Synchronization
 import Transport
 import Trust
 
-/// Selects a candidate for each request and forwards the request to it.
+/// Chooses sites for a request until one answers.
+///
+/// A task keeps the frames of its async functions for as long as a stream lasts, and they include every temporary of inlined code. Code that does
+/// not suspend, or runs rarely, is therefore in `@inline(never)` functions.
 public final class Router: Sendable {
-    public let state: MeshState
-    public let recorder: RequestRecorder
-    public let demand: DemandTracker
-    let headers: HeaderForwarding
+    let state: MeshState
+    let recorder: RequestRecorder
+    let demand: DemandTracker
+    let crashes: CrashTracker
+    let judge: AttemptJudge
+    let local: LocalRunner
+    let forwarder: Forwarder
+    let peers: PeerClient
     let startRequestThrottle = StartRequestThrottle()
-    /// Logs request events that operators may have to act on.
-    let warn: @Sendable (String) -> Void
-    /// The key of cache salts.
-    let cacheSecret: [UInt8]
-    let crashLog = CrashLog()
-    /// Signs user identities for serving sites. If nil, those sites reject requests for restricted models.
-    let asserter: IdentityAsserter?
 
-    public init(
-        state: MeshState, recorder: RequestRecorder? = nil, asserter: IdentityAsserter? = nil,
-        headers: HeaderForwarding = HeaderForwarding(), warn: @escaping @Sendable (String) -> Void = { _ in },
-
-        cacheSecret: [UInt8] = Random.bytes(32)
+    init(
+        state: MeshState, recorder: RequestRecorder, demand: DemandTracker, crashes: CrashTracker, judge: AttemptJudge,
+        local: LocalRunner, forwarder: Forwarder, peers: PeerClient
     ) {
         self.state = state
-        self.recorder = recorder ?? RequestRecorder(state)
-        demand = DemandTracker(state)
-        self.asserter = asserter
-        self.headers = headers
-        self.warn = warn
-        self.cacheSecret = cacheSecret
+        self.recorder = recorder
+        self.demand = demand
+        self.crashes = crashes
+        self.judge = judge
+        self.local = local
+        self.forwarder = forwarder
+        self.peers = peers
     }
 
-    /// Number of identity assertions signed.
-    public var identitiesSigned: Int { asserter?.signatures ?? 0 }
-}
+    /// Makes sure that a streamed request is not silent before its first event. Call it before `run`.
+    ///
+    /// - Parameter fields: as for `run`, which releases it.
+    public func keepAlive(_ request: InferenceRequest, fields: @escaping (any ResponseSink, ResponseOrigin?) -> Void) {
+        // A stream of speech may be plain audio.
+        guard request.route != .speech else { return }
+        request.earlyHead = EarlyHead(request, interval: state.timeouts.streamKeepAlive, fields: fields)
+    }
 
-// A task keeps the frames of its async functions for as long as a stream lasts, and they include every temporary of inlined code. Code that does
-// not suspend, or runs rarely, is therefore in `@inline(never)` functions.
-
-extension Router {
     /// Runs a request at the best candidate and responds to the client.
     ///
     /// - Parameter fields: writes the entry node's headers into the response head. Its origin is nil if the head is sent before a site is
@@ -55,7 +55,7 @@ extension Router {
         fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> RoutingFailure? {
         if request.resumes, request.isStream { request.partialResponse = await partialResponse(of: request) }
-        if !crashLog.isEmpty(now: request.loop.now) { await recallCrashes(of: request) }
+        if !crashes.log.isEmpty(now: request.loop.now) { await crashes.recall(request) }
         var progress = begin(request, at: routes)
         defer {
             request.earlyHead = nil
@@ -136,9 +136,10 @@ extension Router {
             func withOrigin(_ sink: any ResponseSink) { fields(sink, plan.origin(now: request.loop.now)) }
             let attempt =
                 switch routes.targets[plan.index] {
-                case .local(let model): await runLocally(request, model, queues: plan.queues, fields: withOrigin)
+                case .local(let model): await local.admitAndRun(request, model, queues: plan.queues, fields: withOrigin)
                 case .peer(let upstream):
-                    await send(request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
+                    await forwarder.send(
+                        request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
@@ -172,7 +173,7 @@ extension Router {
         if request.mayWait {
             let due = state.choice.claimProbes(
                 beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
-            if due != 0 { probe(due, of: routes, from: request.worker) }
+            if due != 0 { peers.probe(due, of: routes, from: request.worker) }
         }
         let site = candidate.node.siteName
         progress.receipt.tries += 1
@@ -187,7 +188,7 @@ extension Router {
         request.attempt.canRetryWithLongerContext =
             !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
         request.announce(origin)
-        let hedge = request.sink.isHeadCommitted ? nil : hedge(request, step, routes, progress.attemptPlan)
+        let hedge = request.sink.isHeadCommitted ? nil : forwarder.hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
         request.attempt.hedge = hedge
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
@@ -208,8 +209,25 @@ extension Router {
         if case .clientGone = attempt, case .local(let model) = routes.targets[index] {
             progress.taskKeepsRunning = model.outlivesClients
         }
-        let placement = Placement(
+        let placement = AttemptPlacement(
             candidate: routes.candidates[index], index: index, wasLastChoice: plan.choiceQueues, startedAt: plan.startedAt)
         return conclude(attempt, at: placement, request, &progress)
+    }
+
+    /// Whether a request has another candidate to fail over to, and is not waiting for this one to start.
+    func hasAlternative(
+        _ request: InferenceRequest, than index: Int, _ candidates: [Candidate], _ attempts: AttemptPlan, now: UInt64
+    ) -> Bool {
+        let variant = candidates[index].variant
+        guard variant.state == .running,
+            // A peer's first task may have to wait for a cluster node.
+            variant.backend != "globusCompute" || candidates[index].isLocal
+                || candidates[index].load.firstByte.measured.count > 0,
+            attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
+        else { return false }
+        return candidates.indices.contains { other in
+            other != index && attempts.failed & (1 << UInt64(other)) == 0
+                && state.choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
+        }
     }
 }

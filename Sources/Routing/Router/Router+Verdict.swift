@@ -5,17 +5,6 @@ import Transport
 
 /// Carries out the verdict on an attempt.
 extension Router {
-    /// Where and how an attempt was made.
-    struct Placement {
-        let candidate: Candidate
-        /// The candidate's index in the attempt plan, or nil for a direct submission.
-        let index: Int?
-        /// Whether no candidate was expected to have a free slot.
-        var wasLastChoice = false
-        /// In monotonic nanoseconds.
-        let startedAt: UInt64
-    }
-
     /// What a request does after an attempt.
     enum Next {
         /// The failure, or nil if the client got a response.
@@ -25,52 +14,16 @@ extension Router {
         indirect case broken(StreamBreak, continues: Bool)
     }
 
-    /// Judges an attempt, and counts it against its candidate if the verdict says so.
-    @discardableResult
-    func judge(_ attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest) -> Verdict {
-        let now = request.loop.now
-        var circumstances = Verdict.Circumstances(
-            wasLastChoice: placement.wasLastChoice, mayWait: request.mayWait,
-            takesAnySlot: request.priority == .interactive && !request.history.crashes.isSuspect,
-            isBlocked: request.inFlight.isBlocked, isPastDeadline: now >= request.deadline,
-            isLastAttempt: request.attemptsLeftAfterFailure == 0)
-        if circumstances.isPastDeadline {
-            circumstances.wasSilent = wasSilent(
-                placement.candidate, request, startedAt: placement.startedAt,
-                queues: placement.wasLastChoice && request.mayWait, now: now)
-        }
-        let verdict = Verdict.of(attempt, circumstances)
-        switch verdict.blame {
-        case .nobody: break
-        case .loadReport: placement.candidate.load.refused(now: now)
-        case .candidate: recordFailure(of: attempt, at: placement, now: now)
-        }
-        return verdict
-    }
-
-    @inline(never)
-    private func recordFailure(of attempt: Attempt, at placement: borrowing Placement, now: UInt64) {
-        let candidate = placement.candidate
-        candidate.load.failed(now: now, startedAt: placement.startedAt)
-        let reason: String
-        switch attempt {
-        // An unreachable candidate's state shows that already, and the fault may be this node's.
-        case .failed(let failure) where !failure.isUnreached: reason = failure.message
-        case .interrupted(let broken), .broken(let broken): reason = broken.summary
-        default: return
-        }
-        recorder.recent.attemptFailed(candidate.variant.id, at: candidate.node.siteName, reason, now: now)
-    }
-
     /// Judges an attempt, records it in the request's progress, and says what follows.
     @inline(never)
     func conclude(
-        _ attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest, _ progress: inout RequestProgress
+        _ attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest,
+        _ progress: inout RequestProgress
     ) -> Next {
         progress.receipt.ended(ReceiptTrail.End(attempt), now: request.loop.now)
-        let verdict = judge(attempt, at: placement, request)
+        let verdict = judge.verdict(on: attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
-        if request.history.crashes.isSuspect { clearSuspicion(of: request) }
+        if request.history.crashes.isSuspect { crashes.clearSuspicion(of: request) }
         progress.receipt.outcome = .answered
         state.counters.answered.increment()
         guard placement.index != nil else {
@@ -88,7 +41,7 @@ extension Router {
 
     @inline(never)
     private func carryOut(
-        _ verdict: Verdict, on attempt: Attempt, at placement: borrowing Placement, _ request: InferenceRequest,
+        _ verdict: Verdict, on attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest,
         _ progress: inout RequestProgress
     ) -> Next {
         if let exclusion = verdict.exclusion, let index = placement.index {
@@ -151,9 +104,4 @@ extension Router {
         progress.isInterruptedByRequest = broken.isRefusal
         state.counters.interrupted.increment()
     }
-}
-
-extension InferenceRequest {
-    /// An attempt that fails costs one, or as many as the servers that it has tried.
-    fileprivate var attemptsLeftAfterFailure: Int { max(min(history.attemptsLeft, attempt.attemptsLeftBefore - 1), 0) }
 }

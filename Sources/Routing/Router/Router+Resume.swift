@@ -72,7 +72,7 @@ extension Router {
             progress.receipt.tries += 1
             progress.receipt.site = candidate.node.siteName
             progress.receipt.reason = .continued
-            let placement = Placement(
+            let placement = AttemptPlacement(
                 candidate: candidate, index: step.index, wasLastChoice: step.queues, startedAt: loop.now)
             let attempt = await sendContinuation(request, step, among: eligible)
             if partial.hasOutputFromCurrentSite { state.counters.continued.increment() }
@@ -101,9 +101,9 @@ extension Router {
         switch routes.targets[step.index] {
         case .local(let model):
             request.inFlight.setTarget(to: nil)
-            return await runLocally(request, model, queues: step.queues) { _ in }
+            return await local.admitAndRun(request, model, queues: step.queues) { _ in }
         case .peer(let upstream):
-            return await send(request, to: upstream, routes.candidates[step.index], queues: step.queues) { _ in }
+            return await forwarder.send(request, to: upstream, routes.candidates[step.index], queues: step.queues) { _ in }
         }
     }
 
@@ -138,74 +138,5 @@ extension ModelRoutes {
                 && !failedNodes.contains(candidate.node)
         }
         return ModelRoutes(id: id, candidates: capable.map { candidates[$0] }, targets: capable.map { targets[$0] })
-    }
-}
-
-/// Streams that another site may continue: a break is not reported to the client here.
-extension Relay {
-    /// Relays the events of the first site, or of one that continues the response.
-    ///
-    /// The head is sent with the first event, so an earlier failure can be retried elsewhere without the client noticing.
-    @inline(never)
-    func relayEvents(of partial: PartialResponse, _ decorate: (any ResponseSink) -> Void) async -> Attempt {
-        if let early = await holdBeginning(decorate) { return early }
-        let validator = partial.isHeadSent ? nil : StreamValidator(server?.rules ?? .openAI)
-        var boundaries = EventBoundaryScanner()
-        while true {
-            let completeBytes = boundaries.completeEvents(request.inFlight.scratch.readable)
-            if completeBytes > 0 {
-                var events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[..<completeBytes])
-                if let validBytes = validator?.validate(events) {
-                    events = UnsafeRawBufferPointer(rebasing: events[..<validBytes])
-                }
-                let fault = partial.take(events) ?? validator?.fault
-                request.inFlight.scratch.consume(completeBytes)
-                boundaries.consumed(completeBytes)
-                if partial.hasText { source.didReceiveText() }
-                if partial.isFinished { source.didReceiveLastChunk() }
-                do throws(TransportError) { try await send(partial) } catch { return .clientGone }
-                if let fault {
-                    await adoptHistory(of: fault)
-                    return streamBroke(partial, StreamBreak(fault, site: site))
-                }
-            }
-            if let broken = breakAtHeldEvent() { return streamBroke(partial, broken) }
-            do throws(TransportError) {
-                guard let part = try await source.nextBodyPart(deadline: nextDeadline) else { break }
-                request.inFlight.scratch.append(part)
-            } catch {
-                if request.isAbandoned { return .clientGone }
-                if partial.isFinished { break }
-                return streamBroke(partial, streamBreak(after: error), interruptionFailure(error))
-            }
-        }
-        if partial.isFinished { return await finish(partial) }
-        return streamBroke(
-            partial, StreamBreak(code: "upstream_incomplete", message: "the stream ended without its last event", site: site)
-        )
-    }
-
-    private func finish(_ partial: PartialResponse) async -> Attempt {
-        if request.lengths != 0 { router.state.lengths.add(partial.tokens, to: request.lengths) }
-        return await finish()
-    }
-
-    private func send(_ partial: PartialResponse) async throws(TransportError) {
-        guard !partial.output.isEmpty else { return }
-        if !partial.isHeadSent {
-            partial.isHeadSent = true
-            try await beginEvents()
-        }
-        try await request.sink.write(array: partial.output)
-        partial.sent()
-    }
-
-    private func streamBroke(_ partial: PartialResponse, _ broken: StreamBreak, _ failure: RoutingFailure? = nil) -> Attempt
-    {
-        request.inFlight.scratch.removeAll()
-        if partial.hasOutputFromCurrentSite { return .broken(broken) }
-        retract()
-        return .failed(
-            failure ?? RoutingFailure(.unreachable, status: 502, "site \(site) interrupted its response: \(broken.summary)"))
     }
 }

@@ -6,10 +6,17 @@ import Transport
 
 /// Keeps a request that crashes servers from reaching more than two. The node that runs the server finds out whether it has died, and the entry node
 /// learns that with the failure. Both remember it.
-extension Router {
-    /// How long the suspects at a server take turns, in nanoseconds.
-    private static let interactivePatience: UInt64 = 20_000_000_000
-    private static let batchPatience: UInt64 = 120_000_000_000
+final class CrashTracker: Sendable {
+    private let counters: RoutingCounters
+    /// Logs what operators may have to act on.
+    private let warn: @Sendable (String) -> Void
+    let log = CrashLog()
+
+    init(counters: RoutingCounters, warn: @escaping @Sendable (String) -> Void) {
+        self.counters = counters
+        self.warn = warn
+    }
+
     /// The longest delay of a suspect's retry, in nanoseconds.
     private static let maxRetryDelay: UInt64 = 500_000_000
     /// How long a job has to explain the death of its server, in nanoseconds.
@@ -17,18 +24,18 @@ extension Router {
 
     // MARK: Remembering
 
-    /// Finds out whether servers have died under an earlier copy of the request. Call it unless `crashLog` is empty.
+    /// Finds out whether servers have died under an earlier copy of the request. Call it unless `log` is empty.
     @inline(never)
-    func recallCrashes(of request: InferenceRequest) async {
+    func recall(_ request: InferenceRequest) async {
         let outline = RequestFingerprint.outline(user: request.user, bodyBytes: request.receivedBytes.count)
-        guard crashLog.mayContain(outline: outline) else { return }
+        guard log.mayContain(outline: outline) else { return }
         let fingerprint = await fingerprint(of: request)
-        request.history.crashes.merge(crashLog.record(of: fingerprint, now: request.loop.now))
+        request.history.crashes.merge(log.record(of: fingerprint, now: request.loop.now))
         // A batch may know more than the log.
         if request.history.crashes.isProven { await rememberCrashes(of: request) }
     }
 
-    private func fingerprint(of request: InferenceRequest) async -> RequestFingerprint {
+    func fingerprint(of request: InferenceRequest) async -> RequestFingerprint {
         if let known = request.fingerprint { return known }
         let (user, body, isForm) = (request.user, request.receivedBytes, request.route.isForm)
         let fingerprint = await offLoop(.scanning(body.count)) { RequestFingerprint(user: user, body: body, isForm: isForm) }
@@ -46,8 +53,8 @@ extension Router {
     private func rememberCrashes(of request: InferenceRequest) async {
         let fingerprint = await fingerprint(of: request)
         let record = request.history.crashes
-        guard crashLog.add(record, of: fingerprint, now: request.loop.now), record.isProven else { return }
-        state.counters.crashingRequests.increment()
+        guard log.add(record, of: fingerprint, now: request.loop.now), record.isProven else { return }
+        counters.crashingRequests.increment()
         warn(
             "a request is refused because it crashes servers; request=\(request.requestID) user=\(jsonQuoted(request.user)) "
                 + "model=\(request.needs.model) crashes=\(record.count)")
@@ -56,61 +63,7 @@ extension Router {
     /// Clears a suspect that a server has answered.
     @inline(never)
     func clearSuspicion(of request: InferenceRequest) {
-        if let fingerprint = request.fingerprint, request.isAnsweredWithSuccess { crashLog.remove(fingerprint) }
-    }
-
-    // MARK: Running suspects
-
-    /// Runs a suspect at a server. Returns `refused` if it is another suspect's turn.
-    @inline(never)
-    func callApart(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        let fingerprint = await fingerprint(of: request)
-        // A copy of the request may have been running meanwhile.
-        request.history.crashes.merge(crashLog.record(of: fingerprint, now: request.loop.now))
-        let record = request.history.crashes
-        if record.isProven { return .failed(.crashedServers(record)) }
-        let patience = request.priority == .batch ? Self.batchPatience : Self.interactivePatience
-        let now = request.loop.now
-        guard server.suspects.withLock({ $0.admit(fingerprint, record, patience: patience, now: now) }) else {
-            return .refused(retryAfterSeconds: 1)
-        }
-        defer { server.suspects.withLock { $0.remove(fingerprint) } }
-        // A server that is dead already must not count against the request.
-        guard await server.isUp(for: model, asking: request.cancellation) else {
-            if request.cancellation.reason != nil { return request.inFlight.cancelledAttempt() }
-            var failure = RoutingFailure.serverDoesNotAnswer(at: state.me.site)
-            failure.isUnreached = true
-            return .failed(failure)
-        }
-        server.suspects.withLock { $0.didSend(fingerprint, now: request.loop.now) }
-        let attempt = await callAndReview(server, of: model, request, fields: fields)
-        if case .answered = attempt { clearSuspicion(of: request) }
-        return attempt
-    }
-
-    /// Runs a request at a model's only server, once that is no longer occupied by a suspect.
-    @inline(never)
-    func callInTurn(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        let since = request.loop.now
-        while true {
-            if let end = await awaitTurn(of: request, queues: true, since: since) { return end }
-            let attempt = await call(server, of: model, request, fields: fields)
-            guard case .refused = attempt else { return attempt }
-        }
-    }
-
-    /// Waits briefly for a suspect's turn to end. Returns the end of the attempt if the request is to wait no longer.
-    ///
-    /// - Parameter since: when the request first found a server occupied, in monotonic nanoseconds.
-    func awaitTurn(of request: InferenceRequest, queues: Bool, since: UInt64) async -> Attempt? {
-        guard queues, request.loop.now < min(since &+ state.timeouts.queue, request.deadline) else {
-            return .refused(retryAfterSeconds: 1)
-        }
-        return await pause(request, nanoseconds: Self.retryInterval)
+        if let fingerprint = request.fingerprint, request.isAnsweredWithSuccess { log.remove(fingerprint) }
     }
 
     // MARK: Reviewing failures
@@ -166,7 +119,7 @@ extension Router {
         if request.history.stopsAtCrash { request.history.attemptsLeft = 0 }
         await rememberCrashes(of: request)
         // The request that came last is the likeliest cause, so it gets the first turn at the next server.
-        _ = await pause(request, nanoseconds: min(runNanoseconds / 4, Self.maxRetryDelay))
+        _ = await request.pause(nanoseconds: min(runNanoseconds / 4, Self.maxRetryDelay))
         return true
     }
 
@@ -174,7 +127,7 @@ extension Router {
     private func awaitReportOfJob(of server: InferenceServer, _ request: InferenceRequest) async {
         let limit = request.loop.now + Self.jobReportTimeout
         while !server.expectsEnd, !server.hasExited, request.loop.now < limit {
-            guard case nil = await pause(request, nanoseconds: Self.retryInterval) else { return }
+            guard case nil = await request.pause() else { return }
         }
     }
 }

@@ -3,12 +3,23 @@ import LocalModels
 import Selection
 import Transport
 
-extension Router {
+/// Runs requests as tasks at a Globus Compute endpoint.
+final class TaskRunner: Sendable {
+    private let state: MeshState
+    private let timer: FirstByteTimer
+    private let forwarder: Forwarder
+
+    init(state: MeshState, timer: FirstByteTimer, forwarder: Forwarder) {
+        self.state = state
+        self.timer = timer
+        self.forwarder = forwarder
+    }
+
     /// Runs a request that holds its slot as a Globus Compute task.
     ///
     /// - Parameter slot: released when the request ends or, if the function cannot be cancelled, when its task ends.
     @inline(never)
-    func runTask(
+    func run(
         _ request: InferenceRequest, _ model: LocalModel, _ backend: any TaskBackend, _ slot: consuming Slot,
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
@@ -85,13 +96,13 @@ extension Router {
             } catch { result = .failure(error) }
             let expired = wait
             if wait == nil, task.reportsStart, task.hasStarted {
-                wait = firstByteWait(request, model.gate.load.firstByte, queues: false, now: before)
+                wait = timer.beginWait(request, model.gate.load.firstByte, queues: false, now: before)
             }
             guard case .failure(let error) = result, error.code == .timedOut, loop.now < request.deadline else {
                 return try result.get()
             }
             if let expired {
-                wait?.deadline = try extend(expired, of: request, after: error)
+                wait?.deadline = try timer.extend(expired, of: request, after: error)
             } else if wait == nil, request.attempt.hasAlternative || task.reportsStart {
                 // Globus Compute is down, or the user endpoint restarts.
                 let isUnsent = request.attempt.hasAlternative && !task.isAccepted
@@ -116,7 +127,7 @@ extension Router {
             if let reason = task.stallReason(at: state.me.site) { return .failed(.stale(reason)) }
             if request.loop.now >= request.deadline { return .failed(.deadline) }
             let isLate = error.code == .timedOut
-            if isLate, let wait { return .failed(firstByteTimeoutFailure(wait, site: state.me.site, now: request.loop.now)) }
+            if isLate, let wait { return .failed(timer.timeoutFailure(wait, site: state.me.site, now: request.loop.now)) }
             let reason = isLate ? "the task did not answer in time" : error.message
             return .failed(
                 RoutingFailure(
@@ -125,7 +136,7 @@ extension Router {
         if head.status == 200 { wait?.recordNonStreamedResponse(now: request.loop.now) }
         let source = TaskResponse(channel, head, client: request.cancellation)
         request.inFlight.tap.begin(isEventStream: source.isEventStream, publicName: model.publicName)
-        return await self.relay(
+        return await forwarder.relay(
             TimedResponse(source: source, clock: nil, inFlight: request.inFlight), request,
             site: state.me.site, server: nil, wait: wait, fields: fields)
     }

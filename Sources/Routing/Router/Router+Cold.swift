@@ -201,7 +201,7 @@ extension Router {
                     deadline: min(request.loop.now &+ 10_000_000_000, request.deadline),
                     checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) },
                     identify: { stream -> [(StaticString, String)] in
-                        guard let token = assertion(of: request, for: candidate, over: stream) else { return [] }
+                        guard let token = peers.assertion(of: request, for: candidate, over: stream) else { return [] }
                         return [("Meshnode-Identity", String(decoding: token, as: UTF8.self))]
                     })
                 guard response.status != 202 else { return nil }

@@ -37,7 +37,7 @@ extension Router {
         request.attempt.endpointSite = direct.node.site
         request.announce(origin)
         let attempt = await runDirect(request, direct, fields: { fields($0, origin) })
-        let placement = Placement(candidate: direct.candidate, index: nil, wasLastChoice: true, startedAt: now)
+        let placement = AttemptPlacement(candidate: direct.candidate, index: nil, wasLastChoice: true, startedAt: now)
         switch conclude(attempt, at: placement, request, &progress) {
         case .end(let failure): return .ended(failure)
         case .tryAnother: return .ended(progress.lastFailure ?? noCandidateFailure(routes, request))
@@ -75,7 +75,7 @@ extension Router {
         _ request: InferenceRequest, _ direct: DirectRoute, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.inFlight.setTarget(to: direct.node)
-        let attempt = await runLocally(request, direct.model, queues: true, fields: fields)
+        let attempt = await local.admitAndRun(request, direct.model, queues: true, fields: fields)
         if case .refused = attempt { return attempt }
         state.directUses.record(
             DirectUse(

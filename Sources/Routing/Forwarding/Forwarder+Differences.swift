@@ -27,7 +27,7 @@ final class CachedTransfer {
 }
 
 /// Sends a distant node only what it does not have.
-extension Router {
+extension Forwarder {
     /// Returns nil if the request is to be sent as it is.
     @inline(never)
     func cachedTransfer(of request: InferenceRequest, to peer: Candidate) async -> CachedTransfer? {

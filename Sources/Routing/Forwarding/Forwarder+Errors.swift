@@ -6,7 +6,7 @@ import Selection
 import Transport
 
 /// Failed connections and error responses of servers and peers: which are passed on, and which lead to another attempt.
-extension Router {
+extension Forwarder {
     /// Closes a connection that failed before the response head. Returns nil if the request should be sent again on a new one.
     @inline(never)
     func closeFailedConnection(
@@ -29,7 +29,7 @@ extension Router {
         }
         if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
             request.attempt.hasTimedOut = true
-            return .failed(firstByteTimeoutFailure(wait, site: site(of: call), now: request.loop.now))
+            return .failed(timer.timeoutFailure(wait, site: site(of: call), now: request.loop.now))
         }
         return failed(error, call, request, isUnreached: isUnresponsive)
     }
@@ -58,40 +58,6 @@ extension Router {
         failure.isUnreached = isUnreached
         return .failed(failure)
     }
-
-    /// Reads a node's own refusal of a request. Returns nil for an error that comes from its server.
-    @inline(never)
-    func refusalByPeer(
-        _ status: Int, _ connection: HTTPClientConnection, _ request: InferenceRequest, _ call: borrowing UpstreamCall,
-        site: String
-    ) async -> Attempt? {
-        if call.destination.server == nil {
-            request.attempt.isServerDown = connection.head.first(named: "meshnode-outage", in: connection.headBytes) != nil
-            if let history = connection.attemptHistory { await adopt(history, for: request) }
-            if request.history.crashes.isProven {
-                await drain(connection)
-                return .failed(.crashedServers(request.history.crashes))
-            }
-        }
-        if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
-            let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
-            if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
-            let isStale = equalsFolded(reason, "not_running")
-            let seconds = connection.retryAfterSeconds()
-            await drain(connection)
-            return isStale
-                ? .failed(.stale("site \(site) does not run the model any more")) : .refused(retryAfterSeconds: seconds)
-        }
-        if status == 401 || status == 403,
-            let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes)
-        {
-            return .failed(await forbidden(connection, reasonRange, site: site))
-        }
-        return nil
-    }
-
-    /// Maximum size of a local server's error body that is read. A longer one is truncated and usually cannot be parsed.
-    static let maxErrorBytes = 256 << 10
 
     /// Reads the rest of a response, and stops once it has `limit` bytes.
     @discardableResult
@@ -148,7 +114,7 @@ extension Router {
         authorization: String?, mayRetry: Bool, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
         if status == 401, let credential = server.credential {
-            let body = await drain(connection, limit: Self.maxErrorBytes)
+            let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
             if !server.isGateway {
                 let message = "the server of site \(state.me.site) refuses the site's own key"
@@ -161,7 +127,7 @@ extension Router {
         let seconds = connection.head.first(.retryAfter).flatMap {
             Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
         }
-        let body = await drain(connection, limit: Self.maxErrorBytes)
+        let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
         if let refusal = CertificateRefusal(status: status, body: body) {
             let message = "the FIRST gateway of site \(state.me.site) \(refusal.description)"
             return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
@@ -183,6 +149,38 @@ extension Router {
         }
         let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: state.me.site)
         return .ended(await action.perform(server, request, site: state.me.site, fields: fields))
+    }
+
+    /// Decides what becomes of a server's error, wherever it stood: in a status, in a task's result, or in the first event of a stream.
+    ///
+    /// - Returns: nil if the error is the answer to the request, which the caller then passes on.
+    @inline(never)
+    func failure(after error: ServerError, of server: InferenceServer?, _ request: InferenceRequest, site: String) async
+        -> RoutingFailure?
+    {
+        let cause = request.route == .tasks ? error.causeOfTask : error.cause
+        if let model = request.attempt.model {
+            switch cause {
+            case .lacksModel:
+                // Only a server that is reached directly is polled, which would bring the model back.
+                guard let server else { break }
+                model.didFindMissing(at: server)
+                return .stale("the server at site \(site) no longer has \(model.id)")
+            case .lacksTools: if let server { model.didFindLacking(.tools, at: server) }
+            case .busy: break
+            case .promptTooLong, .badRequest, .broken:
+                do throws(RoutingFailure) {
+                    if try await request.adapt(after: error, by: model) { return .adapted }
+                } catch { return error }
+            }
+        }
+        var failure = RoutingFailure(error, cause, site: site)
+        if request.attempt.isServerDown { failure.isServerDown = true }
+        // The first site has accepted this request, so one that rejects its continuation speaks only for itself.
+        let continues = request.partialResponse?.isHeadSent == true
+        if continues { failure.isSpecificToSite = true }
+        guard error.status < 500, !continues else { return failure }
+        return cause == .badRequest || cause == .promptTooLong && !request.attempt.canRetryWithLongerContext ? nil : failure
     }
 }
 

@@ -5,166 +5,30 @@ import Planning
 import Selection
 import Transport
 
-extension Router {
-    /// Runs a request on a local server once a slot is free.
-    ///
-    /// - Parameter queues: whether to queue for a slot. Otherwise a full gate rejects the request.
-    @inline(__always)
-    func runLocally(
-        _ request: InferenceRequest, _ model: LocalModel, queues: Bool,
-        fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        let since = request.loop.now
-        let refused =
-            enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
-        if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
-        if let refused { return refused }
-        return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
-    }
+/// Makes one attempt at one place: sends a request to a server or to another node, and relays the response.
+final class Forwarder: Sendable {
+    let state: MeshState
+    let timer: FirstByteTimer
+    let judge: AttemptJudge
+    let crashes: CrashTracker
+    private let recorder: RequestRecorder
+    private let peers: PeerClient
+    private let headers: HeaderForwarding
+    /// Keeps the IDs of API keys from other nodes, which get a digest instead.
+    let cacheSecret: [UInt8]
 
-    /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
-    @inline(never)
-    func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
-        if let pool = model.pool {
-            let site = request.inFlight.peer?.siteName
-            pool.noteArrival(
-                of: request.inFlight.user?.identity, from: site == state.me.siteName ? nil : site, request.priority)
-        }
-        request.isGuest =
-            model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
-        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
-    }
-
-    /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
-    ///
-    /// - Parameter entry: the entry site.
-    @inline(never)
-    func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
-        let gate = model.gate
-        let inFlight = request.inFlight
-        guard queues || gate.isClosed else { return .refused(retryAfterSeconds: gate.retryAfterSeconds) }
-        let admission = request.admission(at: entry, weights: gate.settings.weights)
-        do throws(Gate.Refusal) {
-            try await gate.enter(admission, for: inFlight.cancellation)
-            return nil
-        } catch {
-            switch error {
-            case .full, .queueFull, .late: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
-            case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
-            case .timedOut:
-                if request.loop.now >= request.deadline { return .failed(.deadline) }
-                return .failed(
-                    RoutingFailure(
-                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(state.me.site) in time",
-                        retryAfterSeconds: gate.retryAfterSeconds))
-            case .clientGone: return inFlight.cancelledAttempt()
-            }
-        }
-    }
-
-    /// Runs a request that holds its slot.
-    ///
-    /// - Parameter queues: whether the request was allowed to queue for it.
-    @inline(never)
-    func run(
-        _ request: InferenceRequest, _ model: LocalModel, _ slot: consuming Slot, queues: Bool,
-        fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        let attempt: Attempt
-        beginRun(of: request, by: model, queues: queues)
-        if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
-            attempt = .failed(failure)
-        } else if request.needsSlot || request.attempt.adaptation == nil {
-            attempt = await callBackend(model, slot, request, queues: queues, fields: fields)
-        } else {
-            attempt = await countByGenerating(request, model, fields: fields)
-        }
-        endRun(of: request, by: model, attempt)
-        return attempt
-    }
-
-    @inline(never)
-    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
-        request.attempt.model = model
-        if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
-        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
-            request.attempt.form.salt = cacheSalt(of: request, in: scope)
-        }
-        request.attempt.parameters = recorder.parameters(of: request)
-        request.attempt.isPreemptible = request.priority == .batch && !queues
-        request.earlyHead?.didGetSlot()
-        if recorder.isTracing { request.trace?.beginServerCall(now: request.loop.now) }
-    }
-
-    /// Returns the failure if the request cannot be adapted to the server.
-    @inline(never)
-    private func adapt(_ request: InferenceRequest, to model: LocalModel) async -> RoutingFailure? {
-        do throws(RoutingFailure) { try await request.adapt(to: model) } catch { return error }
-        return nil
-    }
-
-    @inline(never)
-    private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
-        recorder.recordRun(of: request, by: model)
-        if recorder.isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
-    }
-
-    @inline(__always)
-    func callBackend(
-        _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, queues: Bool,
-        fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        switch model.backend {
-        case .server(let server):
-            request.inFlight.holdSlot(slot)
-            request.inFlight.setServer(server)
-            let preemption = BatchPreemption.of(request, at: model.gate)
-            var attempt = await call(server, of: model, request, fields: fields)
-            if case .refused = attempt, queues { attempt = await callInTurn(server, of: model, request, fields: fields) }
-            request.inFlight.releaseSlot()
-            return preemption?.end(attempt) ?? attempt
-        case .pool(let pool): return await call(pool, of: model, slot, request, queues: queues, fields: fields)
-        case .tasks(let backend): return await runTask(request, model, backend, slot, fields: fields)
-        }
-    }
-
-    /// Returns `refused` if it is a suspect's turn at the server.
-    @inline(__always)
-    func call(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        if request.history.crashes.isSuspect { return await callApart(server, of: model, request, fields: fields) }
-        if request.priority == .batch, server.delaysBatches(now: request.loop.now) { return .refused(retryAfterSeconds: 1) }
-        return await callAndReview(server, of: model, request, fields: fields)
-    }
-
-    @inline(__always)
-    func callAndReview(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        if server.turns.isEnabled { return await callTakingTurns(server, of: model, request, fields: fields) }
-        return await callChecked(server, of: model, request, fields: fields)
-    }
-
-    @inline(__always)
-    func callChecked(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        request.attempt.sentAt = request.loop.now
-        request.attempt.hasTimedOut = false
-        var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
-        if server.isOllama, let refusal = await prepareForOllama(request, model, at: server, fields: fields) {
-            return refusal
-        }
-        let attempt = await attempt(request, &call, fields: fields)
-        if case .answered = attempt { return attempt }
-        return await review(attempt, at: server, of: model, request)
-    }
-
-    /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
-    @inline(never)
-    private func clock(_ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer) -> FirstTokenClock? {
-        request.isStream ? FirstTokenClock(model.gate.speed, server.limit, startedAt: request.loop.now) : nil
+    init(
+        state: MeshState, timer: FirstByteTimer, judge: AttemptJudge, crashes: CrashTracker, recorder: RequestRecorder,
+        peers: PeerClient, headers: HeaderForwarding, cacheSecret: [UInt8]
+    ) {
+        self.state = state
+        self.timer = timer
+        self.judge = judge
+        self.crashes = crashes
+        self.recorder = recorder
+        self.peers = peers
+        self.headers = headers
+        self.cacheSecret = cacheSecret
     }
 
     /// Sends a request to another node's mesh port.
@@ -192,7 +56,7 @@ extension Router {
 
     /// Sends the request on one connection, and again if a pooled connection turns out to be closed or the request was adapted to its server.
     @inline(never)
-    private func attempt(_ request: InferenceRequest, _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void) async
+    func attempt(_ request: InferenceRequest, _ call: inout UpstreamCall, fields: (any ResponseSink) -> Void) async
         -> Attempt
     {
         while true {
@@ -210,7 +74,7 @@ extension Router {
                 case .ended(let attempt): return attempt
                 }
             }
-            let wait = firstByteWait(
+            let wait = timer.beginWait(
                 request, call.destination.firstByte, queues: call.destination.queues, now: request.loop.now)
             let status: Int
             do throws(TransportError) {
@@ -295,7 +159,8 @@ extension Router {
         case .peer(let peer, let queues):
             try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(
-                request, to: peer, queues: queues, identity: assertion(of: request, for: peer, over: connection.stream),
+                request, to: peer, queues: queues,
+                identity: peers.assertion(of: request, for: peer, over: connection.stream),
                 connection)
             let party: HeaderForwarding.Party = peer.node.siteName == state.me.siteName ? .ownServer : .otherSite
             return RequestWriter.finish(request, to: connection, call.destination, party, headers)
@@ -397,7 +262,7 @@ extension Router {
         server: InferenceServer?, wait: FirstByteWait?, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let delivered = request.partialResponse?.tokensDelivered ?? 0
-        let relay = Relay(request: request, source: source, site: site, router: self, server: server, wait: wait)
+        let relay = Relay(request: request, source: source, site: site, forwarder: self, server: server, wait: wait)
         guard source.status < 400 else { return await relay.relayError(fields) }
         if let adaptation = request.attempt.adaptation { request.attempt.model?.refused.learn(adaptation.trial) }
         let isUnchanged = request.attempt.form.rewriters.isEmpty
@@ -420,40 +285,7 @@ extension Router {
                 // A node says so once a request has its slot.
                 request.earlyHead?.didGetSlot()
                 if stopAtContinue { return status }
-            } catch { deadline = try extend(wait, of: request, after: error) }
+            } catch { deadline = try timer.extend(wait, of: request, after: error) }
         }
-    }
-
-    /// Runs a request unless its model has made room meanwhile.
-    @inline(never)
-    func callTakingTurns(
-        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
-    ) async -> Attempt {
-        let isGuest = request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
-        let requester = isGuest ? .guest : request.priority.requester
-        guard let name = server.turns.name(of: model) else {
-            return await callChecked(server, of: model, request, fields: fields)
-        }
-        guard server.turns.update({ $0.beginRequest(for: name, by: requester, now: $1) }) else {
-            model.didLoseTurn()
-            return .failed(.stale("\(model.id) has made room for another model at site \(state.me.site)"))
-        }
-        let attempt = await callChecked(server, of: model, request, fields: fields)
-        server.turns.update { $0.endRequest(for: name, now: $1) }
-        return attempt
-    }
-}
-
-extension InferenceRequest {
-    /// The request as a gate sees it.
-    ///
-    /// - Parameter entry: the entry site.
-    func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
-        var admission = AdmissionRequest(
-            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
-            tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
-        admission.isGuest = isGuest
-        admission.weigh(site: entry, project: project, by: weights)
-        return admission
     }
 }

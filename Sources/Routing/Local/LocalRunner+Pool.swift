@@ -4,11 +4,9 @@ import Selection
 import Transport
 
 /// Runs requests at the servers of a pool. One that fails before its response has begun costs a retry inside the site.
-extension Router {
+extension LocalRunner {
     /// Servers of one pool that may receive a request. That leaves an attempt for another site.
     private static let maxServersOfPool = AttemptHistory.maxAttempts - 1
-    /// How often a request that waits for a server looks again, in nanoseconds.
-    static let retryInterval: UInt64 = 200_000_000
     /// A client that leaves after this long without a sign from the server counts as a failure of it, in nanoseconds. Entry nodes leave after 2 s.
     private static let noticeableSilence: UInt64 = 1_500_000_000
 
@@ -131,13 +129,7 @@ extension Router {
                 "the job of \(model.id) at site \(state.me.site) ends before this request would, and the next is late"
             return .failed(RoutingFailure(.overloaded, status: 503, message, retryAfterSeconds: 30))
         }
-        return await pause(request, nanoseconds: Self.retryInterval)
-    }
-
-    /// Returns the end of the attempt if it is cancelled meanwhile.
-    func pause(_ request: InferenceRequest, nanoseconds: UInt64) async -> Attempt? {
-        let outcome = await OneShotWaiter().wait(for: request.cancellation, deadline: request.loop.now &+ nanoseconds)
-        return outcome == .clientGone ? request.inFlight.cancelledAttempt() : nil
+        return await request.pause()
     }
 }
 

@@ -5,7 +5,7 @@ import Selection
 import Transport
 
 /// Hedged requests: a second attempt is sent when the first byte takes longer than nearly all recent ones, and the first to respond wins.
-extension Router {
+extension Forwarder {
     /// The hedging state for an attempt; nil if hedging is off or does not apply.
     ///
     /// It applies only to short requests that go over HTTP to a candidate that runs the model, and that are not queued there. A queued request
@@ -55,7 +55,7 @@ extension Router {
             do throws(TransportError) {
                 if let status = try connection.firstByteNow() {
                     if let second {
-                        if let history = connection.attemptHistory { await adopt(history, for: request) }
+                        if let history = connection.attemptHistory { await crashes.adopt(history, for: request) }
                         if let end = failure(status, connection, hedge.routes.candidates[hedge.step.index]) {
                             abandonFirstAttempt(connection, wait, end, to: second, request, hedge)
                             return .second(second)
@@ -66,7 +66,7 @@ extension Router {
                 }
                 if loop.now >= limit {
                     guard second == nil else { throw TransportError.timedOut }
-                    limit = try extend(wait, of: request, after: .timedOut)
+                    limit = try timer.extend(wait, of: request, after: .timedOut)
                 }
             } catch {
                 guard let second, !request.isAbandoned else {
@@ -80,7 +80,7 @@ extension Router {
             if let flight = second {
                 do throws(TransportError) {
                     if let status = try flight.connection.firstByteNow() {
-                        if let history = flight.connection.attemptHistory { await adopt(history, for: request) }
+                        if let history = flight.connection.attemptHistory { await crashes.adopt(history, for: request) }
                         guard let end = failure(status, flight.connection, flight.candidate) else {
                             abandonFirstAttempt(connection, wait, nil, to: flight, request, hedge)
                             return .second(flight)
@@ -130,12 +130,12 @@ extension Router {
             opened = connection
             var call = UpstreamCall(to: upstream, .peer(candidate, queues: false))
             let remainder = try write(request, to: connection, &call)
-            let wait = firstByteWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
+            let wait = timer.beginWait(request, candidate.load.firstByte, queues: false, now: worker.loop.now)
             try await RequestWriter.send(remainder, of: request, to: connection, call.destination)
             return Hedge.Flight(connection: connection, candidate: candidate, index: index, wait: wait)
         } catch {
             opened?.stream.close()
-            let placement = Placement(candidate: candidate, index: index, startedAt: now)
+            let placement = AttemptPlacement(candidate: candidate, index: index, startedAt: now)
             endSecondAttempt(at: placement, request.isAbandoned ? .clientGone : Self.lost(error), request, hedge)
             request.cancellation.attempts = (first.stream, nil)
             return nil
@@ -169,7 +169,7 @@ extension Router {
             request.cancellation.attempts = (nil, nil)
             flight.connection.stream.close()
             if error.code == .timedOut, !request.isAbandoned, request.loop.now < request.deadline {
-                return .failed(firstByteTimeoutFailure(flight.wait, site: site, now: request.loop.now))
+                return .failed(timer.timeoutFailure(flight.wait, site: site, now: request.loop.now))
             }
             return failed(error, site, request)
         }
@@ -187,8 +187,9 @@ extension Router {
         wait.recordTimeout(now: now)
         if let end {
             let index = hedge.step.index
-            judge(
-                end, at: Placement(candidate: hedge.routes.candidates[index], index: index, startedAt: wait.startedAt),
+            judge.verdict(
+                on: end,
+                at: AttemptPlacement(candidate: hedge.routes.candidates[index], index: index, startedAt: wait.startedAt),
                 request)
             if case .failed = end { state.counters.failovers.increment() }
         }
@@ -204,13 +205,15 @@ extension Router {
         // Keep only the first attempt's stream.
         request.cancellation.attempts = (request.cancellation.attempts.1, nil)
         flight.connection.stream.close()
-        let placement = Placement(candidate: flight.candidate, index: flight.index, startedAt: flight.wait.startedAt)
+        let placement = AttemptPlacement(candidate: flight.candidate, index: flight.index, startedAt: flight.wait.startedAt)
         endSecondAttempt(at: placement, end, request, hedge)
     }
 
-    private func endSecondAttempt(at placement: Placement, _ end: Attempt?, _ request: InferenceRequest, _ hedge: Hedge) {
+    private func endSecondAttempt(
+        at placement: AttemptPlacement, _ end: Attempt?, _ request: InferenceRequest, _ hedge: Hedge
+    ) {
         placement.candidate.load.ended(reported: false)
-        if let end { judge(end, at: placement, request) }
+        if let end { judge.verdict(on: end, at: placement, request) }
         hedge.secondEnded(end.map(ReceiptTrail.End.init) ?? .outrun, now: request.loop.now)
     }
 

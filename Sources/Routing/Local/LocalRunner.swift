@@ -1,0 +1,239 @@
+import Gossip
+import LocalModels
+import Planning
+import Selection
+import Transport
+
+/// Runs a request at one of this node's own models: takes a slot, adapts the request, and calls a server or submits a task.
+///
+/// This is all that the mesh port can do with a request. The forwarder is private, so nothing that holds a runner can send to another node.
+public final class LocalRunner: Sendable {
+    let state: MeshState
+    let crashes: CrashTracker
+    private let recorder: RequestRecorder
+    private let forwarder: Forwarder
+    private let tasks: TaskRunner
+    /// The key of cache salts.
+    private let cacheSecret: [UInt8]
+
+    init(
+        state: MeshState, crashes: CrashTracker, recorder: RequestRecorder, forwarder: Forwarder, tasks: TaskRunner,
+        cacheSecret: [UInt8]
+    ) {
+        self.state = state
+        self.crashes = crashes
+        self.recorder = recorder
+        self.forwarder = forwarder
+        self.tasks = tasks
+        self.cacheSecret = cacheSecret
+    }
+
+    /// Runs a request on a local server once a slot is free.
+    ///
+    /// - Parameter queues: whether to queue for a slot. Otherwise a full gate rejects the request.
+    @inline(__always)
+    func admitAndRun(
+        _ request: InferenceRequest, _ model: LocalModel, queues: Bool,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let since = request.loop.now
+        let refused =
+            enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
+        if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
+        if let refused { return refused }
+        return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
+    }
+
+    /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
+    @inline(never)
+    func enterNow(_ model: LocalModel, _ request: InferenceRequest, queues: Bool) -> Bool {
+        if let pool = model.pool {
+            let site = request.inFlight.peer?.siteName
+            pool.noteArrival(
+                of: request.inFlight.user?.identity, from: site == state.me.siteName ? nil : site, request.priority)
+        }
+        request.isGuest =
+            model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
+        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
+    }
+
+    /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
+    ///
+    /// - Parameter entry: the entry site.
+    @inline(never)
+    func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
+        let gate = model.gate
+        let inFlight = request.inFlight
+        guard queues || gate.isClosed else { return .refused(retryAfterSeconds: gate.retryAfterSeconds) }
+        let admission = request.admission(at: entry, weights: gate.settings.weights)
+        do throws(Gate.Refusal) {
+            try await gate.enter(admission, for: inFlight.cancellation)
+            return nil
+        } catch {
+            switch error {
+            case .full, .queueFull, .late: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
+            case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
+            case .timedOut:
+                if request.loop.now >= request.deadline { return .failed(.deadline) }
+                return .failed(
+                    RoutingFailure(
+                        .overloaded, status: 503, "no slot for \(model.id) became free at site \(state.me.site) in time",
+                        retryAfterSeconds: gate.retryAfterSeconds))
+            case .clientGone: return inFlight.cancelledAttempt()
+            }
+        }
+    }
+
+    /// Runs a request that holds its slot.
+    ///
+    /// - Parameter queues: whether the request was allowed to queue for it.
+    @inline(never)
+    func run(
+        _ request: InferenceRequest, _ model: LocalModel, _ slot: consuming Slot, queues: Bool,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let attempt: Attempt
+        beginRun(of: request, by: model, queues: queues)
+        if request.mayNeedAdapting(to: model), let failure = await adapt(request, to: model) {
+            attempt = .failed(failure)
+        } else if request.needsSlot || request.attempt.adaptation == nil {
+            attempt = await callBackend(model, slot, request, queues: queues, fields: fields)
+        } else {
+            attempt = await countByGenerating(request, model, fields: fields)
+        }
+        endRun(of: request, by: model, attempt)
+        return attempt
+    }
+
+    @inline(never)
+    private func beginRun(of request: InferenceRequest, by model: LocalModel, queues: Bool) {
+        request.attempt.model = model
+        if !request.removals.isEmpty { request.attempt.form.removals = request.removals }
+        if case let scope = model.served.variant.promptCache, scope != .all, request.route != .tasks {
+            request.attempt.form.salt = request.cacheSalt(in: scope, at: state.me, secret: cacheSecret)
+        }
+        request.attempt.parameters = recorder.parameters(of: request)
+        request.attempt.isPreemptible = request.priority == .batch && !queues
+        request.earlyHead?.didGetSlot()
+        if recorder.isTracing { request.trace?.beginServerCall(now: request.loop.now) }
+    }
+
+    /// Returns the failure if the request cannot be adapted to the server.
+    @inline(never)
+    private func adapt(_ request: InferenceRequest, to model: LocalModel) async -> RoutingFailure? {
+        do throws(RoutingFailure) { try await request.adapt(to: model) } catch { return error }
+        return nil
+    }
+
+    @inline(never)
+    private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
+        recorder.recordRun(of: request, by: model)
+        if recorder.isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
+    }
+
+    /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an
+    /// estimate.
+    @inline(never)
+    private func countByGenerating(_ request: InferenceRequest, _ model: LocalModel, fields: (any ResponseSink) -> Void)
+        async -> Attempt
+    {
+        if model.gate.tryEnter(request.priority, rejectWhenFull: false) {
+            return await callBackend(model, Slot(of: model.gate), request, queues: false, fields: fields)
+        }
+        await request.sink.respond(
+            status: 200, contentType: "application/json", body: #"{"input_tokens":\#(request.needs.promptTokens)}"#,
+            fields: fields)
+        return request.isAbandoned ? .clientGone : .answered
+    }
+
+    @inline(__always)
+    private func callBackend(
+        _ model: LocalModel, _ slot: consuming Slot, _ request: InferenceRequest, queues: Bool,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        switch model.backend {
+        case .server(let server):
+            request.inFlight.holdSlot(slot)
+            request.inFlight.setServer(server)
+            let preemption = BatchPreemption.of(request, at: model.gate)
+            var attempt = await call(server, of: model, request, fields: fields)
+            if case .refused = attempt, queues { attempt = await callInTurn(server, of: model, request, fields: fields) }
+            request.inFlight.releaseSlot()
+            return preemption?.end(attempt) ?? attempt
+        case .pool(let pool): return await call(pool, of: model, slot, request, queues: queues, fields: fields)
+        case .tasks(let backend): return await tasks.run(request, model, backend, slot, fields: fields)
+        }
+    }
+
+    /// Returns `refused` if it is a suspect's turn at the server.
+    @inline(__always)
+    func call(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        if request.history.crashes.isSuspect { return await callApart(server, of: model, request, fields: fields) }
+        if request.priority == .batch, server.delaysBatches(now: request.loop.now) { return .refused(retryAfterSeconds: 1) }
+        return await callAndReview(server, of: model, request, fields: fields)
+    }
+
+    @inline(__always)
+    func callAndReview(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        if server.turns.isEnabled { return await callTakingTurns(server, of: model, request, fields: fields) }
+        return await callChecked(server, of: model, request, fields: fields)
+    }
+
+    /// Runs a request unless its model has made room meanwhile.
+    @inline(never)
+    private func callTakingTurns(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        let isGuest = request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
+        let requester = isGuest ? .guest : request.priority.requester
+        guard let name = server.turns.name(of: model) else {
+            return await callChecked(server, of: model, request, fields: fields)
+        }
+        guard server.turns.update({ $0.beginRequest(for: name, by: requester, now: $1) }) else {
+            model.didLoseTurn()
+            return .failed(.stale("\(model.id) has made room for another model at site \(state.me.site)"))
+        }
+        let attempt = await callChecked(server, of: model, request, fields: fields)
+        server.turns.update { $0.endRequest(for: name, now: $1) }
+        return attempt
+    }
+
+    @inline(__always)
+    private func callChecked(
+        _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
+        request.attempt.sentAt = request.loop.now
+        request.attempt.hasTimedOut = false
+        var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
+        if server.isOllama, let refusal = await prepareForOllama(request, model, at: server, fields: fields) {
+            return refusal
+        }
+        let attempt = await forwarder.attempt(request, &call, fields: fields)
+        if case .answered = attempt { return attempt }
+        return await crashes.review(attempt, at: server, of: model, request)
+    }
+
+    /// Measures the time to first token and the generation speed of a stream. A non-streamed response reveals neither.
+    @inline(never)
+    private func clock(_ request: InferenceRequest, _ model: LocalModel, at server: InferenceServer) -> FirstTokenClock? {
+        request.isStream ? FirstTokenClock(model.gate.speed, server.limit, startedAt: request.loop.now) : nil
+    }
+}
+
+extension InferenceRequest {
+    /// The request as a gate sees it.
+    ///
+    /// - Parameter entry: the entry site.
+    func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
+        var admission = AdmissionRequest(
+            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
+            tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
+        admission.isGuest = isGuest
+        admission.weigh(site: entry, project: project, by: weights)
+        return admission
+    }
+}
