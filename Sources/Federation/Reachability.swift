@@ -60,7 +60,7 @@ final class Reachability: Sendable {
         for peer in peers.shuffled().prefix(3) where !isReached {
             guard let address = peer.identity?.mesh,
                 let response = try? await mesh.post(
-                    MeshPort.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
+                    MeshWire.dialBackPath, to: peer.id, at: address, body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
                     seconds: 10),
                 let dialBack = JSONCoding.decode(MeshPort.DialBackResponse.self, response.body), !isReached
             else { continue }

@@ -215,7 +215,7 @@ struct MeshProbe: Sendable {
         let startedAt = mesh_monotonic_ns()
         var sentAt = startedAt
         let response = try await pool.request(
-            upstream, method: "POST", target: MeshPort.dialBackPath.description,
+            upstream, method: "POST", target: MeshWire.dialBackPath.description,
             fields: [("Content-Type", "application/json")], body: Array(#"{"port":\#(port)}"#.utf8), limit: 4096,
             deadline: startedAt &+ Self.timeoutNanoseconds
         ) { (stream) throws(TransportError) in

@@ -147,7 +147,7 @@ package struct LinkWarmer: Sendable {
         try connection.stream.checkPeer(is: node)
         let sentAt = connection.stream.now
         connection.expect(.transport)
-        connection.startRequest("POST", MeshPort.pingPath.description)
+        connection.startRequest("POST", MeshWire.pingPath.description)
         connection.field("Content-Length", 0)
         connection.endFields()
         try await connection.stream.flush()

@@ -75,8 +75,8 @@ package final class RelayDialer: StreamDialer {
             return stream
         }
         return try await dialer.switched(
-            over: relay.upstream, target: MeshPort.relayPath.description,
-            fields: [(MeshPort.targetField, target.description)], isForRequest: isForRequest, deadline: deadline,
+            over: relay.upstream, target: MeshWire.relayPath.description,
+            fields: [(MeshWire.targetField, target.description)], isForRequest: isForRequest, deadline: deadline,
             checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: relay.node) })
     }
 }

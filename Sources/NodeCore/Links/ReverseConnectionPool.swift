@@ -107,7 +107,7 @@ package final class ReverseConnectionPool: Sendable {
         let me = me
         var node: NodeID?
         return try await context.pool.dialer.switched(
-            over: relays[relay], target: MeshPort.reverseConnectionPath.description,
+            over: relays[relay], target: MeshWire.reverseConnectionPath.description,
             interimTimeout: settings.keepAlive * 3,
             deadline: context.loop.now &+ Self.connectNanoseconds,
             checkPeer: { (stream) throws(TransportError) in

@@ -108,9 +108,9 @@ extension MeshShell {
         // A handshake that begins just before the deadline would be wasted.
         try await pool.awaitTurn(for: upstream, deadline: deadline &- UInt64(timeoutSeconds / 2 * 1e9))
         var peer: NodeID?
-        let path = message.usesShortPath ? MeshPort.shortGossipPath : MeshPort.gossipPath
+        let path = message.usesShortPath ? MeshWire.shortGossipPath : MeshWire.gossipPath
         let response = try await pool.request(
-            upstream, method: "POST", target: path.description, body: message.encode(), host: MeshPort.gossipHost,
+            upstream, method: "POST", target: path.description, body: message.encode(), host: MeshWire.gossipHost,
             limit: WireLimits.messageBytes, deadline: deadline
         ) { (stream) throws(TransportError) in
             peer = stream.peerIdentity as? NodeID
@@ -197,7 +197,7 @@ extension MeshShell {
         do throws(TransportError) {
             guard let body = DirectUse.encode(uses) else { throw TransportError(.system, "the list cannot be encoded") }
             let response = try await post(
-                MeshPort.directUsesPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
+                MeshWire.directUsesPath, to: node, at: address, fields: [("Content-Type", "application/json")], body: body,
                 limit: 65_536, seconds: 10)
             guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
             log.info("notified \(node) of \(uses.count) requests submitted to its endpoints while it was offline")

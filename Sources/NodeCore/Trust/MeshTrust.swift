@@ -148,7 +148,7 @@ package final class MeshTrust: Sendable {
         settings.applicationProtocols = [applicationProtocol]
         if role == .server {
             // Machines that are not yet nodes, and this node's jobs, have application protocols of their own.
-            settings.openProtocols = [EnrolmentRoutes.applicationProtocol, MeshPort.attachmentProtocol]
+            settings.openProtocols = [EnrolmentRoutes.applicationProtocol, MeshWire.attachmentProtocol]
             settings.applicationProtocols += settings.openProtocols
         }
         settings.requiresTLS13 = true

@@ -5,16 +5,6 @@ import LocalModels
 import Selection
 import Transport
 
-/// How a request was changed for its server.
-final class Adaptation {
-    /// The parts that have a fallback translation if the server rejects the request.
-    var alternatives: Fallbacks = []
-    /// The fallbacks already applied.
-    var tried: Fallbacks = []
-    /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
-    var trial: Fallbacks = []
-}
-
 extension InferenceRequest {
     /// Whether `adapt(to:)` may have something to do.
     @inline(never)

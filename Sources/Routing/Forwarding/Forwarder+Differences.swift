@@ -6,26 +6,6 @@ import Synchronization
 import Transport
 import Trust
 
-/// A body that a distant node is asked to keep.
-final class CachedTransfer {
-    /// What is sent in place of the body.
-    struct Difference {
-        let bytes: GeneratedBody
-        let base: SHA256Digest
-        let supersedesBase: Bool
-    }
-
-    let owner: BodyOwner
-    let outline: BodyOutline
-    let sentAt: UInt64
-    /// Nil if the body is sent in full.
-    var difference: Difference?
-
-    init(_ outline: BodyOutline, of owner: BodyOwner, sentAt: UInt64) {
-        (self.outline, self.owner, self.sentAt) = (outline, owner, sentAt)
-    }
-}
-
 /// Sends a distant node only what it does not have.
 extension Forwarder {
     /// Returns nil if the request is to be sent as it is.

@@ -31,7 +31,7 @@ extension Forwarder {
         }
         if status == 503, let reasonRange = connection.head.first(named: "meshnode-refused", in: connection.headBytes) {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
-            if equalsFolded(reason, MeshPort.overQuota) { return .failed(await overQuota(connection, site: site)) }
+            if equalsFolded(reason, MeshWire.overQuota) { return .failed(await overQuota(connection, site: site)) }
             let isStale = equalsFolded(reason, "not_running")
             let seconds = connection.retryAfterSeconds()
             await drain(connection)

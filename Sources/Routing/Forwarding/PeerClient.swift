@@ -70,7 +70,7 @@ public final class PeerClient: Sendable {
             let candidate = routes.candidates[index]
             context.spawn { context in
                 let response = try? await context.pool.request(
-                    upstream, method: "POST", target: MeshPort.loadPath.description, body: Array(candidate.variant.id.utf8),
+                    upstream, method: "POST", target: MeshWire.loadPath.description, body: Array(candidate.variant.id.utf8),
                     limit: 1024, deadline: context.loop.now &+ Self.probeTimeoutNanoseconds,
                     checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) })
                 guard let report = response?.body.withUnsafeBytes({ LoadReport($0) }) else { return }

@@ -151,6 +151,4 @@ extension HTTPClientConnection {
     fileprivate func startRequest(_ method: StaticString, _ path: StaticString) {
         startRequest(method, UnsafeRawBufferPointer(start: path.utf8Start, count: path.utf8CodeUnitCount))
     }
-
-    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
 }

@@ -128,7 +128,10 @@ public final class LocalRunner: Sendable {
     @inline(never)
     private func endRun(of request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
         recorder.recordRun(of: request, by: model)
-        if recorder.isTracing { request.trace?.recorder?.endServerSpan(request, by: model, attempt) }
+        if recorder.isTracing {
+            request.trace?.recorder?.endServerSpan(
+                attempt, on: request.route, by: model, tap: request.inFlight.tap, now: request.loop.now)
+        }
     }
 
     /// Counts tokens at a server that has no route for it. That starts a generation, which needs a slot; if none is free, the client gets an

@@ -105,9 +105,6 @@ public final class DialBack: Sendable {
 }
 
 extension MeshPort {
-    /// The path for dial-back requests. The body, such as `{"port":8201}`, is used if the peer's record is unknown here.
-    public static let dialBackPath: StaticString = "/meshnode/v1/dial-back"
-
     private struct DialBackRequest: Decodable { var port: Int? }
 
     /// The response: `result`, `dialled` (the address), `at` (this node's clock, in milliseconds since 1970) and optionally `software`.

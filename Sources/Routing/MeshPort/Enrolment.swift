@@ -121,11 +121,11 @@ extension MeshPort {
                 $0.field("Retry-After", seconds)
             }
         }
-        let isBundle = exchange.withPath { Self.equal($0, EnrolmentRoutes.bundlePath) }
-        let isJoin = exchange.withPath { Self.equal($0, EnrolmentRoutes.joinPath) }
+        let isBundle = exchange.withPath { MeshWire.equal($0, EnrolmentRoutes.bundlePath) }
+        let isJoin = exchange.withPath { MeshWire.equal($0, EnrolmentRoutes.joinPath) }
         switch exchange.request.head.method {
         case .get where isBundle: await send(await enrolment.bundle(), exchange)
-        case .post where isJoin || exchange.withPath({ Self.equal($0, EnrolmentRoutes.recoveryPath) }):
+        case .post where isJoin || exchange.withPath({ MeshWire.equal($0, EnrolmentRoutes.recoveryPath) }):
             // Allow one join per connection.
             exchange.closesAfter = true
             do throws(HTTPSyntaxError) {

@@ -132,8 +132,6 @@ extension MeshPort {
 
     // Quotas for other sites' users. Together with the gate's fair queueing, they give each site its fair share.
 
-    static let overQuota: StaticString = "over_quota"
-
     /// Reserves a peer's request against this site's peer quotas. Nodes of this site are exempt.
     @inline(never)
     func reserveQuotas(
@@ -157,7 +155,7 @@ extension MeshPort {
         let body = Dialect.openAI.error(
             status: 429, type: refusal.type, code: refusal.code, parameter: nil, message: refusal.message)
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
-            $0.field("Meshnode-Refused", Self.overQuota)
+            $0.field("Meshnode-Refused", MeshWire.overQuota)
             if let seconds = refusal.retryAfterSeconds { $0.field("Retry-After", seconds) }
             $0.field("Meshnode-Load", Self.loadReport(model).text)
         }
@@ -172,14 +170,14 @@ extension MeshPort {
             exchange.closesAfter = true
             return await sendError(exchange, 403, "not_linked", "this node is not linked with the federation \(federation)")
         }
-        if exchange.withPath({ Self.equal($0, LinkList.path) }) {
+        if exchange.withPath({ MeshWire.equal($0, LinkList.path) }) {
             do throws(HTTPSyntaxError) {
                 _ = try await exchange.readBody(limit: 1024)
             } catch { return await sendError(exchange, error.status, "bad_body", error.reason) }
             let list = link.list(of: state.view.mesh, as: self.federation)
             return await exchange.respond(status: 200, contentType: "application/json", body: list.encode())
         }
-        for route in InferenceRoute.allCases where exchange.withPath({ Self.equal($0, route.path) }) {
+        for route in InferenceRoute.allCases where exchange.withPath({ MeshWire.equal($0, route.path) }) {
             return await serve(exchange, route, peer, link: link)
         }
         await sendError(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")

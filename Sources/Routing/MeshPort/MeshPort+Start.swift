@@ -6,9 +6,6 @@ import Selection
 import Transport
 
 extension MeshPort {
-    /// The path at which a peer requests a model start for one of its users.
-    public static let startPath: StaticString = "/meshnode/v1/start"
-
     func start(_ exchange: HTTPExchange, _ peer: NodeID) async {
         guard let name = exchange.text(named: "meshnode-model"), let model = models.current[name],
             model.variant.policy != "local"

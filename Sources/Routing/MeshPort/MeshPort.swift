@@ -94,24 +94,6 @@ public final class MeshPort: HTTPHandler {
         self.log = log
     }
 
-    /// The application protocol (ALPN) of jobs that attach their servers. They have a token instead of a certificate.
-    public static let attachmentProtocol = "meshnode-attach/1"
-
-    /// The gossip path for nodes that support only version 1.
-    public static let gossipPath: StaticString = "/meshnode/v1/gossip"
-
-    /// The gossip path for all other nodes. It uses minimal headers, and `204` for a bare `ack`.
-    public static let shortGossipPath: StaticString = "/g"
-
-    /// A placeholder `Host` for gossip. Certificates identify the nodes.
-    public static let gossipHost: StaticString = "m"
-
-    /// The path on which a peer reports what it submitted to our endpoints while we were down.
-    public static let directUsesPath: StaticString = "/meshnode/v1/direct-uses"
-
-    /// The path for testing a link and keeping it alive.
-    public static let pingPath: StaticString = "/meshnode/v1/ping"
-
     public func refused(_ error: TransportError, from address: SocketAddress?) { log(error, address) }
 
     public func handle(_ exchange: HTTPExchange) async {
@@ -119,7 +101,7 @@ public final class MeshPort: HTTPHandler {
             if let enrolment, exchange.stream.applicationProtocol == EnrolmentRoutes.applicationProtocol {
                 return await enrol(exchange, enrolment)
             }
-            if let attachments, exchange.stream.applicationProtocol == Self.attachmentProtocol {
+            if let attachments, exchange.stream.applicationProtocol == MeshWire.attachmentProtocol {
                 return await attachments.handle(exchange)
             }
             exchange.closesAfter = true
@@ -151,33 +133,32 @@ public final class MeshPort: HTTPHandler {
     }
 
     private static func inferenceRoute(_ path: UnsafeRawBufferPointer) -> InferenceRoute? {
-        InferenceRoute.allCases.first { equal(path, $0.path) }
+        InferenceRoute.allCases.first { MeshWire.equal(path, $0.path) }
     }
 
     /// Serves the node-to-node routes.
     @inline(never)
     private func serveNodeRoute(_ exchange: HTTPExchange, _ peer: NodeID) async {
-        if exchange.withPath({ Self.equal($0, Self.shortGossipPath) || Self.equal($0, Self.gossipPath) }) {
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.shortGossipPath) || MeshWire.equal($0, MeshWire.gossipPath) }) {
             return await exchangeGossip(exchange, peer)
         }
-        if exchange.withPath({ Self.equal($0, Self.directUsesPath) }) { return await serveDirectUses(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.dialBackPath) }) { return await serveDialBack(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.pingPath) }) {
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.directUsesPath) }) {
+            return await serveDirectUses(exchange, peer)
+        }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.dialBackPath) }) { return await serveDialBack(exchange, peer) }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.pingPath) }) {
             return await exchange.respond(status: 204, contentType: "text/plain", body: "")
         }
-        if exchange.withPath({ Self.equal($0, Self.loadPath) }) { return await serveLoadProbe(exchange) }
-        if exchange.withPath({ Self.equal($0, Self.startPath) }) { return await start(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.reverseConnectionPath) }) { return await register(exchange, peer) }
-        if exchange.withPath({ Self.equal($0, Self.relayPath) }) { return await relay(exchange, peer) }
-        for route in routes where exchange.withPath({ Self.equal($0, route.path) }) {
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.loadPath) }) { return await serveLoadProbe(exchange) }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.startPath) }) { return await start(exchange, peer) }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.reverseConnectionPath) }) {
+            return await register(exchange, peer)
+        }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.relayPath) }) { return await relay(exchange, peer) }
+        for route in routes where exchange.withPath({ MeshWire.equal($0, route.path) }) {
             return await serve(exchange, by: route, peer)
         }
         await sendError(exchange, 404, "unknown_route", "the mesh port has no such route")
-    }
-
-    static func equal(_ path: UnsafeRawBufferPointer, _ text: StaticString) -> Bool {
-        guard let bytes = path.baseAddress, path.count == text.utf8CodeUnitCount else { return false }
-        return memcmp(bytes, text.utf8Start, path.count) == 0
     }
 
     private func serveDirectUses(_ exchange: HTTPExchange, _ peer: NodeID) async {

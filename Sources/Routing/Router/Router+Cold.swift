@@ -193,7 +193,7 @@ extension Router {
             guard startRequestThrottle.maySend("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
             do throws(TransportError) {
                 let response = try await request.worker.pool.request(
-                    upstream, method: "POST", target: MeshPort.startPath.description,
+                    upstream, method: "POST", target: MeshWire.startPath.description,
                     fields: [
                         ("Meshnode-Model", routes.id), ("Meshnode-Request-Id", request.requestID),
                         ("Meshnode-Priority", request.priority.rawValue),

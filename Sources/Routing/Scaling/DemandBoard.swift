@@ -2,15 +2,6 @@ import Base
 import Gossip
 import Planning
 
-/// What is left of a batch, as one of its lines carries it.
-package final class Backlog: Sendable {
-    let batch: String
-    /// The slots that it needs to finish in its window.
-    let slots: Double
-
-    package init(batch: String, slots: Double) { (self.batch, self.slots) = (batch, slots) }
-}
-
 /// Counts this node's requests for the models that some site starts for others, by the sites at which they may run.
 package final class DemandBoard: Sendable {
     /// One request in the count. It must be ended once.

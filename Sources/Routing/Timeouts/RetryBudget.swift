@@ -1,4 +1,5 @@
 import Base
+import Selection
 import Synchronization
 
 /// Limits this node's retries, so that a failure in one place does not double the load elsewhere: a fifth of the requests, plus a few per minute
@@ -84,5 +85,27 @@ public final class SharedRetryBudget: Sendable {
             $0.refill(requests: requests, now: now)
             return $0.balance >= 1
         }
+    }
+}
+
+/// The budget and counters for the second attempts of all workers.
+public final class HedgeBudget: Sendable {
+    /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
+    private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, maximum: 100))
+    /// Second attempts made.
+    public let started = Atomic<Int>(0)
+    /// Second attempts that delivered the response.
+    public let won = Atomic<Int>(0)
+    /// Second attempts denied by the budget.
+    public let denied = Atomic<Int>(0)
+
+    /// - Parameter requests: The number of requests since this node started.
+    func take(_ rule: HedgeRule, requests: Int, now: UInt64) -> Bool {
+        let isGranted = budget.withLock { budget in
+            budget.share = min(rule.share, HedgeRule.maxShare)
+            return budget.take(requests: requests, now: now)
+        }
+        if isGranted { started.increment() } else { denied.increment() }
+        return isGranted
     }
 }

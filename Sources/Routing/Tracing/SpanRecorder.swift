@@ -48,12 +48,12 @@ final class SpanRecorder {
     }
 
     /// Closes the span of the server call, whatever its outcome.
-    func endServerSpan(_ request: InferenceRequest, by model: LocalModel, _ attempt: Attempt) {
+    func endServerSpan(_ attempt: Attempt, on route: InferenceRoute, by model: LocalModel, tap: ResponseTap, now: UInt64) {
         guard let run else { return }
         self.run = nil
-        let operation = request.route.operation
+        let operation = route.operation
         var span = TraceSpan(
-            "\(operation) \(model.id)", id: run.id, parent: run.parent, startedAt: run.startedAt, ended: request.loop.now)
+            "\(operation) \(model.id)", id: run.id, parent: run.parent, startedAt: run.startedAt, ended: now)
         span.kind = .client
         span.set("gen_ai.operation.name", operation)
         span.set("gen_ai.provider.name", model.variant.engine.value?.lowercased() ?? model.variant.backend)
@@ -62,7 +62,6 @@ final class SpanRecorder {
             span.set("server.address", server.upstream.target.host)
             span.set("server.port", Int(server.upstream.target.port))
         }
-        let tap = request.inFlight.tap
         if tap.hasResponse {
             let reportedUsage = tap.reportedUsage
             span.firstTokenAt = tap.firstAt

@@ -4,62 +4,6 @@ import LocalModels
 import Selection
 import Transport
 
-/// Where a candidate's requests go.
-public enum RouteTarget: Sendable {
-    case local(LocalModel)
-    /// The mesh port of another node.
-    case peer(Upstream)
-}
-
-/// All candidates for one model and, at the same indices, their targets. A class, because every request holds it.
-public final class ModelRoutes: Sendable {
-    /// The model's ID in the catalog. The requested name may be an alias.
-    public let id: String
-    public let candidates: [Candidate]
-    public let targets: [RouteTarget]
-    /// Endpoints that may be used directly while their site's nodes are down.
-    public let directs: [DirectRoute]
-    /// The longest context of any variant in tokens, or `Int.max` if one is unknown.
-    let longestContext: Int
-    /// The default variant for embeddings, or nil if there is only one.
-    public let embeddingVariant: VariantKey?
-    /// Whether any site has scheduled the model's retirement or has retired it.
-    public let isRetiring: Bool
-    /// The model of which this is an adapter at every site, if any.
-    public let parent: String?
-    /// Whether some site starts the model for others, or may start its parent. Its requests are then counted for gossip.
-    let isScaled: Bool
-    /// The narrowest of its variants.
-    private let promptCache: PromptCacheScope
-
-    public init(
-        id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
-        hasRetiredOffers: Bool = false
-    ) {
-        self.id = id
-        self.candidates = candidates
-        self.targets = targets
-        self.directs = directs
-        longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
-        embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
-        let parent = candidates.first?.variant.parent
-        self.parent = candidates.allSatisfy { $0.variant.parent == parent } ? parent : nil
-        isScaled = self.parent != nil || candidates.contains { $0.isOwn && $0.variant.start?.sites.isEmpty == false }
-        isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
-        promptCache =
-            PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
-    }
-
-    /// The user or project that shares cached prompts with a request of this site; nil if all users do.
-    public func cacheSharers(user: String?, project: String?) -> String? {
-        switch promptCache {
-        case .user: user
-        case .project: project ?? user
-        case .site, .all: nil
-        }
-    }
-}
-
 /// The routing table of all workers: an immutable snapshot that is replaced atomically.
 public final class RoutingView: Sendable {
     /// The routes of each model, by ID and by alias.

@@ -237,11 +237,6 @@ final class ReverseConnection: Sendable {
 /// The two routes of a relay node. An outbound-only node opens reverse connections here, and a caller has one of them spliced to its own. Both
 /// sides shut down TLS with the relay cleanly and handshake with each other, so the relay cannot read their traffic.
 extension MeshPort {
-    public static let reverseConnectionPath: StaticString = "/meshnode/v1/park"
-    public static let relayPath: StaticString = "/meshnode/v1/carry"
-    /// The header that names the caller's target as `site/node`.
-    public static let targetField: StaticString = "Meshnode-Target"
-
     /// Holds a peer's reverse connection until a caller claims it.
     func register(_ exchange: HTTPExchange, _ peer: NodeID) async {
         guard let broker else { return await rejectRelayRequest(exchange, 404, "not_a_carrier") }

@@ -4,17 +4,6 @@ import Selection
 import Transport
 import Trust
 
-/// A body that its entry node wants kept, or has sent as a difference.
-final class ReceivedTransfer {
-    /// Nil if the user or the data's class allows no keeping.
-    let owner: BodyOwner?
-    /// The body that a difference refers to.
-    let base: SHA256Digest?
-    var isKept = false
-
-    init(owner: BodyOwner?, base: SHA256Digest?) { (self.owner, self.base) = (owner, base) }
-}
-
 /// Rebuilds and keeps the bodies of distant nodes.
 extension MeshPort {
     static let unknownBase = HTTPSyntaxError(status: 409, reason: "this node cannot rebuild the body; send it in full")

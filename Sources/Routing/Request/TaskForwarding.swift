@@ -29,18 +29,6 @@ extension InferenceRequest {
     }
 }
 
-extension ServerError {
-    /// The cause of a task's error. Only the status counts, because the words of language models' servers mean nothing here.
-    var causeOfTask: Cause {
-        switch status {
-        case _ where isEndpointFault: .broken
-        case 429, 503: .busy
-        case ..<500: .badRequest
-        default: .broken
-        }
-    }
-}
-
 extension HTTPClientConnection {
     var declaresJSON: Bool {
         head.first(.contentType).map { beginsFolded(UnsafeRawBufferPointer(rebasing: headBytes[$0]), "application/json") }

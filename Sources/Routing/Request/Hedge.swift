@@ -124,25 +124,3 @@ final class Hedge {
             candidates: first.candidates, ageSeconds: candidate.load.sample().ageSeconds(now: now))
     }
 }
-
-/// The budget and counters for the second attempts of all workers.
-public final class HedgeBudget: Sendable {
-    /// There is no initial reserve: two of the first hundred requests may be hedged, and none of the first 49.
-    private let budget = Locked(RetryBudget(share: HedgeRule.maxShare, reserve: 0, perMinute: 0, maximum: 100))
-    /// Second attempts made.
-    public let started = Atomic<Int>(0)
-    /// Second attempts that delivered the response.
-    public let won = Atomic<Int>(0)
-    /// Second attempts denied by the budget.
-    public let denied = Atomic<Int>(0)
-
-    /// - Parameter requests: The number of requests since this node started.
-    func take(_ rule: HedgeRule, requests: Int, now: UInt64) -> Bool {
-        let isGranted = budget.withLock { budget in
-            budget.share = min(rule.share, HedgeRule.maxShare)
-            return budget.take(requests: requests, now: now)
-        }
-        if isGranted { started.increment() } else { denied.increment() }
-        return isGranted
-    }
-}

@@ -100,3 +100,13 @@ extension InferenceRequest {
         }
     }
 }
+
+/// How a request was changed for its server.
+final class Adaptation {
+    /// The parts that have a fallback translation if the server rejects the request.
+    var alternatives: Fallbacks = []
+    /// The fallbacks already applied.
+    var tried: Fallbacks = []
+    /// Fallbacks that are learned only once the server accepts the request, which proves that they caused the rejection.
+    var trial: Fallbacks = []
+}

@@ -99,9 +99,9 @@ struct PeerFields: Equatable {
         case .requestID: requestID = RequestID(utf8: try bounded(value, name))
         case .user: user = try text(value, name)
         case .admission:
-            if MeshPort.equal(value, "queue") {
+            if MeshWire.equal(value, "queue") {
                 mayQueue = true
-            } else if !MeshPort.equal(value, "refuse") {
+            } else if !MeshWire.equal(value, "refuse") {
                 throw invalid(name, "queue or refuse")
             }
         case .priority:
@@ -153,45 +153,6 @@ struct PeerFields: Equatable {
 
     private func invalid(_ name: Name, _ allowed: String) -> PeerFieldError {
         PeerFieldError(reason: "\(name.text) takes \(allowed)")
-    }
-
-    /// The request that the head describes. Its body is not read yet.
-    ///
-    /// - Parameters:
-    ///   - inFlight: the in-flight state, after its `begin`.
-    ///   - user: the verified user. If nil, the name from the entry node is used.
-    ///   - startedAt: the arrival time, in monotonic nanoseconds like `now`.
-    @inline(never)
-    func request(
-        _ inFlight: InFlightRequest, _ route: InferenceRoute, model: String, user: RequestUser?, from peer: NodeID,
-        startedAt: UInt64, now: UInt64
-    ) -> InferenceRequest {
-        let request = InferenceRequest(
-            inFlight, route: route, body: 0..<0, modelRange: 0..<0, needs: RequestNeeds(model: model), id: requestID,
-            user: user?.accountName ?? (self.user.isEmpty ? "\(peer)" : self.user), startedAt: startedAt,
-            deadline: nanosecondsLeft.map { now &+ $0 } ?? .max)
-        request.needs.promptTokens = promptTokens
-        request.needs.answerTokens = answerTokens
-        request.priority = priority
-        request.project = user?.project
-        request.attempt.isContinuation = continues
-        request.history = history
-        return request
-    }
-
-    /// Writes the headers that `init` reads, except the model, request ID and user, which the caller writes.
-    static func write(_ request: InferenceRequest, queues: Bool, to connection: HTTPClientConnection) {
-        connection.field("Meshnode-Admission", queues ? "queue" : "refuse")
-        if request.priority != .interactive { connection.field("Meshnode-Priority", request.priority.rawValue) }
-        connection.field("Meshnode-Tokens", tokens(request.needs.promptTokens, request.needs.answerTokens))
-        if let left = secondsLeft(request.deadline, now: connection.stream.now) {
-            connection.field("Meshnode-Deadline", left)
-        }
-        if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
-        if request.history != AttemptHistory() { connection.field("Meshnode-History", request.history.text) }
-        guard let transfer = request.attempt.transfer else { return }
-        connection.field("Meshnode-Keep", transfer.owner.label)
-        if let base = transfer.difference?.base { connection.field("Meshnode-Base", base.hex) }
     }
 
     static func tokens(_ prompt: Int, _ answer: Int) -> ShortText {
@@ -301,4 +262,8 @@ extension Stream {
             throw TransportError(.tls, "another node answers where \(expected) was expected")
         }
     }
+}
+
+extension HTTPClientConnection {
+    func field(_ name: StaticString, _ value: ShortText) { value.withBytes { field(name, $0) } }
 }

@@ -141,120 +141,25 @@ public final class InferenceRequest {
         let outcome = await OneShotWaiter().wait(for: cancellation, deadline: loop.now &+ nanoseconds)
         return outcome == .clientGone ? inFlight.cancelledAttempt() : nil
     }
-}
 
-/// Timeouts for the phases of a forwarded request, in nanoseconds.
-public struct ForwardTimeouts: Sendable {
-    /// From the last request byte to the first response byte, unless the server is known to be alive.
-    public var firstByte: UInt64 = 300_000_000_000
-    /// Between two chunks of a response.
-    public var stall: UInt64 = 600_000_000_000
-    /// Extra time allowed for the first byte if the request may queue at another site.
-    public var queue: UInt64 = 30_000_000_000
-    /// Waiting for a starting model, if the client sets no deadline.
-    public var start: UInt64 = 60_000_000_000
-    /// Interval of keep-alive comments to a streaming client.
-    public var streamKeepAlive: UInt64 = 15_000_000_000
-    public init() {}
-}
-
-/// Where a response comes from and how the site was selected, as reported in the `X-Mesh-…` headers.
-public struct ResponseOrigin: Sendable {
-    let candidate: Candidate
-    public let reason: RouteReason
-    public let tries: Int
-    public let candidates: Int
-    /// Age of the load report that was used, or nil if there was none.
-    public let ageSeconds: Double?
-
-    public var site: String { candidate.node.siteName }
-    /// `revision=…; dtype=…`.
-    public var variant: String { candidate.variantText }
-
-    /// The value of the `X-Mesh-Route` header.
-    public var route: ShortText {
-        var text = ShortText()
-        text.append("reason=")
-        text.append(reason.rawValue)
-        text.append("; tries=")
-        text.append(tries)
-        text.append("; candidates=")
-        text.append(candidates)
-        text.append("; age=")
-        if let ageSeconds {
-            let tenths = Int(min(ageSeconds * 10, 1e9))
-            text.append(tenths / 10)
-            text.append(".")
-            text.append(tenths % 10)
-        } else {
-            text.append("unknown")
-        }
-        return text
-    }
-
-    /// The same information as an SSE comment, for a response whose head was already sent.
-    var comment: String {
-        EventComment.of(["X-Mesh-Site: \(site)", "X-Mesh-Variant: \(variant)", "X-Mesh-Route: \(route)"])
-    }
-}
-
-/// One attempt's call to a server or peer. Its state lasts across retries on new connections.
-struct UpstreamCall: ~Copyable {
-    enum Destination {
-        /// One of this node's own servers.
-        case server(InferenceServer, LocalModel)
-        /// A node's mesh port. `queues`: the request may queue there.
-        case peer(Candidate, queues: Bool)
-
-        var server: InferenceServer? { if case .server(let server, _) = self { server } else { nil } }
-        /// The model's name for clients, if the receiver knows it by another.
-        var publicName: String? { if case .server(_, let model) = self { model.publicName } else { nil } }
-        var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
-
-        var acknowledgment: Acknowledgment {
-            if case .peer(let peer, _) = self, peer.hasCurrentPort { .response } else { .transport }
-        }
-
-        /// The receiver's name for the model.
-        var model: String {
-            switch self {
-            case .server(_, let model): model.upstreamModel
-            case .peer(let peer, _): peer.variant.id
-            }
-        }
-
-        var firstByte: FirstByteTime {
-            switch self {
-            case .server(_, let model): model.gate.load.firstByte
-            case .peer(let peer, _): peer.load.firstByte
-            }
-        }
-    }
-
-    let upstream: Upstream
-    let destination: Destination
-    let clock: FirstTokenClock?
-    /// The `Authorization` value that was sent to a server.
-    var authorization: String?
-    /// A relay node may fail while the site behind it is up, so a request without a response is retried over other relays.
-    var relaysLeft: Int8
-    var needsFreshConnection = false
-    /// Whether a server may have received the request.
-    var wasSentToServer = false
-    /// Whether the request was already sent again after a server's error.
-    var isRetry = false
-    /// Whether the peer's response reported a load that includes this request.
-    var isLoadReported = false
-
-    init(to upstream: Upstream, _ destination: Destination, clock: FirstTokenClock? = nil) {
-        self.upstream = upstream
-        self.destination = destination
-        self.clock = clock
-        relaysLeft = upstream.isRelayed ? 2 : 0
+    /// Whether another model is to answer instead: this one is out, broken, or closed to the user. A full one is waited for.
+    func leavesToNextModel(_ failure: RoutingFailure) -> Bool {
+        guard fallsBack, !sink.isHeadCommitted, inFlight.parts.isEmpty else { return false }
+        if failure.kind == .unreachable, failure.status >= 500 { return true }
+        return failure.kind == .noneRunning || failure.isOutage || failure.kind.isPolicy || failure.kind.isQuota
     }
 }
 
 extension InferenceBody {
     /// The most tokens that the request allows for each of its prompts, over all choices. Nil if it sets no limit.
     public var outputLimit: Int? { maxTokens.map { $0 * choices } }
+}
+
+/// What is left of a batch, as one of its lines carries it.
+package final class Backlog: Sendable {
+    let batch: String
+    /// The slots that it needs to finish in its window.
+    let slots: Double
+
+    package init(batch: String, slots: Double) { (self.batch, self.slots) = (batch, slots) }
 }

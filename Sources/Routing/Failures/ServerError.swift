@@ -133,3 +133,15 @@ extension RoutingFailure {
         self.upstreamResponse = response
     }
 }
+
+extension ServerError {
+    /// The cause of a task's error. Only the status counts, because the words of language models' servers mean nothing here.
+    var causeOfTask: Cause {
+        switch status {
+        case _ where isEndpointFault: .broken
+        case 429, 503: .busy
+        case ..<500: .badRequest
+        default: .broken
+        }
+    }
+}
