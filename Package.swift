@@ -101,10 +101,10 @@ let package = Package(
         module("Simulation", ["Planning", "Selection"]),
 
         module("Host", ["Transport", "Storage"], optimizedInReleases),
-        module("API", ["Routing", "Host"], optimizedInReleases + unchecked),
-        module("Configuration", ["API", "Globus"], optimizedInReleases),
-        module("NodeCore", ["Configuration"], optimizedInReleases),
-        module("Client", ["Configuration"], optimizedInReleases),
+        module("Configuration", ["Globus", "Host", "Planning", "Selection"], optimizedInReleases),
+        module("API", ["Configuration", "Routing"], optimizedInReleases + unchecked),
+        module("NodeCore", ["API"], optimizedInReleases),
+        module("Client", ["API"], optimizedInReleases),
         module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
 
         capability("Access"),

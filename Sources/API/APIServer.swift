@@ -1,4 +1,5 @@
 import Base
+import Configuration
 import Dialects
 import Glibc
 import Host

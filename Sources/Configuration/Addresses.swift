@@ -1,5 +1,5 @@
-import API
 import Glibc
+import Transport
 
 /// A host name or address with a port, written `host:port`, IPv6 addresses in brackets.
 package struct HostAndPort: Hashable, Sendable, CustomStringConvertible {

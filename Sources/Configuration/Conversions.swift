@@ -2,7 +2,6 @@ import Glibc
 import Globus
 import Gossip
 import Host
-import Routing
 import Transport
 
 extension LogLevel {
@@ -13,17 +12,6 @@ extension LogLevel {
         case .warning: self = .warning
         case .error: self = .error
         }
-    }
-}
-
-extension ForwardTimeouts {
-    package init(_ configuration: NodeConfiguration) {
-        self.init()
-        firstByte = nanoseconds(configuration.timeouts.firstByteSeconds)
-        stall = nanoseconds(configuration.timeouts.stallSeconds)
-        queue = nanoseconds(configuration.limits.queueSeconds)
-        start = nanoseconds(configuration.timeouts.startSeconds)
-        streamKeepAlive = nanoseconds(configuration.timeouts.streamKeepAliveSeconds)
     }
 }
 

@@ -1,4 +1,3 @@
-import API
 import Gossip
 import Selection
 

@@ -1,3 +1,4 @@
+import Configuration
 import Gossip
 import Transport
 
@@ -22,24 +23,6 @@ package struct EntryPolicy: Sendable {
         self.projects = projects
         self.clusters = clusters
         self.crossOrigin = crossOrigin
-    }
-}
-
-/// The origins whose pages may call this node from a browser (CORS: the Fetch standard, §3.3).
-///
-/// Browser credentials such as cookies are never allowed: a page must send its token explicitly.
-package struct CrossOriginPolicy: Sendable, Equatable {
-    /// Origins as browsers send them, such as `https://chat.example.org`; `*` allows all.
-    package var origins: [String]
-
-    package init(origins: [String] = []) { self.origins = origins }
-
-    /// How long a browser may cache a preflight response. This is Chromium's maximum.
-    fileprivate static let maxAgeSeconds = 7200
-
-    /// The `Access-Control-Allow-Origin` value for an origin; nil if the origin is not allowed.
-    package func allowed(_ origin: String) -> String? {
-        origins.contains("*") ? "*" : origins.contains(origin) ? origin : nil
     }
 }
 

@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Configuration
 import Synchronization
 import Transport
 import Trust
@@ -260,20 +261,4 @@ extension IdempotentRequests {
             marks.contains { memmem(events.baseAddress, events.count, $0.utf8Start, $0.utf8CodeUnitCount) != nil }
         }
     }
-}
-
-/// Limits on the responses cached for retries. The cache is in memory only.
-package struct IdempotencySettings: Sendable, Equatable {
-    /// How long a response is cached after it completes; 0 ignores `Idempotency-Key`.
-    package var keptSeconds = 600
-    /// How long a request keeps running with no client waiting. Disconnected clients usually return within seconds.
-    package var patienceSeconds = 30
-    /// Maximum total size of cached responses.
-    package var keptBytes = 134_217_728
-    /// Maximum size of one user's responses; the oldest are evicted. A larger response is not cached.
-    package var bytesPerUser = 8_388_608
-    /// Maximum number of responses per user, including those in flight.
-    package var countPerUser = 100
-
-    package init() {}
 }

@@ -1,4 +1,3 @@
-import API
 import Storage
 
 /// Addresses to listen on.
@@ -61,6 +60,24 @@ extension AdvertiseConfiguration: ConfigurationSection {
     }
 }
 
+/// The origins whose pages may call this node from a browser (CORS: the Fetch standard, §3.3).
+///
+/// Browser credentials such as cookies are never allowed: a page must send its token explicitly.
+package struct CrossOriginPolicy: Sendable, Equatable {
+    /// Origins as browsers send them, such as `https://chat.example.org`; `*` allows all.
+    package var origins: [String]
+
+    package init(origins: [String] = []) { self.origins = origins }
+
+    /// How long a browser may cache a preflight response. This is Chromium's maximum.
+    package static let maxAgeSeconds = 7200
+
+    /// The `Access-Control-Allow-Origin` value for an origin; nil if the origin is not allowed.
+    package func allowed(_ origin: String) -> String? {
+        origins.contains("*") ? "*" : origins.contains(origin) ? origin : nil
+    }
+}
+
 /// The `cors` section.
 extension CrossOriginPolicy: ConfigurationSection {
     package static var initial: Self { Self() }
@@ -91,6 +108,22 @@ extension CrossOriginPolicy: ConfigurationSection {
         else { return nil }
         return text
     }
+}
+
+/// Limits on the responses cached for retries. The cache is in memory only.
+package struct IdempotencySettings: Sendable, Equatable {
+    /// How long a response is cached after it completes; 0 ignores `Idempotency-Key`.
+    package var keptSeconds = 600
+    /// How long a request keeps running with no client waiting. Disconnected clients usually return within seconds.
+    package var patienceSeconds = 30
+    /// Maximum total size of cached responses.
+    package var keptBytes = 134_217_728
+    /// Maximum size of one user's responses; the oldest are evicted. A larger response is not cached.
+    package var bytesPerUser = 8_388_608
+    /// Maximum number of responses per user, including those in flight.
+    package var countPerUser = 100
+
+    package init() {}
 }
 
 extension IdempotencySettings: ConfigurationSection {

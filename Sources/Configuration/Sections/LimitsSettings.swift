@@ -36,7 +36,7 @@ package struct TimeoutConfiguration: Equatable, Sendable {
     /// How long to wait for a starting model if the client sets no deadline.
     package var startSeconds = 60.0
     /// Interval between keep-alive comments to a streaming client.
-    var streamKeepAliveSeconds = 15.0
+    package var streamKeepAliveSeconds = 15.0
     /// Interval between keep-alives on a link to another node. Should be less than half of any proxy's idle timeout.
     package var linkKeepAliveSeconds = 25.0
     /// How long in-flight requests may take after the node has begun to stop.

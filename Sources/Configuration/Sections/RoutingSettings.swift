@@ -1,5 +1,5 @@
-import Routing
 import Selection
+import Transport
 
 /// The `routing` section: the default routing policy and per-model overrides.
 package struct RoutingSettings: ConfigurationSection, Sendable, Equatable {

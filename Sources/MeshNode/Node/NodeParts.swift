@@ -188,3 +188,14 @@ struct NodeParts {
             dialBack: DialBack(securedBy: trust.clientTLS, dialPath: links.dialPath), trustRound: { gate.round })
     }
 }
+
+extension ForwardTimeouts {
+    fileprivate init(_ configuration: NodeConfiguration) {
+        self.init()
+        firstByte = nanoseconds(configuration.timeouts.firstByteSeconds)
+        stall = nanoseconds(configuration.timeouts.stallSeconds)
+        queue = nanoseconds(configuration.limits.queueSeconds)
+        start = nanoseconds(configuration.timeouts.startSeconds)
+        streamKeepAlive = nanoseconds(configuration.timeouts.streamKeepAliveSeconds)
+    }
+}

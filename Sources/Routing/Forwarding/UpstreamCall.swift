@@ -58,3 +58,8 @@ struct UpstreamCall: ~Copyable {
         relaysLeft = upstream.isRelayed ? 2 : 0
     }
 }
+
+extension InferenceServer {
+    /// A FIRST gateway belongs to another facility.
+    var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
+}

@@ -1,3 +1,4 @@
+import Transport
 import Trust
 
 /// Assembles the parts that requests pass through. The API port gets the router, and the mesh port only the local runner.

@@ -8,6 +8,7 @@ import Routing
 import Selection
 import TestSupport
 import Testing
+import Transport
 
 @testable import API
 @testable import Configuration

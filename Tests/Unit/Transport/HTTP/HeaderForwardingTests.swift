@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Routing
+@testable import Transport
 
 @Suite struct HeaderForwardingTests {
     private func passes(

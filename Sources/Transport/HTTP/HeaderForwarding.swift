@@ -1,6 +1,4 @@
 import Base
-import LocalModels
-import Transport
 
 /// Decides which client request headers are forwarded, besides those that this program handles by name.
 ///
@@ -8,7 +6,7 @@ import Transport
 /// understand more than this program. Other sites get only an allowlist, since a client or proxy may add anything to a request.
 public struct HeaderForwarding: Sendable, Equatable {
     /// The kind of upstream.
-    enum Party {
+    public enum Party {
         case ownServer, otherSite
     }
 
@@ -22,7 +20,7 @@ public struct HeaderForwarding: Sendable, Equatable {
         self.servers = servers
     }
 
-    func passes(_ name: UnsafeRawBufferPointer, to receiver: Party) -> Bool {
+    public func passes(_ name: UnsafeRawBufferPointer, to receiver: Party) -> Bool {
         // The response must stay uncompressed so that this node can inspect it.
         if equalsFolded(name, "accept-encoding") { return false }
         switch receiver {
@@ -36,7 +34,7 @@ public struct HeaderForwarding: Sendable, Equatable {
 
     /// Whether a response header from another site is passed to the client. Only content and API headers are. Others, such as `Clear-Site-Data`
     /// and `Alt-Svc`, would apply to this node's whole origin in a browser.
-    static func isReturnedToClient(_ name: UnsafeRawBufferPointer) -> Bool {
+    public static func isReturnedToClient(_ name: UnsafeRawBufferPointer) -> Bool {
         responsePrefixes.contains { beginsFolded(name, $0) }
             && !browserPolicyPrefixes.contains { beginsFolded(name, $0) }
     }
@@ -103,11 +101,6 @@ public struct HeaderForwarding: Sendable, Equatable {
         "api-key", "apikey", "access-key", "subscription-key", "functions-key", "auth-key", "-token", "-jwt", "secret",
         "password", "authorization",
     ]
-}
-
-extension InferenceServer {
-    /// A FIRST gateway belongs to another facility.
-    var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
 }
 
 extension ResponseSink {
