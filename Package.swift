@@ -104,7 +104,9 @@ let package = Package(
         module("Configuration", ["Globus", "Host", "Planning", "Selection"], optimizedInReleases),
         module("API", ["Configuration", "Routing"], optimizedInReleases + unchecked),
         module("NodeCore", ["API"], optimizedInReleases),
-        module("Client", ["API"], optimizedInReleases),
+        module("Findings", ["API"], optimizedInReleases),
+        module("ClientSetup", ["API"], optimizedInReleases),
+        module("Client", ["ClientSetup", "Findings"], optimizedInReleases),
         module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
 
         capability("Access"),
@@ -113,10 +115,10 @@ let package = Package(
         capability("Federation"),
         capability("FirstAPI"),
         capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py", "Attachment/share.py", "Launchers/jobs.py"]),
-        capability("Operations", ["Client", "Console"]),
+        capability("Operations", ["Findings", "Console"]),
         capability("Quotas"),
         capability("Usage", ["CCurl"]),
-        capability("UserPage", ["Client", "Console"]),
+        capability("UserPage", ["ClientSetup", "Console"]),
         .executableTarget(
             name: "MeshNode",
             dependencies: [
@@ -144,8 +146,7 @@ let package = Package(
     ]
         + [
             "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
-            "Configuration",
-            "NodeCore", "Planning", "Selection", "LocalModels", "Jobs",
+            "Configuration", "NodeCore", "Planning", "Selection", "LocalModels", "Jobs", "Findings", "ClientSetup",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",
         ].map { tests($0) },

@@ -27,3 +27,15 @@ extension Substring {
         return rest
     }
 }
+
+/// Formats a count with its noun: `3 sites`, `1 site`.
+package func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
+
+/// Formats a number with one decimal place, or as a dash if it is unknown.
+package func short(_ number: Double?, unit: String = "") -> String {
+    guard let number, number.isFinite, number.magnitude < 1e12 else { return "-" }
+    let tenths = Int((number * 10).rounded())
+    return "\(tenths < 0 ? "-" : "")\(tenths.magnitude / 10).\(tenths.magnitude % 10)\(unit)"
+}
+
+package func short(_ number: Int?) -> String { number.map { String($0) } ?? "-" }

@@ -1,6 +1,6 @@
 import API
 import Base
-import Client
+import ClientSetup
 import Configuration
 import Host
 import NodeCore

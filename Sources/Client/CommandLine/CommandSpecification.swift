@@ -1,3 +1,5 @@
+import ClientSetup
+
 /// A positional argument.
 package struct PositionalSpecification: Hashable, Sendable {
     /// The name shown in help, such as `TOPOLOGY`.

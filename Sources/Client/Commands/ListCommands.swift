@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Findings
 import Host
 
 /// `meshnode models`: lists the available models and where they run.

@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Findings
 import Host
 import Transport
 
@@ -101,25 +102,6 @@ package enum StatusCommand {
 
     private static func more(_ count: Int, _ command: String) -> String {
         count > 0 ? "and \(count) more: \(command)\n" : ""
-    }
-}
-
-/// Formats a count with its noun: `3 sites`, `1 site`.
-package func counted(_ number: Int, _ noun: String) -> String { "\(number) \(noun)\(number == 1 ? "" : "s")" }
-
-/// Total slots and running and queued requests across running models. An adapter shares those of its parent.
-struct ModelLoads: Equatable {
-    var slots = 0
-    var running = 0
-    var waiting = 0
-
-    init(_ models: [TopologyResponse.Model]) {
-        let ids = Set(models.map(\.id))
-        for model in models where model.state == "running" && model.parent.map(ids.contains) != true {
-            slots += model.slots ?? 0
-            running += model.running ?? 0
-            waiting += model.waiting ?? 0
-        }
     }
 }
 

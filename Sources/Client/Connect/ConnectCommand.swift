@@ -1,4 +1,5 @@
 import Base
+import ClientSetup
 import Configuration
 import Glibc
 import Host

@@ -1,3 +1,4 @@
+import ClientSetup
 import Glibc
 import Host
 import Transport

@@ -1,3 +1,4 @@
+import ClientSetup
 import Gossip
 import Host
 
@@ -70,9 +71,6 @@ extension CommandSpecification {
         }
     }
 }
-
-/// Single-quotes text for a POSIX shell.
-package func shellQuoted(_ text: String) -> String { "'\(text.replacing("'", with: "'\\''"))'" }
 
 /// Completions for bash, 4.0 or later, without the package bash-completion.
 enum BashCompletions {

@@ -1,5 +1,6 @@
 import API
 import Base
+import ClientSetup
 import Configuration
 import Glibc
 import Host
@@ -116,36 +117,12 @@ package enum SetupCommand {
     }
 }
 
-extension ClientFile {
-    /// The settings, rendered as a standalone file.
-    var standaloneText: String { (try? merged(into: [])).map { String(decoding: $0, as: UTF8.self) } ?? "" }
-}
-
 extension Client {
     /// The client's files with the given key. Pass nil to get them for display.
     fileprivate func files(with target: ClientTarget, key: String?) -> [ClientFile] {
         var target = target
         target.key = key
         return files(target)
-    }
-
-    /// Warnings about what will not work, or will behave unexpectedly.
-    package func warnings(_ target: ClientTarget) -> [String] {
-        var warnings: [String] = []
-        if let context = target.contextTokens {
-            if context < minContextTokens {
-                warnings.append(
-                    "\(target.model) has a context of \(context) tokens, and \(name) needs \(minContextTokens): choose another model"
-                )
-            }
-        } else {
-            warnings.append(
-                "no site reports the context length of \(target.model): \(name) is configured for \(target.context) tokens")
-        }
-        if needsTools, !target.capabilities.contains("tools") {
-            warnings.append("no site reports that \(target.model) can call tools, and \(name) needs them")
-        }
-        return warnings
     }
 
     fileprivate func advice(_ target: ClientTarget) -> String {
@@ -158,105 +135,6 @@ extension Client {
         return readsVariable
             ? "start it in a shell that has read the key (put the first half into ~/.profile): . \(shellQuoted(target.keyFile)); \(start)\n"
             : "start it: \(start)\n"
-    }
-}
-
-/// The API key for the user's clients, in a file that shells can source: `. FILE` sets `MESHNODE_KEY`.
-///
-/// It has its own variable because some clients send OPENAI_API_KEY to OpenAI regardless of their configuration.
-struct ClientKey {
-    static let variable = "MESHNODE_KEY"
-    /// A key is replaced when fewer than this many seconds remain.
-    static let renewalSeconds: Int64 = 86_400
-
-    /// The key file, next to the tokens of `meshnode login`.
-    let path: String
-
-    /// - Parameter isLocal: the key of `meshnode connect`. It has its own file, so that clients set up for a node keep working.
-    init(directory: String, isLocal: Bool = false) { path = "\(directory)/\(isLocal ? "connect" : "clients").env" }
-
-    /// Returns the stored key if the node still accepts it, or else creates a new one. A user who has only a key cannot create another, and
-    /// keeps that one.
-    func findOrCreate(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, summary: String) {
-        if let given = user.apiKey {
-            try store(given)
-            return (given, "the one that you gave")
-        }
-        let text = try read()
-        let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
-        if let key = VariableSettings.value(of: Self.variable, in: text),
-            let existing = listed.first(where: { $0.id == Self.id(of: key) })
-        {
-            let end = existing.expiresAt.flatMap(Timestamp.seconds)
-            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(existing))") }
-        }
-        let request = KeysCommand.CreateKeyRequest(
-            name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
-        let response = try user.post(KeysCommand.path, request)
-        let (created, key) = try KeysCommand.secret(response)
-        try store(key)
-        return (key, "made, \(Self.describe(created))")
-    }
-
-    func store(_ key: String) throws(CommandFailure) {
-        let text = try read()
-        let start = text.isEmpty ? Array("# The key of your clients for MeshNode. In a shell: . \(path)\n".utf8) : text
-        try orFail {
-            try SecretFile.makeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
-            try SecretFile.write(
-                path, VariableSettings.merge([Setting(Self.variable, .text(key))], into: start, exported: true))
-        }
-    }
-
-    private func read() throws(CommandFailure) -> [UInt8] {
-        guard FileText.exists(path) else { return [] }
-        return try orFail { try SecretFile.readOwnedByCurrentUser(path) }
-    }
-
-    /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.
-    static func id(of key: String) -> String? {
-        let parts = key.split(separator: "_", maxSplits: 3)
-        return parts.count == 4 ? String(parts[2]) : nil
-    }
-
-    private static func describe(_ key: KeysCommand.Key) -> String {
-        key.expiresAt.map { "valid until \(Quoting.cut($0))" } ?? "no expiry"
-    }
-}
-
-/// A client's configuration file. It is replaced atomically, and its previous content is saved next to it.
-struct FileText {
-    /// The file's path, with symbolic links resolved.
-    let path: String
-    /// The file's content, or empty if it does not exist.
-    let bytes: [UInt8]
-    private let mode: mode_t?
-
-    static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
-
-    init(reading path: String) throws(TrustError) {
-        let target = realpath(path, nil)
-        defer { free(target) }
-        self.path = target.map { String(cString: $0) } ?? path
-        var status = stat()
-        guard stat(self.path, &status) == 0 else {
-            (bytes, mode) = ([], nil)
-            return
-        }
-        bytes = try PublicFile.read(self.path)
-        mode = status.st_mode
-    }
-
-    /// The path of the backup of the previous content.
-    var backup: String { "\(path).before-meshnode" }
-
-    /// Replaces the file without widening its permissions. New files are readable only by their owner.
-    func replace(with text: [UInt8], isSecret: Bool) throws(TrustError) {
-        let folder = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
-        if !folder.isEmpty, !Self.exists(folder) { try SecretFile.makeDirectory(folder) }
-        let isPublic = (mode ?? 0) & 0o004 != 0
-        if mode != nil { isPublic ? try PublicFile.write(backup, bytes) : try SecretFile.write(backup, bytes) }
-        isPublic && !isSecret ? try PublicFile.write(path, text) : try SecretFile.write(path, text)
     }
 }
 
@@ -352,5 +230,43 @@ struct ToolCallProbe {
         return (
             try decode(Response.self, response.body).callsTool, response.fields.first { $0.name == "x-mesh-site" }?.value
         )
+    }
+}
+
+extension ClientKey {
+    /// A key is replaced when fewer than this many seconds remain.
+    static let renewalSeconds: Int64 = 86_400
+
+    /// Returns the stored key if the node still accepts it, or else creates a new one. A user who has only a key cannot create another, and
+    /// keeps that one.
+    func findOrCreate(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, summary: String) {
+        if let given = user.apiKey {
+            try store(given)
+            return (given, "the one that you gave")
+        }
+        let text = try read()
+        let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
+        if let key = VariableSettings.value(of: Self.variable, in: text),
+            let existing = listed.first(where: { $0.id == Self.id(of: key) })
+        {
+            let end = existing.expiresAt.flatMap(Timestamp.seconds)
+            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(existing))") }
+        }
+        let request = KeysCommand.CreateKeyRequest(
+            name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
+        let response = try user.post(KeysCommand.path, request)
+        let (created, key) = try KeysCommand.secret(response)
+        try store(key)
+        return (key, "made, \(Self.describe(created))")
+    }
+
+    /// Extracts the id from a key of the form `mk_SITE_ID_SECRET`.
+    static func id(of key: String) -> String? {
+        let parts = key.split(separator: "_", maxSplits: 3)
+        return parts.count == 4 ? String(parts[2]) : nil
+    }
+
+    private static func describe(_ key: KeysCommand.Key) -> String {
+        key.expiresAt.map { "valid until \(Quoting.cut($0))" } ?? "no expiry"
     }
 }

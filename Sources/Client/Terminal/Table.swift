@@ -82,15 +82,6 @@ package struct Table {
     }
 }
 
-/// Formats a number with one decimal place, or as a dash if it is unknown.
-package func short(_ number: Double?, unit: String = "") -> String {
-    guard let number, number.isFinite, number.magnitude < 1e12 else { return "-" }
-    let tenths = Int((number * 10).rounded())
-    return "\(tenths < 0 ? "-" : "")\(tenths.magnitude / 10).\(tenths.magnitude % 10)\(unit)"
-}
-
-package func short(_ number: Int?) -> String { number.map { String($0) } ?? "-" }
-
 extension Array {
     /// Returns a stable partition: the elements that satisfy `isFirst`, then the rest.
     func movingToFront(_ isFirst: (Element) -> Bool) -> [Element] { filter(isFirst) + filter { !isFirst($0) } }

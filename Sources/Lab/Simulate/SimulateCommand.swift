@@ -1,4 +1,5 @@
 import Client
+import ClientSetup
 import Configuration
 import Host
 import Simulation

@@ -1,5 +1,6 @@
 import Batches
 import Client
+import ClientSetup
 import Configuration
 import Host
 import Storage

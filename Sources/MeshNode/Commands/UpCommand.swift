@@ -1,6 +1,7 @@
 import Backends
 import CLinux
 import Client
+import ClientSetup
 import Glibc
 import Gossip
 import Host

@@ -1,8 +1,10 @@
 import Backends
 import Base
 import Client
+import ClientSetup
 import Configuration
 import Federation
+import Findings
 import Host
 import NodeCore
 import Transport

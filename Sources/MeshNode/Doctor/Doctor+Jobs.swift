@@ -1,7 +1,9 @@
 import Backends
 import Base
 import Client
+import ClientSetup
 import Configuration
+import Findings
 import Glibc
 import Host
 import Jobs

@@ -2,7 +2,9 @@ import Access
 import Backends
 import CLinux
 import Client
+import ClientSetup
 import Configuration
+import Findings
 import Glibc
 import Gossip
 import Host

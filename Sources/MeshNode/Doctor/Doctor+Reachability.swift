@@ -2,7 +2,9 @@ import API
 import Base
 import CLinux
 import Client
+import ClientSetup
 import Configuration
+import Findings
 import Gossip
 import Host
 import NodeCore

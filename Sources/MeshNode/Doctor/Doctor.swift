@@ -2,7 +2,9 @@ import Backends
 import Base
 import CLinux
 import Client
+import ClientSetup
 import Configuration
+import Findings
 import Glibc
 import Gossip
 import Host

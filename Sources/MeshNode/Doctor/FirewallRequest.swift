@@ -1,6 +1,7 @@
 import Access
 import Backends
 import Client
+import ClientSetup
 import Configuration
 import Federation
 import Globus

@@ -2,6 +2,7 @@ import API
 import Backends
 import Base
 import Client
+import ClientSetup
 import Configuration
 import Host
 import Jobs

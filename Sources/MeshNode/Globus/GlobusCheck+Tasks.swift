@@ -1,6 +1,7 @@
 import Backends
 import Base
 import Client
+import ClientSetup
 import Configuration
 import Globus
 import Host

@@ -2,6 +2,7 @@ import Access
 import Backends
 import CLinux
 import Client
+import ClientSetup
 import Configuration
 import Globus
 import Host

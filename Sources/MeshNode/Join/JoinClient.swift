@@ -1,5 +1,6 @@
 import CLinux
 import Client
+import ClientSetup
 import Configuration
 import Federation
 import Host

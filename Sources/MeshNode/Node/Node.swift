@@ -3,6 +3,7 @@ import Backends
 import Base
 import CLinux
 import Client
+import ClientSetup
 import Configuration
 import Glibc
 import Gossip

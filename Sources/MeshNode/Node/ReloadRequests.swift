@@ -1,6 +1,7 @@
 import API
 import Base
 import Client
+import ClientSetup
 import Glibc
 import Host
 import Transport

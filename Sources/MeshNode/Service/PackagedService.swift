@@ -1,5 +1,6 @@
 import CLinux
 import Client
+import ClientSetup
 import Glibc
 import Host
 import NodeCore

@@ -1,5 +1,6 @@
 import Backends
 import Client
+import ClientSetup
 import Configuration
 import Host
 import Trust

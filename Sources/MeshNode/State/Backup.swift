@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Client
+import ClientSetup
 import Configuration
 import FoundationEssentials
 import Glibc

@@ -4,6 +4,7 @@ import Backends
 import Base
 import Batches
 import Client
+import ClientSetup
 import Configuration
 import Glibc
 import Gossip

@@ -3,6 +3,7 @@ import Access
 import Backends
 import Batches
 import Client
+import ClientSetup
 import Configuration
 import Gossip
 import LocalModels

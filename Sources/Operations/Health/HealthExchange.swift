@@ -1,7 +1,7 @@
 import Base
 import API
 import CLinux
-import Client
+import Findings
 import FoundationEssentials
 import Gossip
 import Host
@@ -59,13 +59,11 @@ struct HealthExchange {
     }
 
     func findings(topology: String, catalog: String, health: String, history: [StateChange]) -> [Finding] {
-        do throws(CommandFailure) {
-            return MeshFindings(
-                mesh: try decode(TopologyResponse.self, Array(topology.utf8)),
-                catalog: try decode(CatalogResponse.self, Array(catalog.utf8)),
-                health: try decode(HealthResponse.self, Array(health.utf8)), history: history
-            ).all
-        } catch { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
+        guard let mesh = JSONCoding.decode(TopologyResponse.self, Array(topology.utf8)),
+            let catalog = JSONCoding.decode(CatalogResponse.self, Array(catalog.utf8)),
+            let health = JSONCoding.decode(HealthResponse.self, Array(health.utf8))
+        else { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
+        return MeshFindings(mesh: mesh, catalog: catalog, health: health, history: history).all
     }
 
     func queryAll() async -> [HealthResult] {

@@ -1,7 +1,7 @@
 import API
 import Base
 import CLinux
-import Client
+import Findings
 import Gossip
 import Host
 import NodeCore

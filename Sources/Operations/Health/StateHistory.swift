@@ -1,5 +1,5 @@
 import Base
-import Client
+import Findings
 import Gossip
 
 /// The state changes of the last week, oldest first.

@@ -3,6 +3,7 @@ import Logins
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 @Suite struct AuthorizationServerTests {
     @Test("RFC 7636, Appendix B")

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 /// Cells are untrusted: the names of users and models come from other sites.
 @Test(arguments: [

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 private func parse(_ line: String) throws(UsageError) -> ParsedCommand {
     try CommandLineParser.parse(line.split(separator: " ").map(String.init))

@@ -2,6 +2,7 @@ import FoundationEssentials
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 @Suite struct DrawingTests {
     @Test func usesColourOnlyOnTerminals() {

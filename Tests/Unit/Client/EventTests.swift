@@ -2,6 +2,7 @@ import Base
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 private let stream =
     ":\n\nid: 7\nevent: node\ndata: {\"at\":\"2026-12-19T12:00:00Z\",\"site\":\"a\",\"node\":\"a1\",\"state\":\"dead\",\"was\":\"alive\"}\n\n"

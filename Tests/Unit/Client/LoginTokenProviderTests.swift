@@ -5,6 +5,7 @@ import Testing
 import Transport
 
 @testable import Client
+@testable import ClientSetup
 @testable import Host
 
 /// A fake authorization server that records the refresh tokens it receives.

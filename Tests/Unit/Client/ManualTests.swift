@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 
 @Suite struct ManualTests {
     @Test("completions know every command and option", arguments: Shell.allCases)

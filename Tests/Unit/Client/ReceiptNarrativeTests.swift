@@ -3,6 +3,7 @@ import Gossip
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import Selection
 
 @Suite struct ReceiptNarrativeTests {

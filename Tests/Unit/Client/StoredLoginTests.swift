@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import Host
 
 extension FederationLogin {

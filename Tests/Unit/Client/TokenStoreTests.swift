@@ -3,6 +3,7 @@ import TestSupport
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import Host
 
 final class TemporaryTokenStore {

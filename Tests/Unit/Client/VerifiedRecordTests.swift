@@ -4,6 +4,7 @@ import TestSupport
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import LocalModels
 @testable import Routing
 @testable import Trust

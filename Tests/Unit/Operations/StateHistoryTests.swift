@@ -1,4 +1,4 @@
-import Client
+import Findings
 import Gossip
 import Testing
 

@@ -1,5 +1,6 @@
 import CLinux
 import Configuration
+import Findings
 import Glibc
 import Host
 

@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Configuration
+import Findings
 import Glibc
 import Host
 import Storage

@@ -1,3 +1,6 @@
+import Findings
+import Host
+
 struct LoadResponse: Decodable, Sendable {
     struct Model: Decodable, Sendable {
         var id: String

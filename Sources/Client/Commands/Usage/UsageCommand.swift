@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Findings
 import Host
 import Storage
 

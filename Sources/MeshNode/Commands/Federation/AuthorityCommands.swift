@@ -1,5 +1,6 @@
 import Base
 import Client
+import ClientSetup
 import Configuration
 import Federation
 import Host

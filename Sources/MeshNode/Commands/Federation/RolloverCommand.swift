@@ -1,6 +1,7 @@
 import Base
 import CLinux
 import Client
+import ClientSetup
 import Glibc
 import Host
 import NodeCore

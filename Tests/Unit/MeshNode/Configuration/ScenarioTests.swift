@@ -3,6 +3,7 @@ import Simulation
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import Configuration
 @testable import Lab
 @testable import MeshNode

@@ -3,6 +3,7 @@ import Selection
 import Testing
 
 @testable import Client
+@testable import ClientSetup
 @testable import Configuration
 @testable import MeshNode
 

@@ -6,7 +6,9 @@ import Testing
 import Transport
 
 @testable import Client
+@testable import ClientSetup
 @testable import Configuration
+@testable import Findings
 @testable import MeshNode
 @testable import Trust
 

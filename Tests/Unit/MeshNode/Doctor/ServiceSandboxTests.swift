@@ -1,5 +1,7 @@
 import Client
+import ClientSetup
 import Configuration
+import Findings
 import Testing
 
 @testable import MeshNode

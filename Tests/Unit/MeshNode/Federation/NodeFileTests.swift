@@ -5,6 +5,7 @@ import Testing
 import Trust
 
 @testable import Client
+@testable import ClientSetup
 @testable import Configuration
 @testable import Federation
 @testable import Host

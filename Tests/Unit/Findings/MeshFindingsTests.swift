@@ -1,19 +1,13 @@
 import FoundationEssentials
 import Routing
+import TestSupport
 import Testing
 
-@testable import Client
+@testable import Findings
 @testable import Host
 
 /// A healthy federation. Each test changes one detail.
-private let mesh = """
-    {"federation":"f","self":{"site":"a","node":"a1"},"at":"2026-12-19T12:00:00Z","sites":[
-    {"site":"a","nodes":[{"node":"a1","state":"alive","draining":false,"version":"1.0","certificateExpires":"2026-12-23T12:00:00Z"}],
-     "models":[{"id":"m","state":"running","backend":"openai","slots":4,"running":1,"waiting":0}]},
-    {"site":"b","nodes":[{"node":"b1","state":"alive","draining":false,"version":"1.0","certificateExpires":"2026-12-23T12:00:00Z"}],
-     "models":[{"id":"n","state":"running","backend":"openai","slots":2,"running":2,"waiting":0}]}],
-    "links":[{"from":"a/a1","to":"b/b1","state":"up","rttMilliseconds":3}]}
-    """
+private let mesh = healthyTopology
 private let catalog = """
     {"models":[{"id":"m","sites":[{"site":"a","node":"a1","state":"running"}]},
     {"id":"n","sites":[{"site":"b","node":"b1","state":"running"}]}]}
@@ -141,32 +135,5 @@ private func findings(replacing old: String = "", with new: String = "") throws 
             try findingsWithFailures(failedAttempts: [], mesh: drained).map(\.what) == [
                 "b/b1 is draining", "m is down to its last site, a",
             ])
-    }
-
-    @Test func tablesWrapAndThenLeaveColumnsOut() {
-        var table = Table(["ID", "WHY", "ADDRESS"])
-        table.add(["req_1", "the server refused the connection twice", "mesh.example.org:8201"])
-        #expect(table.text(.plain, columns: nil).split(separator: "\n").count == 2)
-        let wrapped = table.text(.plain, columns: 52).split(separator: "\n")
-        #expect(wrapped.count == 3 && wrapped.allSatisfy { $0.count <= 52 } && wrapped[1].hasSuffix(":8201"))
-        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n    address: mesh.example.org:8201\n"))
-        table.mayOmitColumns = true
-        #expect(table.text(.plain, columns: 40).hasSuffix("twice\n--wide adds ADDRESS\n"))
-    }
-
-    @Test func statusStripsControlCharacters() throws {
-        let topology: TopologyResponse = try read(mesh.replacing(#""id":"n""#, with: #""id":"n\u001b[2J\u009b1m""#))
-        let text = StatusCommand.text(topology, [.fail("node", "x\u{1B}[2J")], .plain)
-        #expect(!text.unicodeScalars.contains { $0.value == 0x1B || $0.value == 0x9B })
-        #expect(text.contains("2 sites, 2 nodes alive, 3 of 6 slots busy"))
-    }
-
-    @Test func computesTheImpactOfLosingASite() throws {
-        let loss = try SiteLoss(
-            try read(mesh.replacing(#""node":"a1","state""#, with: #""node":"a1","via":["b/b1"],"state""#)), "b")
-        #expect(loss.models == [SiteLoss.Model(id: "n", sites: [], slotsBefore: 2, slotsAfter: 0)])
-        #expect(loss.requests == 2 && loss.cutOff == ["a/a1"])
-        let error = #expect(throws: CommandFailure.self) { try SiteLoss(try read(mesh), "c") }
-        #expect(error?.exitCode == 2 && error?.message.contains("allowed: a, b") == true)
     }
 }

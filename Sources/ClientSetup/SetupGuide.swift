@@ -27,9 +27,13 @@ package struct SetupGuide: Sendable {
         root: OfferedRoot? = nil,
         headers: [(name: String, value: String)] = [], shell: Shell
     ) -> [SetupGuide] {
-        let target = ClientTarget(
+        var target = ClientTarget(
             node: node, model: model, contextTokens: contextTokens, capabilities: capabilities, variable: { _ in nil },
-            home: "~", keyFile: "", key: keyPlaceholder, root: root, headers: headers, isOnThisMachine: false)
+            home: "~", keyFile: "")
+        target.key = keyPlaceholder
+        target.root = root
+        target.headers = headers
+        target.isOnThisMachine = false
         var guides = [
             curl(request, target, shell), python(request, target, shell), notebook(request, target), inR(request, target),
         ]

@@ -1,7 +1,7 @@
 import Configuration
 
 /// Merges settings into a JSON text, preserving comments, order and indentation.
-struct JSONSettings {
+package struct JSONSettings {
     private let scalars: [Unicode.Scalar]
     private var edits = TextEdits<Unicode.Scalar>()
     /// One level of indentation.
@@ -15,7 +15,7 @@ struct JSONSettings {
     /// Gives one member of some objects a value, written in JSON5.
     ///
     /// - Parameter objects: picks them from the document.
-    static func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value], of text: [UInt8])
+    package static func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value], of text: [UInt8])
         throws(SettingsError) -> [UInt8]
     {
         try edit(text) { editor, root, _ in

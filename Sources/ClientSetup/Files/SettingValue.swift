@@ -11,7 +11,7 @@ package enum SettingValue: Equatable, Sendable {
     case items([[Setting]])
 
     /// The value as one line of JSON. Scalars are written the same way in TOML and YAML.
-    var inline: String {
+    package var inline: String {
         switch self {
         case .text(let text): Quoting.json(text)
         case .integer(let number): "\(number)"
@@ -26,10 +26,10 @@ package enum SettingValue: Equatable, Sendable {
 
 /// One setting of a client's configuration. An object is merged into the existing one; any other value replaces it.
 package struct Setting: Equatable, Sendable {
-    var key: String
+    package var key: String
     var value: SettingValue
 
-    init(_ key: String, _ value: SettingValue) {
+    package init(_ key: String, _ value: SettingValue) {
         self.key = key
         self.value = value
     }
@@ -43,8 +43,8 @@ extension SettingValue: ExpressibleByStringLiteral, ExpressibleByDictionaryLiter
 }
 
 /// Why settings cannot be merged into a file without risking its content.
-struct SettingsError: Error, Equatable, Sendable {
-    var message: String
+package struct SettingsError: Error, Equatable, Sendable {
+    package var message: String
 
     init(line: Int, _ message: String) { self.message = "line \(line): \(message)" }
 }
@@ -72,7 +72,7 @@ struct TextEdits<Element> {
 }
 
 /// Merges variables into a text of `NAME=value` lines, as read by shells, python-dotenv and `docker --env-file`. Other lines are preserved.
-enum VariableSettings {
+package enum VariableSettings {
     /// - Parameter exported: new lines begin with `export`, so that a shell passes the variables on.
     static func merge(_ settings: [Setting], into text: [UInt8], exported: Bool = false) -> [UInt8] {
         var lines = text.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).map {
@@ -91,7 +91,7 @@ enum VariableSettings {
     }
 
     /// The value of a variable, as this type writes it.
-    static func value(of name: String, in text: [UInt8]) -> String? {
+    package static func value(of name: String, in text: [UInt8]) -> String? {
         let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
         guard let line = lines.last(where: { self.name(of: String($0)) == name }), let start = line.firstIndex(of: "=")
         else { return nil }
@@ -117,3 +117,6 @@ enum VariableSettings {
         }
     }
 }
+
+/// Single-quotes text for a POSIX shell.
+package func shellQuoted(_ text: String) -> String { "'\(text.replacing("'", with: "'\\''"))'" }

@@ -7,7 +7,7 @@ import Storage
 import Trust
 
 /// What the `codex` on the user's PATH tells a model that it does not know. A catalog would replace that text.
-struct InstalledCodex: Sendable {
+package struct InstalledCodex: Sendable {
     let version: [Int]
     let instructions: String
 
@@ -23,7 +23,7 @@ struct InstalledCodex: Sendable {
     /// provider whose key is missing: it ends before anything is sent.
     ///
     /// - Returns: nil if Codex is not installed, or has recorded nothing.
-    static func find() -> InstalledCodex? {
+    package static func find() -> InstalledCodex? {
         var template = Array("\(Environment.value("TMPDIR") ?? "/tmp")/meshnode-codex-XXXXXX".utf8CString)
         guard let folder = mkdtemp(&template).map({ String(cString: $0) }) else { return nil }
         defer { removeTree(folder) }

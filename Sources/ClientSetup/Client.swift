@@ -5,19 +5,19 @@ import Configuration
 package struct ClientTarget: Sendable {
     /// The node's address, without a path.
     var node: String
-    var model: String
+    package var model: String
     /// The context length in tokens, or nil if no site reports it.
     package var contextTokens: Int?
-    var capabilities: [String]
+    package var capabilities: [String]
     /// Looks up a variable in the user's environment.
     var variable: @Sendable (String) -> String?
     var home: String
     /// The path of the file with the clients' API key.
     package var keyFile: String
     /// The API key, for clients that store it in their own files. Nil if the configuration is only displayed.
-    var key: String?
+    package var key: String?
     /// A file with the roots by which the node is trusted; nil if the system's suffice.
-    var rootsFile: String?
+    package var rootsFile: String?
     /// For a machine elsewhere: the root that it lacks.
     var root: OfferedRoot?
     /// Header fields for every request, such as a data label.
@@ -25,9 +25,23 @@ package struct ClientTarget: Sendable {
     /// False if the settings are for a user's machine elsewhere: no file is read then, and there is no key file.
     var isOnThisMachine = true
     /// False for a node of an earlier release.
-    var offersCodexCatalog = true
+    package var offersCodexCatalog = true
     /// Nil unless `setup` has found one.
-    var installedCodex: InstalledCodex?
+    package var installedCodex: InstalledCodex?
+
+    package init(
+        node: String, model: String, contextTokens: Int?, capabilities: [String],
+        variable: @escaping @Sendable (String) -> String?,
+        home: String, keyFile: String
+    ) {
+        self.node = node
+        self.model = model
+        self.contextTokens = contextTokens
+        self.capabilities = capabilities
+        self.variable = variable
+        self.home = home
+        self.keyFile = keyFile
+    }
 
     func existingSettings(_ path: String) -> ExistingSettings { ExistingSettings(path, isRead: isOnThisMachine) }
 
@@ -39,7 +53,7 @@ package struct ClientTarget: Sendable {
     var api: String { "\(node)/v1" }
     /// The context length to configure if no site reports one.
     static let assumedContextTokens = 32_768
-    var context: Int { contextTokens ?? Self.assumedContextTokens }
+    package var context: Int { contextTokens ?? Self.assumedContextTokens }
     /// Maximum output tokens that a client may request. The rest of the context is left for its input.
     var maxOutputTokens: Int { min(32_000, context / 4) }
     var acceptsImages: Bool { capabilities.contains("images") }
@@ -71,9 +85,9 @@ package struct ClientFile: Equatable, Sendable {
     package var format: Format
     package var settings: [Setting]
     /// Whether the file contains the key, so that only its owner may read it.
-    var containsKey = false
+    package var containsKey = false
     /// What the user should know of a change to it.
-    var note: String?
+    package var note: String?
 
     package init(
         _ path: String, _ format: Format, _ settings: KeyValuePairs<String, SettingValue>, containsKey: Bool = false
@@ -97,7 +111,7 @@ package struct ClientFile: Equatable, Sendable {
     }
 
     /// Returns the file's text with the settings merged in.
-    func merged(into text: [UInt8]) throws(SettingsError) -> [UInt8] {
+    package func merged(into text: [UInt8]) throws(SettingsError) -> [UInt8] {
         switch format {
         case .json: try JSONSettings.merge(settings, into: text)
         case .toml: try TOMLSettings.merge(settings, into: text)
@@ -107,6 +121,9 @@ package struct ClientFile: Equatable, Sendable {
         case .text(let content): Array(content.utf8)
         }
     }
+
+    /// The settings, rendered as a standalone file.
+    package var standaloneText: String { (try? merged(into: [])).map { String(decoding: $0, as: UTF8.self) } ?? "" }
 }
 
 /// A program or library through which people use models.
@@ -118,24 +135,24 @@ package struct Client: Sendable {
     package var name: String
     package var api: API
     /// Whether the client requires tool calling.
-    var needsTools = false
+    package var needsTools = false
     /// Minimum context length that leaves room beside the client's own instructions, in tokens.
-    var minContextTokens = 4096
+    package var minContextTokens = 4096
     /// What the user must change for the client's files to take effect.
-    var overrides: @Sendable (ClientTarget) -> [String] = { _ in [] }
+    package var overrides: @Sendable (ClientTarget) -> [String] = { _ in [] }
     /// The variables from which it takes its trusted roots.
-    var rootVariables = ["SSL_CERT_FILE"]
+    package var rootVariables = ["SSL_CERT_FILE"]
     package var files: @Sendable (ClientTarget) -> [ClientFile] = { _ in [] }
     /// For libraries: the code that uses the model.
     package var code: (@Sendable (ClientTarget) -> String)?
     /// Whether the client reads the key from the environment.
-    var readsVariable = true
+    package var readsVariable = true
     /// The variable that gives it the key where there is no key file.
     var keyVariable = ClientKey.variable
     /// The command that starts it.
     package var start: @Sendable (ClientTarget) -> String = { _ in "" }
 
-    static func named(_ name: String) -> Client? { all.first { $0.name == name } }
+    package static func named(_ name: String) -> Client? { all.first { $0.name == name } }
 }
 
 /// The configuration that each client reads, according to its source code. `scripts/check-clients` tests it with the real clients.
@@ -182,7 +199,7 @@ extension Client {
         },
         readsVariable: false, keyVariable: "ANTHROPIC_AUTH_TOKEN", start: { _ in "claude" })
 
-    static let codex = Client(
+    package static let codex = Client(
         name: "codex", api: .responses, needsTools: true, minContextTokens: 32_768,
         overrides: Overrides.codex, files: { $0.codexFiles },
         start: { _ in "codex" })
@@ -402,4 +419,25 @@ extension Client {
 
             """
         })
+}
+
+extension Client {
+    /// Warnings about what will not work, or will behave unexpectedly.
+    package func warnings(_ target: ClientTarget) -> [String] {
+        var warnings: [String] = []
+        if let context = target.contextTokens {
+            if context < minContextTokens {
+                warnings.append(
+                    "\(target.model) has a context of \(context) tokens, and \(name) needs \(minContextTokens): choose another model"
+                )
+            }
+        } else {
+            warnings.append(
+                "no site reports the context length of \(target.model): \(name) is configured for \(target.context) tokens")
+        }
+        if needsTools, !target.capabilities.contains("tools") {
+            warnings.append("no site reports that \(target.model) can call tools, and \(name) needs them")
+        }
+        return warnings
+    }
 }

@@ -1,3 +1,4 @@
+import ClientSetup
 import Configuration
 import Host
 

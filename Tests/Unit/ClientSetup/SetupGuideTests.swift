@@ -1,6 +1,6 @@
 import Testing
 
-@testable import Client
+@testable import ClientSetup
 
 /// A peer may give its model any name.
 @Test(arguments: [(SetupGuide.Shell.posix, #"a'\''b’c"#), (.powershell, "a''b’’c")])
