@@ -1,6 +1,5 @@
 import API
 import Base
-import Configuration
 import Host
 import Routing
 

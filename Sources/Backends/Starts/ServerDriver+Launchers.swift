@@ -1,6 +1,3 @@
-import Base
-import Dialects
-import Gossip
 import Host
 import LocalModels
 import Planning

@@ -1,8 +1,5 @@
-import API
-import Configuration
 import Findings
 import Host
-import Routing
 import Selection
 
 struct ModelsResponse: Decodable {

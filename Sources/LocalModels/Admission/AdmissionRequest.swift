@@ -1,5 +1,4 @@
 import Planning
-import Selection
 
 /// Determines which requests are served first when not all can run at once.
 public enum Priority: String, Sendable, CaseIterable {

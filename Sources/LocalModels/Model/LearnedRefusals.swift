@@ -2,7 +2,6 @@ import Base
 import Dialects
 import Gossip
 import Synchronization
-import Transport
 
 /// What a model's server is known to reject although a fallback exists. Learned once per model, from the server's errors.
 public final class LearnedRefusals: Sendable {

@@ -1,9 +1,7 @@
 import Base
 import CLinux
 import Gossip
-import Planning
 import Selection
-import Transport
 
 /// What runs a model.
 package enum Backend: Sendable {

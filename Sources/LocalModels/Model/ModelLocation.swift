@@ -1,6 +1,4 @@
-import Base
 import Gossip
-import Selection
 import Transport
 
 /// Where a server runs a model. Ollama passes the requests for some of its models on to another host, under any name.

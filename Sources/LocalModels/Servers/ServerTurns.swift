@@ -2,7 +2,6 @@ import Base
 import Gossip
 import Planning
 import Synchronization
-import Transport
 
 /// The turns of the models at a server that loads them by itself. Any thread may report an event.
 package final class ServerTurns: Sendable {

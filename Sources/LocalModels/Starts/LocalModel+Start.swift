@@ -1,8 +1,5 @@
-import Base
 import Gossip
 import Planning
-import Selection
-import Transport
 
 extension LocalModel {
     /// Requests a start of the model, and begins one unless it is already in progress.

@@ -2,7 +2,6 @@ import Base
 import Gossip
 import Routing
 import Selection
-import Synchronization
 import Transport
 
 /// Keeps a worker's connections to other nodes warm, so that no request waits for a handshake. It dials in advance, sends keep-alive pings, and

@@ -1,8 +1,6 @@
 import Base
 import Glibc
-import Gossip
 import LocalModels
-import Selection
 import Transport
 
 /// The facts about one finished request: who sent it, what ran it, its tokens, duration and outcome. Accounts, signed records, log lines and

@@ -1,6 +1,5 @@
 import Base
 import Gossip
-import Selection
 
 /// The latest failed requests of each user of this node, in memory. A request that succeeds never gets here.
 public final class UserFailures: Sendable {

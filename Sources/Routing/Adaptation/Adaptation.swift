@@ -2,7 +2,6 @@ import Base
 import Dialects
 import Gossip
 import LocalModels
-import Selection
 import Transport
 
 extension InferenceRequest {

@@ -1,8 +1,6 @@
 import Base
-import CLinux
 import LocalModels
 import Synchronization
-import Trust
 
 /// Remembers the requests under which servers have died, for when their clients send them again. Times are in monotonic nanoseconds.
 final class CrashLog: Sendable {

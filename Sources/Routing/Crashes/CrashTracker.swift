@@ -1,5 +1,4 @@
 import Base
-import Gossip
 import LocalModels
 import Selection
 import Transport

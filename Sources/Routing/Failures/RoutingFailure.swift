@@ -1,9 +1,6 @@
-import Base
 import CLinux
-import Dialects
 import Gossip
 import Selection
-import Transport
 
 /// Why a request failed. Its dialect turns this into an error response. The details are boxed, so that the many request functions that can fail
 /// pass only one reference.

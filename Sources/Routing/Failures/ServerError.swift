@@ -1,7 +1,5 @@
-import Base
 import Dialects
 import LocalModels
-import Selection
 import Transport
 
 /// An error that an inference server returned instead of a response, directly or through another node.

@@ -1,4 +1,3 @@
-import Base
 import Dialects
 import Gossip
 import LocalModels

@@ -1,7 +1,5 @@
-import Base
 import Gossip
 import LocalModels
-import Planning
 import Selection
 import Transport
 

@@ -1,7 +1,5 @@
-import Base
 import Dialects
 import Glibc
-import Gossip
 import LocalModels
 import Selection
 import Transport

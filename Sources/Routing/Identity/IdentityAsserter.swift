@@ -3,7 +3,6 @@ import FoundationEssentials
 import Gossip
 import Selection
 import Synchronization
-import Transport
 import Trust
 
 /// The key that signs identity assertions.

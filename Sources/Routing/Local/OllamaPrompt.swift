@@ -1,8 +1,6 @@
 import Base
 import Dialects
-import Gossip
 import LocalModels
-import Transport
 
 /// Ollama's OpenAI routes shorten a prompt that is too long and answer as if it were whole. Its own routes can be told to refuse instead, so a
 /// prompt that may be too long is shown to those first. The server keeps what it has read, so the real request does not read it again.

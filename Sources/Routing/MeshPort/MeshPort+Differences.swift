@@ -1,4 +1,3 @@
-import Base
 import Gossip
 import Selection
 import Transport

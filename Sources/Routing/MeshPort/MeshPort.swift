@@ -3,7 +3,6 @@ import Gossip
 import Glibc
 import LocalModels
 import Selection
-import Synchronization
 import Transport
 
 /// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.

@@ -1,4 +1,3 @@
-import Base
 import Gossip
 import LocalModels
 import Selection

@@ -1,7 +1,5 @@
-import Base
 import Gossip
 import Selection
-import Synchronization
 import Transport
 
 /// The hedging state of one attempt: if its first byte is late, a second attempt goes to the next-best candidate.

@@ -1,6 +1,5 @@
 import Base
 import Dialects
-import Gossip
 import LocalModels
 import Selection
 import Transport

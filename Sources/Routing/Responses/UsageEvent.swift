@@ -1,6 +1,5 @@
 import Base
 import Glibc
-import LocalModels
 import Transport
 
 /// Removes the usage event from a stream whose client did not ask for it.

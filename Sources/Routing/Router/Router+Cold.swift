@@ -1,6 +1,5 @@
 import Base
 import CLinux
-import Dialects
 import Gossip
 import LocalModels
 import Planning

@@ -1,5 +1,4 @@
 import Base
-import FoundationEssentials
 import Gossip
 import Selection
 import Transport

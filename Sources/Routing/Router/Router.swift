@@ -1,11 +1,8 @@
-import Base
 import CLinux
 import Gossip
 import LocalModels
 import Selection
-import Synchronization
 import Transport
-import Trust
 
 /// Chooses sites for a request until one answers.
 ///

@@ -4,7 +4,6 @@ import Gossip
 import LocalModels
 import Planning
 import Selection
-import Transport
 
 /// Connects requests and gossip to the federation's plan for servers.
 public final class DemandTracker: Sendable {

@@ -1,6 +1,4 @@
-import Base
 import CLinux
-import LocalModels
 import Selection
 import Transport
 

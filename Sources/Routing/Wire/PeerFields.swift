@@ -1,9 +1,7 @@
 import Base
 import Gossip
 import LocalModels
-import Selection
 import Transport
-import Trust
 
 /// A node-to-node header is invalid.
 struct PeerFieldError: Error, Equatable {

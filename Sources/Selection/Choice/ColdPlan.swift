@@ -1,4 +1,3 @@
-import Base
 import Gossip
 
 /// What to do for a request whose model is not running anywhere. It is a pure function, so all nodes decide alike.

@@ -1,5 +1,4 @@
 import Base
-import Gossip
 import Synchronization
 
 /// Time-to-first-byte statistics for one model on one node, shared by all workers. The lock is held for nanoseconds, once per streamed response.
