@@ -95,6 +95,8 @@ package struct Planner: Sendable {
     var graceUntil: Double
     /// The jobs whose end of walltime is known only from before the node's start. The clock may have been set ahead since.
     var jobsWithUnconfirmedEnd: Set<String>
+    /// The jobs that someone else has cancelled.
+    var cancelledJobs: Set<String>
     let createdAt: Double
     private var tickedAt: Double
 
@@ -110,6 +112,8 @@ package struct Planner: Sendable {
         listingNeededAt = now
         graceUntil = now + Thresholds.firstRequestGraceSeconds
         jobsWithUnconfirmedEnd = Set(memory.jobs.filter { $0.run != nil }.map(\.name))
+        // Every release stores only the text of how a job has ended.
+        cancelledJobs = Set(memory.jobs.filter { $0.detail?.hasPrefix(JobReport.Ending.cancelled.text) == true }.map(\.name))
         for (index, job) in memory.jobs.enumerated() {
             self.memory.jobs[index].run?.isReporting = false
             self.memory.jobs[index].run?.isAnswering = false

@@ -105,6 +105,10 @@ extension Planner {
             memory.jobs[index].detail = "never reached the scheduler"
             return [.report(.ended, job, reason: "it never reached the scheduler")]
         }
+        if ending == .cancelled {
+            cancelledJobs.formIntersection(memory.jobs.map(\.name))
+            cancelledJobs.insert(job.name)
+        }
         if !hasServed, isFailure || ending == .nodeFailure { memory.avoidedHosts.add(job.run?.hosts ?? hosts, now: now) }
         if isFailure {
             let cause = hasServed ? ending.text : "\(ending.text) before its server answered"
@@ -125,7 +129,7 @@ extension Planner {
             switch ending {
             case .preempted, .nodeFailure: return false
             // Someone who cancels every job must not be answered with an endless series.
-            case .cancelled: return memory.jobs.last(where: \.hasEnded)?.detail?.hasPrefix(ending.text) == true
+            case .cancelled: return memory.jobs.last(where: \.hasEnded).map { cancelledJobs.contains($0.name) } ?? false
             case .unknown: return job.run?.isEnding != true
             case .walltime, .exited: return true
             }

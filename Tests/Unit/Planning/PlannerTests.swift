@@ -260,4 +260,18 @@ struct PlannerTests {
         servers.schedule = [period]
         #expect(servers.minimum(at: hoursAfterThursday * 3600) == minimum)
     }
+
+    @Test(arguments: [false, true]) func aSecondCancelledJobInARowIsAFailure(restarts: Bool) throws {
+        var cluster = VirtualCluster(min: 1)
+        cluster.loadSeconds = 500
+        for index in 0..<2 {
+            cluster.run(100)
+            try #require(cluster.entries.count == index + 1)
+            #expect(cluster.planner.memory.backoff.count == 0)
+            if restarts { cluster.restart() }
+            cluster.entries[index].isOver = true
+        }
+        cluster.run(100)
+        #expect(cluster.planner.memory.backoff.count == 1)
+    }
 }
