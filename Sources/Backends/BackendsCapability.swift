@@ -343,8 +343,7 @@ package final class BackendsCapability: Capability {
         if let record = starts.state(of: entry.id) { configured?.restore(record) }
         return ServerDriver(
             server: configured ?? SingleServer(.loadedByServer, launcher: .load), store: starts, worker: workers[0],
-            log: log,
-            mayStart: { [meshState, id = entry.id] in meshState.mayStart(id) })
+            log: log, mayStart: { [meshState, id = entry.id] in meshState.mayStart(id) })
     }
 
     /// Starts polling one server.

@@ -31,8 +31,7 @@ package struct ClientTarget: Sendable {
 
     package init(
         node: String, model: String, contextTokens: Int?, capabilities: [String],
-        variable: @escaping @Sendable (String) -> String?,
-        home: String, keyFile: String
+        variable: @escaping @Sendable (String) -> String?, home: String, keyFile: String
     ) {
         self.node = node
         self.model = model

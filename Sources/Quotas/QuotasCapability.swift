@@ -9,7 +9,7 @@ import Routing
 import Selection
 import Transport
 
-/// Reports quotas, shares them with other nodes, and stores their counts. The router enforces them.
+/// Reports quotas, shares them with other nodes, and stores their counts. `Routing` enforces them.
 package struct QuotasCapability: Capability {
     package let node: NodeContext
     package let service: QuotaService

@@ -7,7 +7,7 @@ import Selection
 import Storage
 import Transport
 
-/// Everything that is fed with the records of finished requests. It is opened before the router, which writes them.
+/// Everything that is fed with the records of finished requests. It is opened before `RequestRecorder`, which writes them.
 package struct UsageRecorder: Sendable {
     package let journal = RequestJournal()
     package let ring: ReceiptRing
@@ -41,7 +41,7 @@ package struct UsageRecorder: Sendable {
         }
     }
 
-    /// What the router traces requests with; nil if tracing is off.
+    /// What requests are traced with; nil if tracing is off.
     package func tracer(_ settings: TracingConfiguration?) -> Tracer? {
         guard let traces, let settings else { return nil }
         return Tracer(ratio: settings.ratio, includesUserNames: settings.users) { traces.take($0) }

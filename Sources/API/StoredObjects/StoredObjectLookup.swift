@@ -29,8 +29,7 @@ extension NodeAPI {
                 query, id,
                 StoredObjectRequester(
                     user: caller.user.identity, endUser: caller.user.endUser, entry: meshState.me, isOurs: true,
-                    proof: proof,
-                    memory: memory,
+                    proof: proof, memory: memory,
                     token: caller.token ?? caller.key?.token))
             guard localResponse.status == 404 else { return localResponse }
             // Another node may have this one's former name.

@@ -3,11 +3,11 @@ import Trust
 
 /// The servers that have died under one request.
 public struct CrashRecord: Sendable, Equatable {
-    public var count: Int
+    public private(set) var count: Int
     /// How long the request had run when the last of them died.
-    public var runNanoseconds: UInt64
+    public private(set) var runNanoseconds: UInt64
     /// Whether the request is taken for the cause. No server gets it any more.
-    public var isProven: Bool
+    public private(set) var isProven: Bool
 
     public init(count: Int = 0, runNanoseconds: UInt64 = 0, isProven: Bool = false) {
         self.count = count

@@ -10,7 +10,7 @@ package protocol ServerLifecycle: Sendable {
     /// Whether a start only takes a turn on GPUs that several models share.
     var takesTurns: Bool { get }
 
-    /// Whether it is in charge of the model now. Nothing else is called while it is not.
+    /// Whether it is in charge of the model now. While it is not, the model calls nothing else.
     func manages(_ model: LocalModel) -> Bool
     func isStarting(_ model: LocalModel) -> Bool
     /// Why a user of another site may not start the model; nil if they may.

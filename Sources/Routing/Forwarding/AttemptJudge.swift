@@ -21,7 +21,7 @@ struct AttemptJudge: Sendable {
 
     /// Judges an attempt, and counts it against its candidate if the verdict says so.
     @discardableResult
-    func verdict(on attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest) -> Verdict {
+    func assess(_ attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest) -> Verdict {
         let now = request.loop.now
         var circumstances = Verdict.Circumstances(
             wasLastChoice: placement.wasLastChoice, mayWait: request.mayWait,

@@ -187,8 +187,8 @@ extension Forwarder {
         wait.recordTimeout(now: now)
         if let end {
             let index = hedge.step.index
-            judge.verdict(
-                on: end,
+            judge.assess(
+                end,
                 at: AttemptPlacement(candidate: hedge.routes.candidates[index], index: index, startedAt: wait.startedAt),
                 request)
             if case .failed = end { state.counters.failovers.increment() }
@@ -213,7 +213,7 @@ extension Forwarder {
         at placement: AttemptPlacement, _ end: Attempt?, _ request: InferenceRequest, _ hedge: Hedge
     ) {
         placement.candidate.load.ended(reported: false)
-        if let end { judge.verdict(on: end, at: placement, request) }
+        if let end { judge.assess(end, at: placement, request) }
         hedge.secondEnded(end.map(ReceiptTrail.End.init) ?? .outrun, now: request.loop.now)
     }
 

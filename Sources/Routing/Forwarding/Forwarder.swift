@@ -158,8 +158,7 @@ final class Forwarder: Sendable {
             try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(
                 request, to: peer, queues: queues,
-                identity: peers.assertion(of: request, for: peer, over: connection.stream),
-                connection)
+                identity: peers.assertion(of: request, for: peer, over: connection.stream), connection)
             let party: HeaderForwarding.Party = peer.node.siteName == state.me.siteName ? .ownServer : .otherSite
             return RequestWriter.finish(request, to: connection, call.destination, party, headers)
         }

@@ -231,7 +231,7 @@ extension InferenceRequest {
     /// The request as a gate sees it.
     ///
     /// - Parameter entry: the entry site.
-    func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
+    fileprivate func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
         var admission = AdmissionRequest(
             priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
             tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)

@@ -19,8 +19,7 @@ public final class RequestRecorder: Sendable {
 
     public init(
         _ state: MeshState, receipts: ReceiptRing = ReceiptRing(), journal: RequestJournal? = nil,
-        signsRecords: Bool = false,
-        tracer: Tracer? = nil
+        signsRecords: Bool = false, tracer: Tracer? = nil
     ) {
         self.state = state
         self.receipts = receipts

@@ -133,7 +133,7 @@ public final class InferenceRequest {
     }
 
     /// How often a request that waits for a server looks again, in nanoseconds.
-    static let retryInterval: UInt64 = 200_000_000
+    private static let retryInterval: UInt64 = 200_000_000
 
     /// Returns the end of the attempt if it is cancelled meanwhile.
     func pause(nanoseconds: UInt64 = retryInterval) async -> Attempt? {

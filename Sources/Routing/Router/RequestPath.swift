@@ -34,7 +34,6 @@ public struct RequestPath: Sendable {
             tasks: TaskRunner(state: state, timer: timer, forwarder: forwarder), cacheSecret: cacheSecret)
         router = Router(
             state: state, recorder: recorder, demand: demand, crashes: crashes, judge: judge, local: local,
-            forwarder: forwarder,
-            peers: peers)
+            forwarder: forwarder, peers: peers)
     }
 }

@@ -21,7 +21,7 @@ extension Router {
         _ progress: inout RequestProgress
     ) -> Next {
         progress.receipt.ended(ReceiptTrail.End(attempt), now: request.loop.now)
-        let verdict = judge.verdict(on: attempt, at: placement, request)
+        let verdict = judge.assess(attempt, at: placement, request)
         guard verdict.reply == .response else { return carryOut(verdict, on: attempt, at: placement, request, &progress) }
         if request.history.crashes.isSuspect { crashes.clearSuspicion(of: request) }
         progress.receipt.outcome = .answered

@@ -3,7 +3,7 @@ import Gossip
 import Planning
 
 /// Counts this node's requests for the models that some site starts for others, by the sites at which they may run.
-package final class DemandBoard: Sendable {
+final class DemandBoard: Sendable {
     /// One request in the count. It must be ended once.
     final class Ticket {
         let key: Key
@@ -89,7 +89,7 @@ package final class DemandBoard: Sendable {
     func wantedStart(of ticket: Ticket) -> NodeID? { state.withLock { $0.wantedStarts[ticket.key.model] } }
 
     /// The demand as of the last sample, the largest first.
-    package var demands: [ModelDemand] { state.withLock { $0.published } }
+    var demands: [ModelDemand] { state.withLock { $0.published } }
 
     /// Call this about once a second.
     ///

@@ -6,21 +6,21 @@ import Gossip
 public struct ReceiptTrail: Sendable {
     /// One selection and its outcome.
     public struct Mark: Sendable {
-        public var now: UInt64
+        public internal(set) var now: UInt64
         var random: UInt64
         /// The needs at that time. Blocks can be set and lifted while a request is in flight.
         var needs: RequestNeeds
         /// Which candidate list was used, and where its load samples start in `samples`.
-        public var listIndex: Int
+        public internal(set) var listIndex: Int
         var firstSample: Int
-        public var picked: AttemptPlan.Step?
+        public internal(set) var picked: AttemptPlan.Step?
         /// The value of `AttemptPlan.unreached` at that time.
         var unreached = 0
-        public var direct: NodeID?
-        public var ended: End?
-        public var endedAt: UInt64 = 0
+        public internal(set) var direct: NodeID?
+        public internal(set) var ended: End?
+        public internal(set) var endedAt: UInt64 = 0
         /// Whether this attempt hedged the previous one.
-        public var isHedge = false
+        public internal(set) var isHedge = false
         var queued: Bool { picked?.queues == true }
     }
 
@@ -75,10 +75,10 @@ public struct ReceiptTrail: Sendable {
     public var requestID: String { request.description }
     /// Arrival time in nanoseconds since 1970, and in monotonic nanoseconds.
     public internal(set) var at: UInt64 = 0
-    public var startedAt: UInt64 = 0
+    public internal(set) var startedAt: UInt64 = 0
     public internal(set) var model = ""
     public internal(set) var user = ""
-    public var entry = noNode
+    public internal(set) var entry = noNode
     var needs = RequestNeeds(model: "")
     var candidates: [Candidate] = []
     /// Later candidate lists, from a changed view or for continuing a broken response.
@@ -92,7 +92,7 @@ public struct ReceiptTrail: Sendable {
     public var bounces = 0
     public var outcome = Outcome.pending
     public var isShared = false
-    public var marks: ContiguousArray<Mark> = []
+    public internal(set) var marks: ContiguousArray<Mark> = []
     /// One load sample per candidate for each mark.
     var samples: ContiguousArray<LiveLoad.Sample> = []
     /// The size that counts against the ring's byte limit.
