@@ -17,10 +17,10 @@ from collections.abc import Callable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
 from distant_sites import API, ROUND_TRIP, SECONDS, SERVER, DistantSites, chat, text
+from local_proxy import connected
 from nodes import TOKENS
 from processes import wait_for
-from test_connect import connected
-from test_login_commands import User
+from user import User
 
 PAUSE_SECONDS, QUIET_SECONDS, BURST, BATCH_LINES = 2, 70, 100, 2000
 

@@ -15,9 +15,9 @@ import sys
 import httpx
 import pytest
 from laptop import Laptop, mesh_with_login
+from local_proxy import SECONDS, connected
 from sites import Clock
 from strict_server import StrictServer, deltas, text
-from test_connect import SECONDS, connected
 from test_turns import COMMANDS, MODEL
 
 STEPS = 3

@@ -9,12 +9,12 @@ import httpx
 import pytest
 from cluster import Cluster
 from federations import federation
+from globus_commands import CHAT, COMPUTE, change, client_token, register
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import PROGRAM, run
 from nodes import TOKENS
 from processes import wait_for
 from stub import CHAT_MODEL, Stub
-from test_globus_commands import CHAT, COMPUTE, change, client_token, register
 
 SECONDS = 90
 WITHOUT_JOBS = ("ce80511", "7408211")

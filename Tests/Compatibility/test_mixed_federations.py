@@ -13,13 +13,13 @@ from collections.abc import Iterator
 import pytest
 from federations import ROLES, Member, federation, know_each_other, start_together
 from harness import PROGRAM
+from local_proxy import connected
 from nodes import TOKENS
 from processes import wait_for
 from recording_server import RecordingServer
 from server_stand_in import NAME, StandIn
 from stub import CHAT_MODEL, USAGE, Stub
-from test_connect import connected
-from test_login_commands import User
+from user import User
 
 SECONDS = 60
 DAY_TOKENS = 200

@@ -5,9 +5,9 @@ import dataclasses
 import re
 from collections.abc import Callable
 
+from open_webui import naming
 from processes import wait_for
 from ruled_sites import HOME, LINKED, SECONDS, STORE, RuledSites, User, succeeded
-from test_end_users import naming
 from way_steps import Call, Outcome
 from ways_in import Way
 

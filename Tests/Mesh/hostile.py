@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from certificates import Identity
 from harness import Mesh, Node
 from processes import dialled
-from test_trust import ALPN, certificate_of, port_of
+from mesh_port import ALPN, certificate_of, port_of
 
 GROUP = "11111111-2222-3333-4444-555555555555"
 ALICE = {

@@ -16,7 +16,7 @@ from processes import free_port, wait_for
 from scripted import Script
 from sites import SECONDS, Clock
 from tcp_relay import Relay
-from test_login_commands import User, page_of
+from user import User, page_of
 
 MODEL = "twin"
 

@@ -28,9 +28,9 @@ from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import contents
 from job_sites import Node, Sites
 from nodes import TOKENS, tell, write_configuration
+from open_webui import allowing
 from processes import free_port, wait_for
 from recording_server import MODEL
-from test_end_users import allowing
 from traced_text import BREAKS_STREAM, CUTS_ANSWER, FAILS, TEXT_PATTERN, WORKS, Text, TracingServer
 
 SECONDS = 30

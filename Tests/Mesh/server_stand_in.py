@@ -168,3 +168,8 @@ class Handler(JSONHandler):
             self.events([chunk("One"), chunk(" two", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"])
         else:
             self.answer(200, completion())
+
+
+def report_the_crash(handler):
+    handler.owner.is_ready = False
+    handler.answer(500, CRASH)

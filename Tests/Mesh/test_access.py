@@ -9,7 +9,7 @@ import pytest
 
 from harness import Mesh, write_topology
 from hostile import ALICE, GROUP, claims, encoded, from_node, statement
-from test_trust import certificate_of
+from mesh_port import certificate_of
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ from hostile import chat, claims, statement
 from processes import dialled, wait_for
 from rawhttp import chat_request, connect
 from stub import CHAT_MODEL, Stub
-from test_trust import ALPN, certificate_of, port_of
+from mesh_port import ALPN, certificate_of, port_of
 
 SEEN_SECONDS = 20
 EVERYWHERE = "twice"  # at gamma and at delta

@@ -12,7 +12,7 @@ import pytest
 from certificates import Identity
 from harness import Mesh, Node, write_topology
 from hostile import ALICE, Answer, chat, claims, delta, encoded, gossip, send, signed, statement
-from test_trust import certificate_of
+from mesh_port import certificate_of
 
 BOB = {**ALICE, "subject": "77aa0000-0000-0000-0000-000000000000", "username": "bob@uchicago.edu", "domain": "uchicago.edu"}
 PROVIDER = "0dc8adc1-7a55-4dbe-a02d-000000000001"

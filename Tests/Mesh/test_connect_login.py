@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import pytest
 from harness import Mesh
 from laptop import Laptop, mesh_with_login
+from local_proxy import SECONDS, connected
 from processes import wait_for
 from sites import DAY, Clock
 from test_batches import line
-from test_connect import SECONDS, connected
 
 pytestmark = pytest.mark.timeout(400)
 

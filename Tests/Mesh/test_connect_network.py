@@ -14,11 +14,11 @@ import pytest
 from certificates import Authority
 from connect_proxy import ConnectProxy
 from laptop import MODEL, Remote
+from local_proxy import MESSAGES, SECONDS, Local, connected
 from processes import private_bytes, wait_for
 from scripted import TEXT
 from sites import DAY
 from test_batches import line
-from test_connect import MESSAGES, SECONDS, Local, connected
 
 pytestmark = pytest.mark.timeout(400)
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can make networks")

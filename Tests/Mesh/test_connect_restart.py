@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from laptop import Remote
+from local_proxy import connected
 from nodes import TOKENS
-from test_connect import connected
 from test_connect_network import await_entry
 
 pytestmark = pytest.mark.timeout(400)

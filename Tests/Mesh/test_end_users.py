@@ -4,41 +4,17 @@ import concurrent.futures
 import contextlib
 import json
 import threading
-import time
 
-import jwt
 import pytest
 from job_sites import Sites
 from lab import question
 from lone_node import SECONDS, entry, lone_node
 from nodes import TOKENS
+from open_webui import allowing, naming
 from processes import wait_for
 from server_stand_in import USAGE, StandIn, completion
 
-SECRET = "0123456789abcdef" * 4
 REQUEST_TOKENS = sum(USAGE.values())
-
-
-def naming(user, secret=SECRET, algorithm="HS256", **changes):
-    """The header as Open WebUI makes it."""
-    now = int(time.time())
-    claims = {
-        "sub": f"id-of-{user}",
-        "email": f"{user}@example.org",
-        "name": user,
-        "role": "admin",
-        "iss": "open-webui",
-        "iat": now,
-        "exp": now + 300,
-    } | changes
-    claims = {name: value for name, value in claims.items() if value is not None}
-    return {"X-OpenWebUI-User-Jwt": jwt.encode(claims, secret, algorithm=algorithm)}
-
-
-def allowing(folder, *keys):
-    (path := folder / "webui.secret").touch(0o600)
-    path.write_text(f"{SECRET}\n")
-    return [{"key": key, "secretFile": str(path)} for key in keys]
 
 
 @pytest.fixture

@@ -12,18 +12,13 @@ from job_sites import SECONDS, SERVER, Sites, model
 from nodes import TOKENS
 from pair import CHAT, DIALECTS, events_of, question
 from processes import descendants, wait_for
-from server_stand_in import CRASH, chunk, completion
+from server_stand_in import CRASH, chunk, completion, report_the_crash
 from test_attachment import running, write_script
 
 FATAL = "Fatal."
 REFUSED = "request_crashed_servers"
 #: `AttemptHistory.maxAttempts`.
 MAX_ATTEMPTS = 4
-
-
-def report_the_crash(handler):
-    handler.owner.is_ready = False
-    handler.answer(500, CRASH)
 
 
 def exit_at_once(handler):

@@ -15,7 +15,7 @@ from certificates import Authority, Identity
 from harness import Mesh, run, write_topology
 from nodes import TOKENS, serving, write_configuration
 from processes import free_port, wait_for
-from test_trust import certificate_of, port_of
+from mesh_port import certificate_of, port_of
 
 REQUIRED = {"MESHNODE_FIPS": "required"}
 

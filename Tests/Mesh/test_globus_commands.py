@@ -3,7 +3,6 @@
 import json
 import pathlib
 import re
-from collections.abc import Callable
 
 import globus_sdk.gare
 import httpx
@@ -15,13 +14,11 @@ from harness import ROOT, run
 from nodes import TOKENS, serving, write_configuration
 from processes import free_port, wait_for
 from stub import CHAT_MODEL, Stub
+from globus_commands import CHECK_SECONDS, COMPUTE, CHAT, change, client_token, register
 
 OTHER = "33333333-3333-4333-8333-333333333333"
 NAMES = ["meshnode_inference", "meshnode_status"]
-CHECK_SECONDS = 90
 START_SECONDS = 20
-COMPUTE = "https://auth.globus.org/scopes/facd7ccc-c5f4-42aa-916b-a0e270e2c2a9/all"
-CHAT = {"model": CHAT_MODEL, "messages": [{"role": "user", "content": "Hello."}]}
 
 
 def configure(folder: pathlib.Path, globus: Emulation, server: int, endpoint: str = ENDPOINT, secret: str = SECRET,
@@ -38,21 +35,10 @@ def configure(folder: pathlib.Path, globus: Emulation, server: int, endpoint: st
         globusCompute={"clientId": CLIENT, "secretFile": str(secret_file), "services": services})
 
 
-def change(path: pathlib.Path, edit: Callable[[dict], None]) -> None:
-    fields = json.loads(path.read_text())
-    edit(fields)
-    path.write_text(json.dumps(fields))
-
-
 def with_login(path: pathlib.Path, globus: Emulation, **more: object) -> pathlib.Path:
     login = {"clientId": CLIENT, "secretFile": str(path.with_name("secret")), "services": {"auth": globus.url, "groups": globus.url}}
     change(path, lambda fields: fields.update(models=[], authentication={"globus": {**login, **more}}))
     return path
-
-
-def client_token(globus: Emulation, scope: str, client: str = CLIENT) -> dict[str, str]:
-    answer = httpx.post(f"{globus.url}/v2/oauth2/token", auth=(client, SECRET), data={"grant_type": "client_credentials", "scope": scope})
-    return {"Authorization": f"Bearer {answer.json()['access_token']}"}
 
 
 def ask(path: pathlib.Path, route: str, body: dict | None = None, headers: dict | None = None) -> httpx.Response:
@@ -64,12 +50,6 @@ def ask(path: pathlib.Path, route: str, body: dict | None = None, headers: dict 
 def globus(tmp_path: pathlib.Path):
     with emulation(tmp_path) as running:
         yield running
-
-
-def register(path: pathlib.Path, *options: str) -> dict[str, dict]:
-    result = run("globus", "register", "--config", path, "--json", *options, seconds=CHECK_SECONDS)
-    assert result.returncode == 0, result
-    return {function["name"]: function for function in json.loads(result.stdout)["functions"]}
 
 
 def check(path: pathlib.Path, code: int = 0) -> list[dict]:

@@ -10,11 +10,12 @@ import time
 
 import httpx
 import pytest
+from globus_commands import COMPUTE, client_token, register
 from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from harness import ROOT, Mesh, run
 from job_sites import SECONDS, SERVER, Sites
 from processes import free_port, wait_for
-from test_globus_commands import COMPUTE, check, client_token, failed_step, register
+from test_globus_commands import check, failed_step
 from test_pbs import pbs  # noqa: F401
 
 RECIPE = {"setup": "echo 'it'\\''s @NAME@'", "command": [*SERVER, "{socket}", "--name", "org/m"],

@@ -20,7 +20,7 @@ from harness import PROGRAM, ROOT, Mesh, run, write_topology
 from nodes import write_configuration
 from pages import PAGES
 from processes import free_port
-from test_login_commands import User, page_of
+from user import User, page_of
 
 SECONDS = 60
 MODEL = "smollm2-135m-instruct"

@@ -11,7 +11,7 @@ from issuer_stub import IssuerStub
 from place import Place
 from processes import wait_for
 from test_issuers import write_secret
-from test_login_commands import User
+from user import User
 
 SIMULATED = {"kind": "simulated", "timeToFirstTokenSeconds": 0.01, "tokensPerSecond": 1000}
 

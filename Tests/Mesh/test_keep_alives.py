@@ -5,11 +5,11 @@ import itertools
 import threading
 
 import pytest
+from local_proxy import connected
 from pair import CHAT, DIALECTS, MESSAGES, RESPONSES, SECONDS, TOKENS, Pair, events_of, question
 from processes import wait_for
 from server_stand_in import MISTAKE, USAGE, chunk
-from test_connect import connected
-from test_login_commands import User
+from user import User
 
 END = [chunk("!", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"]
 LAST = {CHAT: "[DONE]", MESSAGES: "message_stop", RESPONSES: "response.completed"}

@@ -10,7 +10,8 @@ from harness import Mesh, write_topology
 from hostile import ALICE, chat as send, claims, gossip, send as post, statement
 from processes import free_port, wait_for
 from test_access import error
-from test_trust import certificate_of, is_accepted
+from mesh_port import certificate_of
+from test_trust import is_accepted
 
 MODELS = {"shared", "south-only", "guarded"}
 

@@ -12,11 +12,11 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 import rawhttp
+from local_proxy import connected
 from pair import CHAT, DIALECTS, MESSAGES, OTHER, RESPONSES, SECONDS, TOKENS, Pair, question
 from processes import wait_for
 from server_stand_in import StandIn, completion
-from test_connect import connected
-from test_login_commands import User
+from user import User
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -9,13 +9,13 @@ import pytest
 import rawhttp
 from certificates import Authority
 from harness import run
+from local_proxy import connected
 from nodes import write_configuration
 from pair import CHAT, RESPONSES, SECONDS, TOKENS, Pair, question
 from place import Place
 from processes import wait_for
 from server_stand_in import StandIn
-from test_connect import connected
-from test_login_commands import User
+from user import User
 
 REFUSED = "meshnode_connections_refused_total"
 QUICK = {"reconcileSeconds": 0.5, "disputeSeconds": 5}

@@ -9,7 +9,7 @@ from harness import Mesh, run, write_topology
 from hostile import chat as send, claims, statement
 from processes import wait_for
 from test_access import error
-from test_trust import certificate_of
+from mesh_port import certificate_of
 
 
 @pytest.fixture(scope="module")

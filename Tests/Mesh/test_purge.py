@@ -13,9 +13,9 @@ from issuer_stub import IssuerStub
 from lab import bearer
 from lone_node import SECONDS, entry, lone_node
 from nodes import TOKENS
+from open_webui import allowing, naming
 from processes import wait_for
 from server_stand_in import completion
-from test_end_users import allowing, naming
 
 HOLDERS = ("ci", "owner", "webui", "Robot", "twin", "TWIN", "slow")
 

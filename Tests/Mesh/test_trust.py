@@ -4,24 +4,19 @@ import datetime
 import json
 import pathlib
 import ssl
-import urllib.parse
 
 import httpx
 import pytest
 
 from certificates import Authority, Identity
-from harness import Mesh, contents
+from harness import Mesh
 from nodes import serving, write_configuration
 from processes import TimedOut, dialled, wait_for
+from mesh_port import ALPN, port_of, certificate_of
 
-ALPN = "meshnode/1"
 DAY = datetime.timedelta(days=1)
 # Some dials long: nodes look for their seeds every second.
 WATCHED_SECONDS = 3
-
-
-def port_of(url: str) -> int:
-    return urllib.parse.urlsplit(url).port
 
 
 def is_accepted(url: str, identity: Identity | None, alpn: str | None = ALPN,
@@ -43,16 +38,6 @@ def is_accepted(url: str, identity: Identity | None, alpn: str | None = ALPN,
                 return connection.recv(1) != b""
     except (ssl.SSLError, ConnectionError):
         return False
-
-
-def certificate_of(mesh: Mesh, site: str) -> Identity:
-    """The files of a running node, as its state directory has them."""
-    folder = pathlib.Path(mesh.node(site).state)
-    texts = contents(folder)
-    key = next(path for path, text in texts.items() if b"PRIVATE KEY" in text)
-    certificate = next(path for path, text in texts.items()
-                       if b"BEGIN CERTIFICATE" in text and path.read_text() != pathlib.Path(mesh.ready["ca"]).read_text())
-    return Identity(pathlib.Path(mesh.ready["ca"]), certificate, key)
 
 
 def test_a_node_of_the_federation_is_accepted(mesh: Mesh, site: str):

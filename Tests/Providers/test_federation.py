@@ -15,13 +15,13 @@ import pytest
 from certificates import Authority
 from glewlwyd import Glewlwyd
 from lemonldap import LemonLDAP
+from local_proxy import connected
 from nodes import TOKENS, serving, tell, write_configuration
 from processes import free_port, wait_for
 from providers import ASSURANCE, CLI, NODE, OTHER, Provider, expect, new_browser
 from sites import DAY, Clock
 from stub import CHAT_MODEL, Stub
-from test_connect import connected
-from test_login_commands import User, page_of
+from user import User, page_of
 
 SECONDS = 60
 each_issuer = pytest.mark.parametrize("name", ["university", "laboratory"])

@@ -27,10 +27,9 @@ from federation import (
 )
 from processes import dialled, wait_for
 from programs import CONTEXT_TOKENS, SECONDS, UPSTREAM_MODEL, Vllm
-from server_stand_in import StandIn
+from server_stand_in import StandIn, report_the_crash
 from stub import CHAT_MODEL, Stub
 from tcp_relay import Relay
-from test_fatal_requests import report_the_crash
 
 RESUME = {"Mesh-Resume": "continue"}
 USAGE = {"include_usage": True}
