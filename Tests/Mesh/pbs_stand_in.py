@@ -12,14 +12,22 @@ import subprocess
 import sys
 import time
 
-from processes import is_running
-
 folder, command, arguments = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3:]
 
 
 def fail(status, text):
     print(f"{command}: {text}", file=sys.stderr)
     sys.exit(status % 256)
+
+
+def is_running(pid):
+    """A zombie has ended, unless it has other threads."""
+    try:
+        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return False
+    state, threads = fields[0], int(fields[17])
+    return state not in ("Z", "X") or threads > 1
 
 
 def all_jobs():
