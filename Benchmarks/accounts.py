@@ -14,12 +14,10 @@ import time
 import urllib.parse
 
 import httpx
+from survival import Serving
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-from harness import Mesh  # noqa: E402
-from processes import wait_for  # noqa: E402
-from survival import Serving  # noqa: E402
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh
 
 ENTRY, SERVER = "alpha", "beta"
 BACK_SECONDS, BOOKS_SECONDS, ANSWER_SECONDS = 30, 60, 10

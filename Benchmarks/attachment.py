@@ -17,11 +17,10 @@ import proxy
 import token_server
 from ways import REQUEST, STREAM
 
-sys.path.insert(0, str(proxy.ROOT / "Tests/Mesh"))
 os.environ.setdefault("MESHNODE", str(proxy.PROGRAM))
-from job_sites import Sites, model
-from nodes import TOKENS
-from processes import command_line, descendants
+from testkit.processes import command_line, descendants
+from testkit.rigs.job_sites import Sites, model
+from testkit.rigs.nodes import TOKENS
 
 #: Each stream lasts this long, and the measurement takes its middle.
 STREAM_SECONDS, RAMP_SECONDS = 20, 5

@@ -9,16 +9,12 @@ import random
 import signal
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-os.environ.setdefault("MESHNODE", str(ROOT / ".build/release/meshnode"))
-from harness import Mesh  # noqa: E402
-from processes import descendants, listening_ports, wait_for  # noqa: E402
+from testkit.processes import descendants, listening_ports, wait_for
+from testkit.rigs.harness import Mesh
 
 SITES = ("alpha", "beta", "gamma")
 CHAT = "/v1/chat/completions"

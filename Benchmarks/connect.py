@@ -10,9 +10,8 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
-import harness
-from processes import private_bytes, wait_for
+from testkit.processes import private_bytes, wait_for
+from testkit.rigs import harness
 
 WARM_UP_REQUESTS = 50
 #: The last check of the node comes up to 2 seconds after the last request.

@@ -10,17 +10,15 @@ import os
 import pathlib
 import select
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
-from distant_sites import API, ROUND_TRIP, SECONDS, SERVER, DistantSites, chat, text
-from local_proxy import connected
-from nodes import TOKENS
-from processes import wait_for
-from user import User
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User
+from testkit.processes import wait_for
+from testkit.rigs.distant_sites import API, ROUND_TRIP, SECONDS, SERVER, DistantSites, chat, text
+from testkit.rigs.nodes import TOKENS
 
 PAUSE_SECONDS, QUIET_SECONDS, BURST, BATCH_LINES = 2, 70, 100, 2000
 

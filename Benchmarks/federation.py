@@ -13,10 +13,9 @@ import time
 import urllib.request
 from collections.abc import Iterator
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-from processes import descendants, wait_for, wait_until_gone  # noqa: E402
+from testkit.processes import descendants, wait_for, wait_until_gone
 
+ROOT = pathlib.Path(__file__).resolve().parents[1]
 PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
 TOKEN = "bench-token-of-a-user"
 READY_SECONDS, STOP_SECONDS, REQUEST_SECONDS = 70, 20, 60

@@ -17,7 +17,7 @@ import time
 from federation import ROOT, Mesh, ask, chat, function_alone, globus_model, mesh
 from inference import TOKEN_SECONDS, Handler, inference_server
 
-STAND_IN = ROOT / "Tests/Mesh/first_function.py"
+STAND_IN = ROOT / "Tests/testkit/standalone/first_function.py"
 TOKENS, STALL_SECONDS = 200, 7
 # Tokens that come closer together than this came in one burst.
 BURST_SECONDS = TOKEN_SECONDS / 2

@@ -5,7 +5,6 @@ import asyncio
 import base64
 import contextlib
 import json
-import os
 import pathlib
 import random
 import re
@@ -18,17 +17,15 @@ import tempfile
 import time
 import urllib.request
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-from cryptography.hazmat.primitives import hashes, serialization  # noqa: E402
-from cryptography.hazmat.primitives.asymmetric import ec  # noqa: E402
-from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature  # noqa: E402
-from cryptography import x509  # noqa: E402
+import gossip_wire as wire
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
-import gossip_wire as wire  # noqa: E402
-from certificates import Authority, base64url  # noqa: E402
-from nodes import TOKENS, serving, write_configuration  # noqa: E402
-from processes import free_port, wait_for  # noqa: E402
+from testkit.certificates import Authority, base64url
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
 
 ALPN = "meshnode/1"
 LOAD_SECONDS = 10

@@ -20,10 +20,9 @@ from cpu_quota import cpu_quota
 from open_loop import TIMEOUT_SECONDS, Client, serve
 from ways import ANSWER, MODEL, REQUEST
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
-import nodes  # noqa: E402
-from certificates import Authority  # noqa: E402
-from processes import free_port, wait_for  # noqa: E402
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs import nodes
 
 WAYS = {"kept": "Kept TLS connections", "new": "A new TLS connection each", "mesh": "Through another node"}
 #: Offered loads, as multiples of the capacity.

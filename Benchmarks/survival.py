@@ -12,12 +12,12 @@ import sys
 import tempfile
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-from harness import PROGRAM, Mesh, Node  # noqa: E402
-from processes import free_port, is_running, wait_for, wait_until_gone  # noqa: E402
-from sdk_clients import MODEL, Crowd, Request  # noqa: E402
+from sdk_clients import MODEL, Crowd, Request
 
+from testkit.processes import free_port, is_running, wait_for, wait_until_gone
+from testkit.rigs.harness import PROGRAM, Mesh, Node
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
 ENTRY, SERVING = "alpha", ["beta", "gamma"]
 BACK_SECONDS, BUSY_SECONDS, CLIENTS_NOTICE_SECONDS = 60, 90, 10
 

@@ -14,10 +14,9 @@ import threading
 import time
 from collections.abc import Iterator
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(ROOT / "Tests/Mesh"))
-from processes import descendants, wait_for, wait_until_gone  # noqa: E402
+from testkit.processes import descendants, wait_for, wait_until_gone
 
+ROOT = pathlib.Path(__file__).resolve().parents[1]
 PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
 SITES = ["a", "b", "c", "d", "e"]
 TOKENS_PER_SECOND = 20

@@ -16,14 +16,13 @@ import time
 from collections.abc import Iterator
 
 import httpx
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Tests/Mesh"))
-import nodes
-from certificates import Authority
 from connect import cpu_seconds
-from lone_node import LoneNode
-from processes import TimedOut, free_port, private_bytes, wait_for
-from server_stand_in import NAME, Handler, StandIn, completion
+
+from testkit.certificates import Authority
+from testkit.inference.server_stand_in import NAME, Handler, StandIn, completion
+from testkit.processes import TimedOut, free_port, private_bytes, wait_for
+from testkit.rigs import nodes
+from testkit.rigs.lone_node import LoneNode
 
 CASES = {
     "down": "the server is down",

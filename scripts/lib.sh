@@ -224,15 +224,18 @@ require() {
 
 # shellcheck disable=SC2034
 build_needs="openssl libcurl sqlite pkg-config"
-# Of the first level of scripts/test. Its tests cannot find what other scripts install beyond this (Tests/Mesh/levels.py).
+# Of the first level of scripts/test. Its tests cannot find what other scripts install beyond this (Tests/testkit/levels.py).
 # shellcheck disable=SC2034
 test_needs="python node tsc curl ip nft openssl-command softhsm2-util chromium prometheus zsh fish groff mandoc git make
     shellcheck nginx tzdata xz"
 
+# Benchmarks and scripts import the package Tests/testkit. The suites get this path from their pytest.ini.
+export PYTHONPATH="$root/Tests${PYTHONPATH:+:$PYTHONPATH}"
+
 # The tests' Python, with the packages that they need.
 venv=$root/.build-venv
 prepare_python() {
-    requirements=Tests/Mesh/requirements.txt
+    requirements=Tests/testkit/requirements.txt
     cmp -s "$requirements" "$venv/installed" && return 0
     python3 -m venv --clear "$venv" &&
         "$venv/bin/python" -m pip install -q --disable-pip-version-check --no-input --no-compile -r "$requirements" >&2 &&

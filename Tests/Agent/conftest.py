@@ -1,14 +1,10 @@
 """The unmodified agent of Globus Compute, with RabbitMQ and real Slurm. scripts/check-globus runs these tests."""
 
 import os
-import pathlib
-import sys
 
 import pytest
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
-
-pytest_plugins = ["isolation"]
+pytest_plugins = ["testkit.isolation"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

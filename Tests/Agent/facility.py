@@ -15,16 +15,17 @@ import tempfile
 from collections.abc import Iterator
 
 import httpx
-from certificates import Authority
 from cloud import Cloud
-from globus_emulation import CLIENT, SECRET, emulation
-from harness import ROOT, run
-from isolation import check, libc
-from job_sites import SERVER, Node
-from joining import inference
-from nodes import TOKENS, tell, write_configuration
-from processes import wait_for
-from slurm import PATH, Slurm
+
+from testkit.certificates import Authority
+from testkit.isolation import check, libc
+from testkit.processes import wait_for
+from testkit.real.slurm import PATH, Slurm
+from testkit.rigs.harness import ROOT, run
+from testkit.rigs.job_sites import SERVER, Node
+from testkit.rigs.joining import inference
+from testkit.rigs.nodes import TOKENS, tell, write_configuration
+from testkit.stand_ins.globus_emulation import CLIENT, SECRET, emulation
 
 AGENT = ROOT / ".build-globus"
 MODEL = "llama-3.1"

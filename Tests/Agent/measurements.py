@@ -14,8 +14,9 @@ import time
 
 import pytest
 from facility import HEADERS, MODEL, SECONDS, Facility
-from job_sites import Traffic
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import Traffic
 
 CLIENTS = 64
 #: A worker for each client, and the agent's own intervals.

@@ -7,9 +7,10 @@ import signal
 
 import pytest
 from facility import MODEL, SECONDS, SERVER_OPTIONS, Facility
-from harness import run
-from job_sites import Node, Traffic
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import Node, Traffic
 
 
 @pytest.fixture(scope="module")

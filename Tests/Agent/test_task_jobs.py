@@ -5,8 +5,9 @@ import json
 
 import pytest
 from facility import MODEL, SECONDS, Facility, described
-from job_sites import Traffic
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import Traffic
 
 pytestmark = pytest.mark.long
 

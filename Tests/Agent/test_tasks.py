@@ -14,8 +14,9 @@ import httpx
 import pytest
 import yaml
 from facility import AGENT, MODEL, SECONDS, SERVER_OPTIONS, Facility, described
-from harness import run
-from processes import listening_ports, wait_for
+
+from testkit.processes import listening_ports, wait_for
+from testkit.rigs.harness import run
 
 
 @pytest.fixture(scope="module")

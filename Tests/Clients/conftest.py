@@ -2,15 +2,12 @@
 
 import pathlib
 import signal
-import sys
 
 import pytest
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
+from testkit.rigs.harness import ROOT
 
-from harness import ROOT
-
-pytest_plugins = ["isolation"]
+pytest_plugins = ["testkit.isolation"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -7,10 +7,11 @@ import subprocess
 
 import pytest
 import tomllib
-from harness import PROGRAM
-from job_sites import Federation
-from nodes import TOKENS
-from strict_server import StrictServer, deltas, text
+
+from testkit.inference.strict_server import StrictServer, deltas, text
+from testkit.rigs.harness import PROGRAM
+from testkit.rigs.job_sites import Federation
+from testkit.rigs.nodes import TOKENS
 
 CONTEXT_TOKENS = 131_072
 PATCH = "*** Begin Patch\n*** Update File: note.txt\n@@\n-teh note\n+the note\n*** End Patch\n"

@@ -7,12 +7,13 @@ import pathlib
 import subprocess
 
 import pytest
-from distant_sites import SECONDS, DistantSites, text
-from harness import PROGRAM
-from nodes import TOKENS
-from processes import wait_for
-from strict_server import StrictServer, deltas
 from test_turns import COMMANDS, MODEL
+
+from testkit.inference.strict_server import StrictServer, deltas
+from testkit.processes import wait_for
+from testkit.rigs.distant_sites import SECONDS, DistantSites, text
+from testkit.rigs.harness import PROGRAM
+from testkit.rigs.nodes import TOKENS
 
 FILES, FIRST_FLIGHT_BYTES = 12, 14_000
 OPTIONS = {"claude-code": ["--allowedTools", "Bash(cat:*)"], "codex": ["--skip-git-repo-check"]}

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 import anthropic
 import httpx
 import pytest
-from harness import ROOT, Mesh, write_topology
-from processes import free_port, wait_for
+
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import ROOT, Mesh, write_topology
 
 CONTEXT_TOKENS = 2048
 SECONDS = 120

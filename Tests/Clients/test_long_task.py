@@ -14,11 +14,12 @@ import sys
 
 import httpx
 import pytest
-from laptop import Laptop, mesh_with_login
-from local_proxy import SECONDS, connected
-from sites import Clock
-from strict_server import StrictServer, deltas, text
 from test_turns import COMMANDS, MODEL
+
+from testkit.clients.local_proxy import SECONDS, connected
+from testkit.inference.strict_server import StrictServer, deltas, text
+from testkit.rigs.laptop import Laptop, mesh_with_login
+from testkit.rigs.sites import Clock
 
 STEPS = 3
 WORK = """#!{python}

@@ -19,11 +19,12 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-from certificates import Authority
-from harness import PROGRAM, Mesh, write_topology
-from processes import wait_for
 from prometheus_client.parser import text_string_to_metric_families
-from strict_server import StrictServer, deltas, refusal, text
+
+from testkit.certificates import Authority
+from testkit.inference.strict_server import StrictServer, deltas, refusal, text
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, Mesh, write_topology
 
 MODEL = "lab/coder"
 QUESTION = "What does note.txt say?"

@@ -2,13 +2,10 @@
 
 import os
 import pathlib
-import sys
 
 import pytest
 
-sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("Mesh", "Servers")]
-
-pytest_plugins = ["isolation"]
+pytest_plugins = ["testkit.isolation"]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -22,7 +19,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="module")
 def slurm():
-    from slurm import Slurm
+    from testkit.real.slurm import Slurm
     with Slurm() as cluster:
         yield cluster
 
@@ -30,7 +27,7 @@ def slurm():
 @pytest.fixture(scope="module")
 def cluster(request):
     if built := request.config.getoption("--openpbs"):
-        from pbs import PBS
+        from testkit.real.pbs import PBS
         with PBS(built) as running:
             yield running
     else:

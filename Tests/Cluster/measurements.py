@@ -11,11 +11,11 @@ import pathlib
 import statistics
 import time
 
-from harness import PROGRAM
-from job_sites import Sites, model
-from nodes import TOKENS
-from processes import command_line, listening_ports
-from programs import INSTALLED, OFFLINE, VLLM_ENVIRONMENT
+from testkit.processes import command_line, listening_ports
+from testkit.real.programs import INSTALLED, OFFLINE, VLLM_ENVIRONMENT
+from testkit.rigs.harness import PROGRAM
+from testkit.rigs.job_sites import Sites, model
+from testkit.rigs.nodes import TOKENS
 
 HEADERS = {"Authorization": f"Bearer {TOKENS['user']}", "Content-Type": "application/json"}
 

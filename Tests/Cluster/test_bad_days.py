@@ -5,12 +5,13 @@ import pathlib
 import signal
 import subprocess
 
-import nodes
 import pytest
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import PROGRAM, run
-from job_sites import OPERATOR, SECONDS, Sites, Traffic, model
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs import nodes
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.job_sites import OPERATOR, SECONDS, Sites, Traffic, model
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 KEPT = {"min": 1}
 LAST_RELEASE = "f4750146"

@@ -3,8 +3,8 @@
 import os
 import signal
 
-from job_sites import SECONDS, Sites, Traffic, model
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import SECONDS, Sites, Traffic, model
 
 KEPT = {"min": 1}
 

@@ -4,9 +4,10 @@ import json
 import subprocess
 
 import pytest
-from harness import run
-from job_sites import SECONDS, SERVER, Sites, model
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites, model
 
 
 def message(response) -> str:

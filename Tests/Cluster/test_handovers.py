@@ -3,9 +3,10 @@
 import json
 
 import pytest
-from job_sites import SECONDS, Federation, Traffic, model
-from processes import wait_for
 from test_lending import site
+
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import SECONDS, Federation, Traffic, model
 
 pytestmark = pytest.mark.long
 

@@ -8,10 +8,11 @@ import subprocess
 
 import httpx
 import openai
-from harness import ROOT
-from job_sites import SECONDS, Federation
-from nodes import TOKENS
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import ROOT
+from testkit.rigs.job_sites import SECONDS, Federation
+from testkit.rigs.nodes import TOKENS
 
 INSTALLED = ROOT / ".build-vllm"
 SERVER = [

@@ -2,7 +2,7 @@
 
 import datetime
 
-from job_sites import SECONDS, Federation, Traffic, model
+from testkit.rigs.job_sites import SECONDS, Federation, Traffic, model
 
 
 def site(label, *, seconds=10, servers=None, **start):

@@ -3,8 +3,8 @@
 import datetime
 import zoneinfo
 
-from job_sites import SECONDS, Sites, Traffic, model
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import SECONDS, Sites, Traffic, model
 
 
 def test_one_server_becomes_three_under_threefold_load_and_one_again(slurm, tmp_path, record_property):

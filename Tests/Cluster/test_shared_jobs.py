@@ -1,10 +1,11 @@
 """Shared jobs on real Slurm and on real OpenPBS."""
 
 import pytest
-from job_sites import SECONDS, Traffic
-from processes import wait_for
-from real_models import LLAMA_SERVER, llama_tenants, take_turns
-from shared_sites import SharedSites, tenant
+
+from testkit.processes import wait_for
+from testkit.real.real_models import LLAMA_SERVER, llama_tenants, take_turns
+from testkit.rigs.job_sites import SECONDS, Traffic
+from testkit.rigs.shared_sites import SharedSites, tenant
 
 
 def seconds_charged(sites):

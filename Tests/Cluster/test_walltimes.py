@@ -1,8 +1,9 @@
 """Steady streams from another site, while Slurm ends one job after another."""
 
 import pytest
-from job_sites import SECONDS, Sites, Traffic, model
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import SECONDS, Sites, Traffic, model
 
 pytestmark = pytest.mark.long
 

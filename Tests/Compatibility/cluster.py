@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 
-from harness import ROOT
+from testkit.standalone import STANDALONE
 
 PBS_COMMANDS = ("qsub", "qselect", "qstat", "qdel")
 #: Commands that spend node-hours or end a job.
@@ -47,9 +47,9 @@ class Cluster:
         (self.folder / "actions").touch()
         self.environment = {"PATH": f"{self.programs}:{os.environ['PATH']}", "HOME": str(self.folder)}
         for name in PBS_COMMANDS:
-            command = shlex.join([sys.executable, str(ROOT / "Tests/Mesh/pbs_stand_in.py"), str(self.jobs), name])
+            command = shlex.join([sys.executable, str(STANDALONE / "pbs_stand_in.py"), str(self.jobs), name])
             self.install(name, f'exec {command} "$@"')
-        server = shlex.join([sys.executable, str(ROOT / "Tests/Mesh/job_server.py")])
+        server = shlex.join([sys.executable, str(STANDALONE / "job_server.py")])
         self.install("job-server", f'exec {server} --label $$ "$@"')
         self.install("start-server", "")
 

@@ -2,16 +2,13 @@
 
 import pathlib
 import signal
-import sys
 
 import pytest
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
-
 import releases
-from harness import PROGRAM
 
-pytest_plugins = ["isolation"]
+from testkit.rigs.harness import PROGRAM
+
+pytest_plugins = ["testkit.isolation"]
 
 
 def pytest_configure(config: pytest.Config) -> None:

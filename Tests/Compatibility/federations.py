@@ -9,9 +9,10 @@ import subprocess
 from collections.abc import Iterator
 
 import httpx
-from certificates import Authority
-from nodes import TOKENS, tell, write_configuration
-from processes import free_port, wait_for
+
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import TOKENS, tell, write_configuration
 
 READY_SECONDS = 60
 STOP_SECONDS = 60  # Requests in flight have 30 s to end.

@@ -4,8 +4,9 @@ import json
 
 import httpx
 from federations import Member
-from harness import run
-from stub import CHAT_MODEL, MEDIA_MODEL
+
+from testkit.inference.stub import CHAT_MODEL, MEDIA_MODEL
+from testkit.rigs.harness import run
 
 SECONDS = 120
 ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}

@@ -16,10 +16,11 @@ from collections.abc import Iterator
 
 from cluster import job_model
 from federations import Member, federation, know_each_other, start_together
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import ROOT
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import ROOT
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 STATE_ARCHIVE = pathlib.Path(__file__).parent / "ce80511/state.tar.gz"
 COMMAND_SECONDS = 60

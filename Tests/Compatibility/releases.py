@@ -3,7 +3,7 @@
 import functools
 import subprocess
 
-from harness import ROOT
+from testkit.rigs.harness import ROOT
 
 # Oldest first. The first two are version 0.1.0, and the others are 0.2.0 and 0.3.0.
 RELEASES = ["ce80511", "7408211", "f4750146", "28bc51b4"]

@@ -15,13 +15,14 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from cluster import Cluster
-from harness import run
 from heritage import ISSUER_PORT, MESH_ADDRESSES, STARTED_MODEL
-from nodes import serving
-from processes import free_port, wait_for
-from server_stand_in import StandIn
-from sites import COMPILER, Clock
-from stub import Stub
+
+from testkit.inference.server_stand_in import StandIn
+from testkit.inference.stub import Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.nodes import serving
+from testkit.rigs.sites import COMPILER, Clock
 
 HERE = pathlib.Path(__file__).parent
 SECONDS = 60

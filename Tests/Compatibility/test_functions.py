@@ -9,12 +9,13 @@ import httpx
 import pytest
 from cluster import Cluster
 from federations import federation
-from globus_commands import CHAT, COMPUTE, change, client_token, register
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import PROGRAM, run
-from nodes import TOKENS
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+
+from testkit.clients.globus_commands import CHAT, COMPUTE, change, client_token, register
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 SECONDS = 90
 WITHOUT_JOBS = ("ce80511", "7408211")

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 import interfaces
 import pytest
 from federations import ROLES, Member
-from harness import PROGRAM, run
-from nodes import TOKENS
+
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.nodes import TOKENS
 
 HERE = pathlib.Path(__file__).parent
 

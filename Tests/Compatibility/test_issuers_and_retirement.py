@@ -5,10 +5,11 @@ import pathlib
 
 import pytest
 from federations import federation, know_each_other, start_together
-from harness import PROGRAM
-from issuer_stub import IssuerStub
 from releases import RELEASES
-from stub import CHAT_MODEL, Stub
+
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.rigs.harness import PROGRAM
+from testkit.stand_ins.issuer_stub import IssuerStub
 
 
 @pytest.mark.parametrize("release", ["ce80511"])

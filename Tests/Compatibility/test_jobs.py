@@ -9,11 +9,12 @@ import httpx
 import pytest
 from cluster import SHARED_JOB, Cluster, job_model, tenant_model
 from federations import federation, know_each_other, start_together
-from harness import PROGRAM, run
-from job_sites import SECONDS, Sites, model
-from nodes import TOKENS, write_configuration
-from processes import free_port, wait_for
 from releases import RELEASES
+
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.job_sites import SECONDS, Sites, model
+from testkit.rigs.nodes import TOKENS, write_configuration
 
 
 def test_a_released_node_uses_an_attached_server(released, tmp_path):

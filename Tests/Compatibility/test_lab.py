@@ -1,8 +1,9 @@
 """A lab's workstation in the federation of a released program, which knows no people by name."""
 
 import pytest
-from lab import SECONDS, Lab, stand_in_ollama
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.lab import SECONDS, Lab, stand_in_ollama
 
 
 @pytest.mark.timeout(300)

@@ -12,14 +12,15 @@ from collections.abc import Iterator
 
 import pytest
 from federations import ROLES, Member, federation, know_each_other, start_together
-from harness import PROGRAM
-from local_proxy import connected
-from nodes import TOKENS
-from processes import wait_for
-from recording_server import RecordingServer
-from server_stand_in import NAME, StandIn
-from stub import CHAT_MODEL, USAGE, Stub
-from user import User
+
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User
+from testkit.inference.recording_server import RecordingServer
+from testkit.inference.server_stand_in import NAME, StandIn
+from testkit.inference.stub import CHAT_MODEL, USAGE, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM
+from testkit.rigs.nodes import TOKENS
 
 SECONDS = 60
 DAY_TOKENS = 200

@@ -8,14 +8,15 @@ from collections.abc import Iterator
 
 import pytest
 from federations import Member, federation, know_each_other, start_together
-from harness import PROGRAM, run
 from heritage import backend, question
-from nodes import TOKENS
-from processes import wait_for
 from releases import RELEASES
-from stub import Stub
-from tables import create, result_of, rows_of
-from task_server import TaskServer
+
+from testkit.clients.tables import create, result_of, rows_of
+from testkit.inference.stub import Stub
+from testkit.inference.task_server import TaskServer
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.nodes import TOKENS
 
 SECONDS = 60
 ANSWER = "from the stub"

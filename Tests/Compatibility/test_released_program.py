@@ -9,8 +9,9 @@ import signal
 import subprocess
 
 import pytest
-from harness import ROOT
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import ROOT
 
 SECONDS = 60
 # "Builds" by copying the file `program` of the sources. It counts its builds, and waits while the file `hold` exists.

@@ -10,12 +10,13 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from processes import wait_for
 from releases import RELEASES
 from stored_state import SECONDS, Restored, joined, one, restored
-from stub import USAGE
-from tables import rows_of
 from write_batches import HELD, REFUSED, TWIN
+
+from testkit.clients.tables import rows_of
+from testkit.inference.stub import USAGE
+from testkit.processes import wait_for
 
 ANSWER = "from the stub"
 

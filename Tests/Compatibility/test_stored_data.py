@@ -13,13 +13,14 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from globus_emulation import emulation
-from harness import ROOT, run
 from heritage import DISCOVERED_MODEL, question
-from processes import wait_for
 from releases import RELEASES
 from stored_state import SECONDS, Restored, closed_port, one, restored, unpack
 from write_batches import TWIN
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import ROOT, run
+from testkit.stand_ins.globus_emulation import emulation
 
 DAY_SECONDS = 86400
 NODES = {"site-a": "site-a/a1", "site-b": "site-b/b1"}

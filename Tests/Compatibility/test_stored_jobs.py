@@ -10,9 +10,10 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from heritage import question
-from processes import wait_for
 from releases import RELEASES
 from stored_state import DOWN_SECONDS, SECONDS, Restored, joined, one, restored
+
+from testkit.processes import wait_for
 
 #: The stand-in for PBS gives every job this many nodes.
 JOB_NODES = 2

@@ -3,11 +3,12 @@
 import contextlib
 
 from federations import federation, know_each_other, start_together
-from harness import PROGRAM
-from job_sites import SECONDS
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
-from task_server import TaskServer
+
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.inference.task_server import TaskServer
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM
+from testkit.rigs.job_sites import SECONDS
 
 
 def test_a_release_gets_only_what_it_can_serve(released, tmp_path):

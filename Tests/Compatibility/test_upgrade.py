@@ -12,9 +12,10 @@ from typing import Self
 import httpx
 import pytest
 from federations import ROLES, Member, federation, know_each_other, start_together
-from harness import PROGRAM
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM
 
 MODEL = "common"
 PATHS = {"plain": "/v1/chat/completions", "streamed": "/v1/chat/completions", "anthropic": "/v1/messages"}

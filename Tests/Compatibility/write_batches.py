@@ -6,8 +6,9 @@ Each piece of work has a project of its own name, so the accounts show which mod
 import json
 
 from heritage import SECONDS, Node, backend, question
-from processes import wait_for
-from stub import CHAT_MODEL
+
+from testkit.inference.stub import CHAT_MODEL
+from testkit.processes import wait_for
 
 #: The server that `write_state.py` runs never answers the first of these prompts, and refuses the second.
 HELD, REFUSED = "Hold this.", "Refuse this."

@@ -4,8 +4,9 @@ import json
 
 from cluster import Cluster, job_model, tenant_model
 from heritage import SECONDS, STARTED_MODEL, Node, backend
-from processes import wait_for
-from server_stand_in import StandIn
+
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
 
 UNPINNED_MODELS = ("unpinned-job", "unpinned-start")
 #: A model that its server has for a while, and no longer when the state is opened.

@@ -1,6 +1,6 @@
 """Writes down what a release's interfaces are, one name a line.
 
-    python Tests/Compatibility/write_snapshot.py PROGRAM FOLDER
+    PYTHONPATH=Tests .build-venv/bin/python Tests/Compatibility/write_snapshot.py PROGRAM FOLDER
 
 Run it once for a release, in a checkout of its commit, with the released program. Environment variables are read from
 the sources, all else from the running program.
@@ -9,8 +9,6 @@ the sources, all else from the running program.
 import pathlib
 import sys
 import tempfile
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 
 import interfaces
 

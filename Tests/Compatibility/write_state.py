@@ -1,6 +1,7 @@
 """Lets a release write a state directory with some of everything that a node stores, for the tests `test_stored_*.py`.
 
-    MESHNODE=$(scripts/released-program COMMIT) .build-venv/bin/python Tests/Compatibility/write_state.py COMMIT
+    export MESHNODE=$(scripts/released-program COMMIT)
+    PYTHONPATH=Tests .build-venv/bin/python Tests/Compatibility/write_state.py COMMIT
 
 Writes COMMIT/state.tar.gz beside this file, in about two minutes. Run it once for a release, after adding here what
 that release is the first to store. It needs a C compiler and the loopback ports 11401 to 11403, and it uses
@@ -23,22 +24,21 @@ import time
 from collections.abc import Iterator
 from unittest import mock
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
-
 import httpx
 import write_batches
 import write_jobs
 from cluster import SHARED_JOB, Cluster
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import PROGRAM, ROOT
 from heritage import DISCOVERED_MODEL, ISSUER_PORT, MESH_ADDRESSES, ROLES, SECONDS, Node, backend, command, question
-from issuer_stub import IssuerStub
-from processes import free_port, wait_for
-from server_stand_in import NAME, StandIn
-from sites import DAY, Clock
-from stub import CHAT_MODEL, Stub
+
+from testkit.inference.server_stand_in import NAME, StandIn
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import PROGRAM, ROOT
+from testkit.rigs.sites import DAY, Clock
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
+from testkit.stand_ins.issuer_stub import IssuerStub
 
 TEN_YEARS_DAYS = 3650
 # Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.

@@ -1,18 +1,14 @@
 """Fixtures: the two ends, certificates, and workers that are gone after the test."""
 
-import pathlib
 import ssl
-import sys
 
 import pytest
+from ends import Listener
+from workers import Worker, pythons
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
+from testkit.certificates import Authority
 
-from certificates import Authority  # noqa: E402
-from ends import Listener  # noqa: E402
-from workers import Worker, pythons  # noqa: E402
-
-pytest_plugins = ["isolation"]
+pytest_plugins = ["testkit.isolation"]
 
 TOKEN = "node-secret-abcdefghijklmnopqrstuvwxyz01234"
 

@@ -1,11 +1,11 @@
 """The stand-in for FIRST's function does what FIRST's does."""
 
 import json
-import pathlib
 
 import pytest
+from testkit.standalone import STANDALONE
 
-MODULE = pathlib.Path(__file__).resolve().parents[1] / "Mesh/first_function.py"
+MODULE = STANDALONE / "first_function.py"
 ENVIRONMENT = {"INTERNAL_STREAMING_SECRET": "shared", "OPENAI_API_KEY": "sk-1"}
 
 

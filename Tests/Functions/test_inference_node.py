@@ -6,10 +6,10 @@ import ssl
 import warnings
 
 import pytest
-
-from certificates import Authority
 from exchanges import ANSWER, begin, serve
-from processes import free_port
+
+from testkit.certificates import Authority
+from testkit.processes import free_port
 
 RETURNED = {"version": 1, "status": "returned", "http": 200, "contentType": "application/json", "retryAfter": None,
             "body": ANSWER.decode()}

@@ -3,11 +3,11 @@
 import ssl
 
 import pytest
-
-from certificates import Authority
 from conftest import TOKEN
 from exchanges import begin, serve
-from processes import free_port
+
+from testkit.certificates import Authority
+from testkit.processes import free_port
 
 
 def broken(node, server, infer, misbehave, **named):

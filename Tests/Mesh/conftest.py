@@ -7,11 +7,11 @@ import subprocess
 import httpx._transports.default
 import pytest
 
-from harness import PROGRAM, ROOT, Mesh, write_topology
-from processes import free_port, wait_until_gone
-from stub import Stub
+from testkit.inference.stub import Stub
+from testkit.processes import free_port, wait_until_gone
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh, write_topology
 
-pytest_plugins = ["isolation"]
+pytest_plugins = ["testkit.isolation"]
 
 REAL_MODEL = "smollm2-135m-instruct"
 REAL_START_SECONDS = 90

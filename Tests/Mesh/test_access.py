@@ -7,9 +7,9 @@ import time
 import httpx
 import pytest
 
-from harness import Mesh, write_topology
-from hostile import ALICE, GROUP, claims, encoded, from_node, statement
-from mesh_port import certificate_of
+from testkit.clients.mesh_port import certificate_of
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.stand_ins.hostile import ALICE, GROUP, claims, encoded, from_node, statement
 
 
 @pytest.fixture(scope="module")
@@ -139,7 +139,7 @@ def test_bad_statements_are_refused_and_counted(guarded: Mesh):
 
 
 def test_rules_that_say_nothing_are_errors(tmp_path: pathlib.Path):
-    from harness import run
+    from testkit.rigs.harness import run
     topology = write_topology("access.json5", tmp_path)
     topology.write_text(topology.read_text().replace('{ users: ["user", "user@alpha", "viewer", "bob@anl.gov"] }', "{}"))
     checked = run("check", topology)

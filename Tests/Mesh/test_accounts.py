@@ -12,9 +12,9 @@ import anthropic
 import httpx
 import pytest
 
-from harness import PROGRAM, Mesh, Node, run, write_topology
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, Mesh, Node, run, write_topology
 
 SECONDS = 30
 NUMBERS = ("requests", "failures", "inputTokens", "outputTokens", "cachedTokens")

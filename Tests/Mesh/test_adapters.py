@@ -3,10 +3,11 @@
 import re
 
 import pytest
-from harness import run
-from pair import CHAT, OPERATOR, OTHER, SECONDS, TOKENS, Pair, question
-from processes import wait_for
-from server_stand_in import NAME, StandIn
+
+from testkit.inference.server_stand_in import NAME, StandIn
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.pair import CHAT, OPERATOR, OTHER, SECONDS, TOKENS, Pair, question
 
 NAMES = {f"lora-{number:04}" for number in range(1000)}
 

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 import httpx
 import pytest
 
-from certificates import Identity
-from harness import Mesh, Node, write_topology
-from hostile import chat, claims, statement
-from processes import dialled, wait_for
-from rawhttp import chat_request, connect
-from stub import CHAT_MODEL, Stub
-from mesh_port import ALPN, certificate_of, port_of
+from testkit.certificates import Identity
+from testkit.clients.mesh_port import ALPN, certificate_of, port_of
+from testkit.clients.rawhttp import chat_request, connect
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import dialled, wait_for
+from testkit.rigs.harness import Mesh, Node, write_topology
+from testkit.stand_ins.hostile import chat, claims, statement
 
 SEEN_SECONDS = 20
 EVERYWHERE = "twice"  # at gamma and at delta

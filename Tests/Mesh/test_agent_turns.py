@@ -5,8 +5,9 @@ import json
 import anthropic
 import openai
 import pytest
-from pair import CHAT, DIALECTS, MESSAGES, OTHER, RESPONSES, TOKENS, Pair, events_of
-from server_stand_in import CONTEXT_TOKENS, USAGE, chunk, completion
+
+from testkit.inference.server_stand_in import CONTEXT_TOKENS, USAGE, chunk, completion
+from testkit.rigs.pair import CHAT, DIALECTS, MESSAGES, OTHER, RESPONSES, TOKENS, Pair, events_of
 
 WORDS = {CHAT: "maximum context length", MESSAGES: "prompt is too long", RESPONSES: "exceeds the context window"}
 OVERFLOW = {"error": {"code": 400, "type": "exceed_context_size_error",

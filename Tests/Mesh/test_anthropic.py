@@ -5,10 +5,10 @@ import json
 
 import anthropic
 import pytest
-
 from conftest import REAL_MODEL
-from harness import REQUEST_SECONDS, Mesh, Node
-from stub import CHAT_MODEL, USAGE
+
+from testkit.inference.stub import CHAT_MODEL, USAGE
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, Node
 
 SIMULATED = "common"
 MESSAGES = [{"role": "user", "content": "Hello."}]

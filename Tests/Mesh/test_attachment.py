@@ -11,13 +11,14 @@ import subprocess
 
 import httpx
 import pytest
-from browser import Browser, Page
-from certificates import Authority
-from connect_proxy import ConnectProxy
-from harness import run
-from job_sites import SECONDS, SERVER, Sites, Traffic, model
-from nodes import TOKENS, write_configuration
-from processes import descendants, free_port, listening_ports, wait_for, wait_until_gone
+
+from testkit.certificates import Authority
+from testkit.clients.browser import Browser, Page
+from testkit.processes import descendants, free_port, listening_ports, wait_for, wait_until_gone
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites, Traffic, model
+from testkit.rigs.nodes import TOKENS, write_configuration
+from testkit.stand_ins.connect_proxy import ConnectProxy
 
 
 def write_script(sites, name="m"):

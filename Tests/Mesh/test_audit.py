@@ -13,12 +13,12 @@ import threading
 
 import httpx
 import pytest
-
-from certificates import Authority
-from harness import ROOT, Mesh, run
-from nodes import TOKENS, key_secret, serving, write_configuration
-from processes import free_port, wait_for
 from test_trust import is_accepted
+
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import ROOT, Mesh, run
+from testkit.rigs.nodes import TOKENS, key_secret, serving, write_configuration
 
 OPERATOR = {"Authorization": f"Bearer {TOKENS['operator']}"}
 SENT_SECONDS = 20

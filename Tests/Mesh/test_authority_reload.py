@@ -11,11 +11,12 @@ from collections.abc import Iterator
 from http.server import ThreadingHTTPServer
 
 import pytest
-from certificates import Authority
-from collector import Collector
-from place import Place
-from processes import wait_for
-from stub import Stub
+
+from testkit.certificates import Authority
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.place import Place
+from testkit.stand_ins.collector import Collector
 
 SECONDS = 60
 

@@ -5,11 +5,12 @@ import threading
 
 import openai
 import pytest
-from job_sites import SECONDS, Sites
-from lone_node import entry, lone_node
-from nodes import TOKENS
-from processes import free_port, wait_for
-from server_stand_in import NAME, StandIn, completion
+
+from testkit.inference.server_stand_in import NAME, StandIn, completion
+from testkit.processes import free_port, wait_for
+from testkit.rigs.job_sites import SECONDS, Sites
+from testkit.rigs.lone_node import entry, lone_node
+from testkit.rigs.nodes import TOKENS
 
 STORES = {"responses": {"store": True}, "batches": {"store": True}}
 

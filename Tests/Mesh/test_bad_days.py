@@ -17,15 +17,16 @@ import subprocess
 
 import httpx
 import pytest
-from certificates import Authority
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from harness import PROGRAM, run
-from nodes import TOKENS, serving
-from place import Place
-from processes import free_port, wait_for
-from rawhttp import chat_request, exchange
-from stub import CHAT_MODEL, Stub
 from test_audit import Receiver, syslog
+
+from testkit.certificates import Authority
+from testkit.clients.rawhttp import chat_request, exchange
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.nodes import TOKENS, serving
+from testkit.rigs.place import Place
 
 QUOTED_PROGRAM = shlex.quote(str(PROGRAM))
 

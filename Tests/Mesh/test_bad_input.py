@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from harness import Mesh
-from rawhttp import connect, exchange, read_until, status_of
-from stub import CHAT_MODEL
+from testkit.clients.rawhttp import connect, exchange, read_until, status_of
+from testkit.inference.stub import CHAT_MODEL
+from testkit.rigs.harness import Mesh
 
 ANTHROPIC = ("/v1/messages", "/v1/messages/count_tokens")
 # What each route needs beside a model, so that a test can spoil one thing alone.

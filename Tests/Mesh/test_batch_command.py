@@ -12,8 +12,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from harness import PROGRAM, run
-from processes import free_port
+from testkit.processes import free_port
+from testkit.rigs.harness import PROGRAM, run
 
 TOKEN = "token-of-a-user-0123456789"
 ANSWERS = b"".join(b'{"custom_id": "%d"}\n' % index for index in range(50_000))

@@ -4,12 +4,13 @@ import json
 import threading
 
 import pytest
-from fixed_sites import Batch, FixedSites, metric, prompt_of
-from harness import run
-from job_sites import OPERATOR, SECONDS
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import CRASH, completion
+
+from testkit.inference.server_stand_in import CRASH, completion
+from testkit.processes import wait_for
+from testkit.rigs.fixed_sites import Batch, FixedSites, metric, prompt_of
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import OPERATOR, SECONDS
+from testkit.rigs.nodes import TOKENS
 
 PROMPTS = [f"Line {number}." for number in range(40)]
 #: `LineFailures.maxAttempts`.

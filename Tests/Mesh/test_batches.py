@@ -11,13 +11,13 @@ import time
 
 import openai
 import pytest
-
-from harness import Mesh, run, write_topology
-from nodes import serving
-from place import Place
-from processes import wait_for
-from stub import Stub
 from test_state import mounted
+
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, run, write_topology
+from testkit.rigs.nodes import serving
+from testkit.rigs.place import Place
 
 CHAT = "/v1/chat/completions"
 

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator
 import httpx
 import pytest
 
-from certificates import Authority
-from harness import Mesh, Node, run, write_topology
-from nodes import TOKENS, serving, write_configuration
-from processes import bytes_on_the_way, wait_for
-from rawhttp import chat_request, connect, read_to_end, read_until
-from stub import Stub
+from testkit.certificates import Authority
+from testkit.clients.rawhttp import chat_request, connect, read_to_end, read_until
+from testkit.inference.stub import Stub
+from testkit.processes import bytes_on_the_way, wait_for
+from testkit.rigs.harness import Mesh, Node, run, write_topology
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
 
 # What operators are promised.
 ENDED_SECONDS = 5

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from browser import PROGRAM, Browser, Page
-from harness import Mesh, write_topology
+
+from testkit.clients.browser import PROGRAM, Browser, Page
+from testkit.rigs.harness import Mesh, write_topology
 
 CHAT = {"model": "common", "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 4}
 ASKED = {"Access-Control-Request-Method": "POST",

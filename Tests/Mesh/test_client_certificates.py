@@ -8,13 +8,14 @@ import ssl
 import subprocess
 
 import pytest
-from certificates import DAY, Authority
-from first_gateway import CLUSTER, FRAMEWORK, MODEL, PREFIX, FirstGateway
-from harness import run
-from lone_node import SECONDS, lone_node
-from nodes import TOKENS
-from processes import free_port, wait_for
-from server_stand_in import NAME, StandIn, completion
+
+from testkit.certificates import DAY, Authority
+from testkit.inference.server_stand_in import NAME, StandIn, completion
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.lone_node import SECONDS, lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins.first_gateway import CLUSTER, FRAMEWORK, MODEL, PREFIX, FirstGateway
 
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 pytestmark = pytest.mark.skipif(NGINX is None, reason="there is no nginx")

@@ -6,11 +6,11 @@ import json
 import openai
 import pydantic
 import pytest
+from conftest import REAL_MODEL
 from langchain_openai import ChatOpenAI
 
-from conftest import REAL_MODEL
-from harness import REQUEST_SECONDS, Mesh
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh
 
 QUESTION = "Name the capital of France."
 

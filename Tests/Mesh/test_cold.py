@@ -13,8 +13,8 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from harness import REQUEST_SECONDS, Mesh, Node, run, write_topology
-from processes import free_port, is_running, wait_for
+from testkit.processes import free_port, is_running, wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, Node, run, write_topology
 
 SERVER = '''
 import http.server, json, sys, threading, time

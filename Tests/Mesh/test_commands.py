@@ -11,10 +11,10 @@ import subprocess
 import httpx
 import pytest
 
-from certificates import Authority
-from harness import PROGRAM, ROOT, Mesh, run, write_topology
-from nodes import serving, write_configuration
-from processes import free_port, listening_ports, wait_for
+from testkit.certificates import Authority
+from testkit.processes import free_port, listening_ports, wait_for
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh, run, write_topology
+from testkit.rigs.nodes import serving, write_configuration
 
 COMMANDS = ["demo", "up", "serve", "status", "models", "route", "check", "login", "token", "logout", "keys", "keys create"]
 GOOD = """{

@@ -9,10 +9,10 @@ import time
 import httpx
 import pytest
 
-from certificates import Identity
-from harness import Mesh, Node, write_topology
-from hostile import ALICE, Answer, chat, claims, delta, encoded, gossip, send, signed, statement
-from mesh_port import certificate_of
+from testkit.certificates import Identity
+from testkit.clients.mesh_port import certificate_of
+from testkit.rigs.harness import Mesh, Node, write_topology
+from testkit.stand_ins.hostile import ALICE, Answer, chat, claims, delta, encoded, gossip, send, signed, statement
 
 BOB = {**ALICE, "subject": "77aa0000-0000-0000-0000-000000000000", "username": "bob@uchicago.edu", "domain": "uchicago.edu"}
 PROVIDER = "0dc8adc1-7a55-4dbe-a02d-000000000001"

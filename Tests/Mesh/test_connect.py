@@ -16,14 +16,15 @@ from collections.abc import Iterator
 import anthropic
 import httpx
 import pytest
-from globus import settings
-from globus_emulation import emulation
-from harness import Mesh, Node, write_topology
-from local_proxy import MESSAGES, SECONDS, Local, connected
-from processes import free_port, wait_for, wait_until_gone
-from sites import COMPILER, DAY, Clock
 from test_batches import line
-from user import User, page_of
+
+from testkit.clients.local_proxy import MESSAGES, SECONDS, Local, connected
+from testkit.clients.user import User, page_of
+from testkit.processes import free_port, wait_for, wait_until_gone
+from testkit.rigs.harness import Mesh, Node, write_topology
+from testkit.rigs.sites import COMPILER, DAY, Clock
+from testkit.stand_ins.globus import settings
+from testkit.stand_ins.globus_emulation import emulation
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -5,12 +5,13 @@ import shutil
 from collections.abc import Iterator
 
 import pytest
-from harness import Mesh
-from laptop import Laptop, mesh_with_login
-from local_proxy import SECONDS, connected
-from processes import wait_for
-from sites import DAY, Clock
 from test_batches import line
+
+from testkit.clients.local_proxy import SECONDS, connected
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh
+from testkit.rigs.laptop import Laptop, mesh_with_login
+from testkit.rigs.sites import DAY, Clock
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -9,16 +9,17 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 
-import namespace
 import pytest
-from certificates import Authority
-from connect_proxy import ConnectProxy
-from laptop import MODEL, Remote
-from local_proxy import MESSAGES, SECONDS, Local, connected
-from processes import private_bytes, wait_for
-from scripted import TEXT
-from sites import DAY
 from test_batches import line
+
+from testkit.certificates import Authority
+from testkit.clients.local_proxy import MESSAGES, SECONDS, Local, connected
+from testkit.inference.scripted import TEXT
+from testkit.processes import private_bytes, wait_for
+from testkit.rigs import namespace
+from testkit.rigs.laptop import MODEL, Remote
+from testkit.rigs.sites import DAY
+from testkit.stand_ins.connect_proxy import ConnectProxy
 
 pytestmark = pytest.mark.timeout(400)
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can make networks")

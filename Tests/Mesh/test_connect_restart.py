@@ -6,10 +6,11 @@ import sys
 from collections.abc import Callable, Iterator
 
 import pytest
-from laptop import Remote
-from local_proxy import connected
-from nodes import TOKENS
 from test_connect_network import await_entry
+
+from testkit.clients.local_proxy import connected
+from testkit.rigs.laptop import Remote
+from testkit.rigs.nodes import TOKENS
 
 pytestmark = pytest.mark.timeout(400)
 

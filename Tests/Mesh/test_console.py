@@ -15,9 +15,9 @@ from collections.abc import Iterator
 import axe_core_python
 import pytest
 
-from browser import PROGRAM, Browser, Page
-from harness import Mesh, Node, write_topology
-from visitor import below_prefix
+from testkit.clients.browser import PROGRAM, Browser, Page
+from testkit.clients.visitor import below_prefix
+from testkit.rigs.harness import Mesh, Node, write_topology
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from pair import CHAT, Pair, question
-from recording_server import MODEL, RecordingServer
+
+from testkit.inference.recording_server import MODEL, RecordingServer
+from testkit.rigs.pair import CHAT, Pair, question
 
 JSON = "application/json"
 #: What `curl -d` declares.

@@ -8,12 +8,12 @@ import signal
 import httpx
 import openai
 import pytest
-
-from answers import QUESTION, Streamed, stream
 from conftest import REAL_MODEL, RealServers
-from harness import Mesh, gauge, run, write_topology
-from processes import listening_ports, wait_for
-from scripted import PROMPT_TOKENS, TEXT, TOKENS, Script
+
+from testkit.clients.answers import QUESTION, Streamed, stream
+from testkit.inference.scripted import PROMPT_TOKENS, TEXT, TOKENS, Script
+from testkit.processes import listening_ports, wait_for
+from testkit.rigs.harness import Mesh, gauge, run, write_topology
 
 ELSEWHERE = {"beta": "gamma", "gamma": "beta"}
 

@@ -8,9 +8,10 @@ import subprocess
 
 import httpx
 import pytest
-from harness import PROGRAM
-from pages import PAGES
-from processes import descendants, wait_for, wait_until_gone
+
+from testkit.manual.pages import PAGES
+from testkit.processes import descendants, wait_for, wait_until_gone
+from testkit.rigs.harness import PROGRAM
 
 SECONDS = 60
 

@@ -3,12 +3,12 @@
 import contextlib
 import sys
 
-from certificates import Authority
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from job_sites import SECONDS, Node
-from nodes import tell, write_configuration
-from processes import free_port, wait_for
-from stub import CHAT_MODEL
+from testkit.certificates import Authority
+from testkit.inference.stub import CHAT_MODEL
+from testkit.processes import free_port, wait_for
+from testkit.rigs.job_sites import SECONDS, Node
+from testkit.rigs.nodes import tell, write_configuration
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 #: By default a node gives up after `startSeconds` (5) for the task, as long for a probe, and `connectSeconds`.
 WORKER_START_SECONDS = 14

@@ -4,10 +4,11 @@ import contextlib
 import json
 
 import pytest
-from lone_node import SECONDS, lone_node
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import NAME, StandIn
+
+from testkit.inference.server_stand_in import NAME, StandIn
+from testkit.processes import wait_for
+from testkit.rigs.lone_node import SECONDS, lone_node
+from testkit.rigs.nodes import TOKENS
 
 USER = TOKENS["user"]
 MAX_MODELS = 1024

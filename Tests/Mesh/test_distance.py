@@ -7,10 +7,11 @@ import signal
 import time
 
 import pytest
-from distant_sites import DistantSites, chat, text
-from job_sites import SECONDS
-from nodes import TOKENS
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.distant_sites import DistantSites, chat, text
+from testkit.rigs.job_sites import SECONDS
+from testkit.rigs.nodes import TOKENS
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.skipif(os.geteuid() != 0, reason="only root can make networks")]
 

@@ -11,10 +11,10 @@ import threading
 import httpx
 import pytest
 
-from certificates import Authority
-from harness import Mesh, run
-from nodes import serving, write_configuration
-from processes import free_port, wait_for
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import Mesh, run
+from testkit.rigs.nodes import serving, write_configuration
 
 DAY = datetime.timedelta(days=1)
 

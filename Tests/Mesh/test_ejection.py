@@ -4,10 +4,11 @@ import concurrent.futures
 import itertools
 
 import pytest
-from fixed_sites import FixedSites, metric
-from job_sites import SECONDS
-from processes import wait_for
-from server_stand_in import CRASH
+
+from testkit.inference.server_stand_in import CRASH
+from testkit.processes import wait_for
+from testkit.rigs.fixed_sites import FixedSites, metric
+from testkit.rigs.job_sites import SECONDS
 
 NUMBERS = itertools.count()
 

@@ -6,13 +6,14 @@ import json
 import threading
 
 import pytest
-from job_sites import Sites
-from lab import question
-from lone_node import SECONDS, entry, lone_node
-from nodes import TOKENS
-from open_webui import allowing, naming
-from processes import wait_for
-from server_stand_in import USAGE, StandIn, completion
+
+from testkit.clients.open_webui import allowing, naming
+from testkit.inference.server_stand_in import USAGE, StandIn, completion
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import Sites
+from testkit.rigs.lab import question
+from testkit.rigs.lone_node import SECONDS, entry, lone_node
+from testkit.rigs.nodes import TOKENS
 
 REQUEST_TOKENS = sum(USAGE.values())
 

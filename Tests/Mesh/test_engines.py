@@ -6,9 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-from engines import CONTEXT_TOKENS, KEY, Engines
-from harness import Mesh, write_topology
-from processes import wait_for
+
+from testkit.inference.engines import CONTEXT_TOKENS, KEY, Engines
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, write_topology
 
 
 @pytest.fixture(scope="module")

@@ -4,8 +4,8 @@ import httpx
 import openai
 import pytest
 
-from harness import Mesh
-from stub import CHAT_MODEL
+from testkit.inference.stub import CHAT_MODEL
+from testkit.rigs.harness import Mesh
 
 MESSAGES = [{"role": "user", "content": "Hello."}]
 

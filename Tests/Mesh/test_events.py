@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import httpx
 
-from harness import Mesh, Node
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, Node
 
 READERS = 64
 

@@ -7,12 +7,12 @@ import signal
 
 import httpx
 import pytest
-
-from certificates import Authority
 from conftest import REAL_MODEL, RealServers
-from harness import Mesh
-from nodes import TOKENS, serving, write_configuration
-from processes import free_port, wait_for, wait_until_gone
+
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for, wait_until_gone
+from testkit.rigs.harness import Mesh
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
 
 GONE_SECONDS = 10
 NOTICED_SECONDS = 15

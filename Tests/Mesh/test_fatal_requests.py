@@ -7,13 +7,14 @@ import signal
 import threading
 
 import pytest
-from fixed_sites import Batch, FixedSites, fixed_model, metric, prompt_of
-from job_sites import SECONDS, SERVER, Sites, model
-from nodes import TOKENS
-from pair import CHAT, DIALECTS, events_of, question
-from processes import descendants, wait_for
-from server_stand_in import CRASH, chunk, completion, report_the_crash
 from test_attachment import running, write_script
+
+from testkit.inference.server_stand_in import CRASH, chunk, completion, report_the_crash
+from testkit.processes import descendants, wait_for
+from testkit.rigs.fixed_sites import Batch, FixedSites, fixed_model, metric, prompt_of
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites, model
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.pair import CHAT, DIALECTS, events_of, question
 
 FATAL = "Fatal."
 REFUSED = "request_crashed_servers"

@@ -16,13 +16,14 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from browser import Browser, Page
-from harness import PROGRAM, ROOT, Mesh
-from nodes import serving
-from processes import wait_for, wait_until_gone
 from test_batches import ended, line, submit
 from test_console import log_in, show
 from test_observability import Prometheus
+
+from testkit.clients.browser import Browser, Page
+from testkit.processes import wait_for, wait_until_gone
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh
+from testkit.rigs.nodes import serving
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -10,12 +10,12 @@ import threading
 import httpx
 import pytest
 
-import fips
-from certificates import Authority, Identity
-from harness import Mesh, run, write_topology
-from nodes import TOKENS, serving, write_configuration
-from processes import free_port, wait_for
-from mesh_port import certificate_of, port_of
+from testkit import fips
+from testkit.certificates import Authority, Identity
+from testkit.clients.mesh_port import certificate_of, port_of
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import Mesh, run, write_topology
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
 
 REQUIRED = {"MESHNODE_FIPS": "required"}
 

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from certificates import Authority
-from first_gateway import CLIENT, CLUSTER, COLD, FRAMEWORK, MODEL, SCOPE, FirstGateway, job
-from nodes import TOKENS, serving, tell, write_configuration
-from processes import free_port, wait_for
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
+from testkit.stand_ins.first_gateway import CLIENT, CLUSTER, COLD, FRAMEWORK, MODEL, SCOPE, FirstGateway, job
 
 FEDERATION = "first-tests"
 SECONDS = 20

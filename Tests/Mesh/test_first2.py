@@ -8,15 +8,16 @@ from http.server import ThreadingHTTPServer
 import anthropic
 import openai
 import pytest
-from chat_server import ChatServer
-from first_gateway import TOO_LONG
-from job_sites import SECONDS, Federation
-from lone_node import lone_node
-from nodes import TOKENS
-from processes import free_port, wait_for
-from server_stand_in import completion
-from servers import JSONHandler
-from task_server import TaskServer
+
+from testkit.inference.chat_server import ChatServer
+from testkit.inference.server_stand_in import completion
+from testkit.inference.task_server import TaskServer
+from testkit.processes import free_port, wait_for
+from testkit.rigs.job_sites import SECONDS, Federation
+from testkit.rigs.lone_node import lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins.first_gateway import TOO_LONG
+from testkit.stand_ins.servers import JSONHandler
 
 MODEL = "lab/chat"
 QUESTION = {"model": MODEL, "messages": [{"role": "user", "content": "Hi."}], "max_tokens": 8}

@@ -11,13 +11,13 @@ import httpx
 import openai
 import pytest
 
-from answers import Streamed
-from certificates import Authority
-from harness import REQUEST_SECONDS, Mesh, write_topology
-from nodes import TOKENS, serving, write_configuration
-from processes import wait_for
-from servers import JSONHandler
-from stub import Stub
+from testkit.certificates import Authority
+from testkit.clients.answers import Streamed
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, write_topology
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
+from testkit.stand_ins.servers import JSONHandler
 
 LLAMA = "meta-llama/Meta-Llama-3.1-8B-Instruct"
 STOPPED = "mistralai/Mixtral-8x22B-Instruct-v0.1"

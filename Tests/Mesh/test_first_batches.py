@@ -12,9 +12,10 @@ import sqlite3
 import httpx
 import pytest
 
-from harness import REQUEST_SECONDS, Mesh, write_topology
-from nodes import serving
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, write_topology
+from testkit.rigs.nodes import serving
+from testkit.standalone import STANDALONE
 
 END_SECONDS = 25
 
@@ -60,7 +61,7 @@ class Batches:
 @pytest.fixture(scope="module")
 def batches(tmp_path_factory: pytest.TempPathFactory):
     folder = tmp_path_factory.mktemp("batches")
-    function = pathlib.Path(__file__).with_name("first_batch_function.py")
+    function = STANDALONE / "first_batch_function.py"
     with Mesh(write_topology("first-batches.json5", folder, FOLDER=folder, FIRST_FUNCTION=function), folder) as mesh:
         yield Batches(mesh, folder)
 

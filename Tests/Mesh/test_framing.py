@@ -6,9 +6,9 @@ import socket
 
 import pytest
 
-from harness import Mesh
-from processes import wait_for
-from rawhttp import chat_request, connect, exchange, read_until, status_of
+from testkit.clients.rawhttp import chat_request, connect, exchange, read_until, status_of
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh
 
 POST = b"POST /v1/chat/completions HTTP/1.1\r\nHost: x\r\n"
 GET = b"GET /healthz HTTP/1.1\r\nHost: x\r\n"

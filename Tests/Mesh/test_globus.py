@@ -7,14 +7,15 @@ import httpx
 import openai
 import pytest
 
-from harness import TOPOLOGIES, Mesh, write_topology
-from processes import wait_for
-from rawhttp import chat_request, connect, read_until
-from stub import Stub
+from testkit.clients.rawhttp import chat_request, connect, read_until
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.standalone import STANDALONE
 
 QUESTION = [{"role": "user", "content": "Name the capital of France."}]
 STOPPED_SECONDS = 10
-FIRST_FUNCTION = TOPOLOGIES.parent / "first_function.py"
+FIRST_FUNCTION = STANDALONE / "first_function.py"
 
 
 @pytest.fixture(scope="module")

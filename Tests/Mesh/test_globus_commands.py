@@ -8,13 +8,13 @@ import globus_sdk.gare
 import httpx
 import pytest
 
-from certificates import Authority
-from globus_emulation import CLIENT, ENDPOINT, SECRET, Emulation, emulation
-from harness import ROOT, run
-from nodes import TOKENS, serving, write_configuration
-from processes import free_port, wait_for
-from stub import CHAT_MODEL, Stub
-from globus_commands import CHECK_SECONDS, COMPUTE, CHAT, change, client_token, register
+from testkit.certificates import Authority
+from testkit.clients.globus_commands import CHAT, CHECK_SECONDS, COMPUTE, change, client_token, register
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import ROOT, run
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, Emulation, emulation
 
 OTHER = "33333333-3333-4333-8333-333333333333"
 NAMES = ["meshnode_inference", "meshnode_status"]

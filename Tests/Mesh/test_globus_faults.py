@@ -12,11 +12,11 @@ import time
 import httpx
 import pytest
 
-from certificates import Authority
-from globus_emulation import CLIENT, ENDPOINT, SECRET, Emulation, emulation
-from nodes import TOKENS, serving, write_configuration
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+from testkit.certificates import Authority
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, Emulation, emulation
 
 TOKEN = TOKENS["operator"]
 QUIET_SECONDS = 30

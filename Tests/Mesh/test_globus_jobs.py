@@ -10,13 +10,14 @@ import time
 
 import httpx
 import pytest
-from globus_commands import COMPUTE, client_token, register
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import ROOT, Mesh, run
-from job_sites import SECONDS, SERVER, Sites
-from processes import free_port, wait_for
 from test_globus_commands import check, failed_step
 from test_pbs import pbs  # noqa: F401
+
+from testkit.clients.globus_commands import COMPUTE, client_token, register
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import ROOT, Mesh, run
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 RECIPE = {"setup": "echo 'it'\\''s @NAME@'", "command": [*SERVER, "{socket}", "--name", "org/m"],
           "options": ["-A", "a b"], "walltimeSeconds": 5400}

@@ -10,11 +10,11 @@ import time
 
 import pytest
 
-from certificates import Authority
-from gossiping import Gossiper, Watch, all_alive
-from namespace import cut, hosts, run
-from nodes import serving, write_configuration
-from processes import wait_for
+from testkit.certificates import Authority
+from testkit.processes import wait_for
+from testkit.rigs.gossiping import Gossiper, Watch, all_alive
+from testkit.rigs.namespace import cut, hosts, run
+from testkit.rigs.nodes import serving, write_configuration
 
 #: Of a process that stands still.
 STILL_SECONDS = 60

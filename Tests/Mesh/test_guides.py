@@ -13,14 +13,14 @@ import sys
 import httpx
 import pytest
 
-from certificates import Authority
-from chat_server import ChatServer
-from globus import emulated
-from harness import PROGRAM, ROOT, Mesh, run, write_topology
-from nodes import write_configuration
-from pages import PAGES
-from processes import free_port
-from user import User, page_of
+from testkit.certificates import Authority
+from testkit.clients.user import User, page_of
+from testkit.inference.chat_server import ChatServer
+from testkit.manual.pages import PAGES
+from testkit.processes import free_port
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh, run, write_topology
+from testkit.rigs.nodes import write_configuration
+from testkit.stand_ins.globus import emulated
 
 SECONDS = 60
 MODEL = "smollm2-135m-instruct"

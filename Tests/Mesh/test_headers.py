@@ -5,8 +5,8 @@ import re
 import httpx
 import pytest
 
-from harness import Mesh
-from stub import CHAT_MODEL, Stub
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.rigs.harness import Mesh
 
 ROUTE = re.compile(
     r"reason=(home|affinity|spill|only|failover|bounce|direct|continued|pinned); tries=(\d+); candidates=(\d+); "

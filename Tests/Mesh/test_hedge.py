@@ -3,10 +3,10 @@
 import httpx
 import pytest
 
-from answers import Streamed, stream
-from harness import Mesh, run, write_topology
-from processes import wait_for
-from scripted import TEXT, TOKENS, Script
+from testkit.clients.answers import Streamed, stream
+from testkit.inference.scripted import TEXT, TOKENS, Script
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, run, write_topology
 
 SITES = ("beta", "gamma")
 # Answers of each kind that each site is known by.

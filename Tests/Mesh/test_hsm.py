@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import PROGRAM
+from testkit.rigs.harness import PROGRAM
 
 # Debian's packages softhsm2 and libengine-pkcs11-openssl: installed, or unpacked into this folder.
 ROOT = pathlib.Path(os.environ.get("MESHNODE_SOFTHSM", "/"))

@@ -10,10 +10,10 @@ import httpx
 import openai
 import pytest
 
-from harness import Mesh, Node
-from place import Place
-from processes import wait_for
-from stub import CHAT_MODEL, Stub
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, Node
+from testkit.rigs.place import Place
 
 
 @pytest.fixture

@@ -6,12 +6,13 @@ import types
 
 import httpx
 import pytest
-from harness import Mesh, run
-from issuer_stub import IssuerStub
-from place import Place
-from processes import wait_for
 from test_issuers import write_secret
-from user import User
+
+from testkit.clients.user import User
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, run
+from testkit.rigs.place import Place
+from testkit.stand_ins.issuer_stub import IssuerStub
 
 SIMULATED = {"kind": "simulated", "timeToFirstTokenSeconds": 0.01, "tokensPerSecond": 1000}
 

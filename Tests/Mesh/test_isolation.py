@@ -7,8 +7,9 @@ import subprocess
 import sys
 
 import pytest
-from harness import ROOT, Mesh
-from processes import free_port, is_running, wait_for
+
+from testkit.processes import free_port, is_running, wait_for
+from testkit.rigs.harness import ROOT, Mesh
 
 SECONDS = 60
 #: Packages installs a machine of its own from mirrors, and Servers may be pointed at servers that already run.
@@ -45,7 +46,7 @@ def test_a_login_node_is_hidden(tmp_path: pathlib.Path, workers: str):
         (tmp_path / name).touch(0o700)
     machine = {**dict.fromkeys(VARIABLES, "of the machine"), "MESHNODE_RELEASES": "kept",
                "HOME": str(tmp_path / "home"), "PATH": f"{tmp_path}/bin:{os.environ['PATH']}",
-               "PYTHONPATH": str(pathlib.Path(__file__).parent), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+               "PYTHONPATH": str(ROOT / "Tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     if "LD_LIBRARY_PATH" in os.environ:
         machine["LD_LIBRARY_PATH"] = os.environ["LD_LIBRARY_PATH"]
     can_hide_network = subprocess.run(["unshare", "-rnm", "true"], capture_output=True).returncode == 0
@@ -53,7 +54,7 @@ def test_a_login_node_is_hidden(tmp_path: pathlib.Path, workers: str):
         probe = PROBE.format(programs=str(tmp_path / "bin"), port=server.getsockname()[1])
         (tmp_path / "test_probe.py").write_text(probe)
         done = subprocess.run(
-            [sys.executable, "-m", "pytest", "-p", "isolation", "-p", "xdist", "-n", workers,
+            [sys.executable, "-m", "pytest", "-p", "testkit.isolation", "-p", "xdist", "-n", workers,
              *([] if can_hide_network else ["-k", "not network"])],
             cwd=tmp_path, env=machine, capture_output=True, text=True, timeout=SECONDS)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -61,7 +62,7 @@ def test_a_login_node_is_hidden(tmp_path: pathlib.Path, workers: str):
 
 @pytest.mark.parametrize("suite", SUITES)
 def test_every_suite_is_isolated(suite: str):
-    assert '\npytest_plugins = ["isolation"]\n' in (ROOT / "Tests" / suite / "conftest.py").read_text()
+    assert '\npytest_plugins = ["testkit.isolation"]\n' in (ROOT / "Tests" / suite / "conftest.py").read_text()
 
 
 def is_reserved(port: int) -> bool:

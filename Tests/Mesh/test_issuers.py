@@ -8,10 +8,11 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from harness import ROOT, Mesh, run
-from issuer_stub import IssuerStub
-from place import Place
-from stub import Stub
+
+from testkit.inference.stub import Stub
+from testkit.rigs.harness import ROOT, Mesh, run
+from testkit.rigs.place import Place
+from testkit.stand_ins.issuer_stub import IssuerStub
 
 pytestmark = pytest.mark.filterwarnings("ignore:The RSA key is 1024 bits")
 

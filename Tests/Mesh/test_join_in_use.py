@@ -4,8 +4,9 @@ import json
 import shutil
 
 import pytest
-from lab import PORT, SECONDS, URL, Lab, question, stand_in_ollama
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.lab import PORT, SECONDS, URL, Lab, question, stand_in_ollama
 
 
 @pytest.fixture

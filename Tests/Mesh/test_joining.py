@@ -14,10 +14,10 @@ import httpx
 import pytest
 from cryptography import x509
 
-import joining
-from harness import PROGRAM, Mesh, run
-from joining import Token, Wire, audited, inference, invite, join, served
-from processes import dialled, free_port, wait_for
+from testkit.processes import dialled, free_port, wait_for
+from testkit.rigs import joining
+from testkit.rigs.harness import PROGRAM, Mesh, run
+from testkit.rigs.joining import Token, Wire, audited, inference, invite, join, served
 
 PASSPHRASE = {"MESHNODE_PASSPHRASE": "correct horse battery"}
 
@@ -25,7 +25,7 @@ PASSPHRASE = {"MESHNODE_PASSPHRASE": "correct horse battery"}
 @pytest.fixture(scope="module")
 def federation(tmp_path_factory):
     """Three sites, of which alpha's node is the registration authority."""
-    from harness import write_topology
+    from testkit.rigs.harness import write_topology
     folder = tmp_path_factory.mktemp("joining")
     with Mesh(write_topology("fragile.json5", folder), folder) as mesh:
         yield mesh
@@ -218,11 +218,11 @@ def test_a_wrong_pin(federation, site, tmp_path):
 
 def test_an_impostor_gets_no_secret(federation, site, tmp_path):
     """It says what the federation's node says, but has no certificate of it."""
+    import socket
     import ssl
     import threading
-    import socket
 
-    from certificates import Authority
+    from testkit.certificates import Authority
     identity = Authority(federation.federation, tmp_path / "impostor").issue("alpha", "a1")
     token = Token.read(invite(federation, site))
     bundle = ask(token.address, "GET", "/meshnode/v1/join/bundle")[1]

@@ -5,11 +5,12 @@ import itertools
 import threading
 
 import pytest
-from local_proxy import connected
-from pair import CHAT, DIALECTS, MESSAGES, RESPONSES, SECONDS, TOKENS, Pair, events_of, question
-from processes import wait_for
-from server_stand_in import MISTAKE, USAGE, chunk
-from user import User
+
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User
+from testkit.inference.server_stand_in import MISTAKE, USAGE, chunk
+from testkit.processes import wait_for
+from testkit.rigs.pair import CHAT, DIALECTS, MESSAGES, RESPONSES, SECONDS, TOKENS, Pair, events_of, question
 
 END = [chunk("!", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"]
 LAST = {CHAT: "[DONE]", MESSAGES: "message_stop", RESPONSES: "response.completed"}

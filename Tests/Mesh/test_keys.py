@@ -7,12 +7,12 @@ import threading
 
 import httpx
 import pytest
-
-from certificates import Authority
-from harness import Mesh, contents, write_topology
-from nodes import TOKENS, key_secret, serving, write_configuration
-from processes import wait_for
 from test_access import error
+
+from testkit.certificates import Authority
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, contents, write_topology
+from testkit.rigs.nodes import TOKENS, key_secret, serving, write_configuration
 
 
 @pytest.fixture(scope="module")

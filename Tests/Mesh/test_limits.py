@@ -9,12 +9,12 @@ import anthropic
 import httpx
 import openai
 import pytest
-
-from harness import REQUEST_SECONDS, Mesh, write_topology
-from processes import wait_for
-from stub import Handler, Stub
 from test_access import error
 from test_quotas import is_counted_by_all
+
+from testkit.inference.stub import Handler, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, write_topology
 
 MESSAGES = [{"role": "user", "content": "Hello."}]
 

@@ -6,8 +6,8 @@ import subprocess
 
 import httpx
 
-from harness import PROGRAM, Mesh, Node, gauge
-from processes import listening_ports, wait_for, wait_until_gone
+from testkit.processes import listening_ports, wait_for, wait_until_gone
+from testkit.rigs.harness import PROGRAM, Mesh, Node, gauge
 
 SEEN_SECONDS = 20
 

@@ -5,13 +5,15 @@ import pathlib
 
 import httpx
 import pytest
-
-from harness import Mesh, write_topology
-from hostile import ALICE, chat as send, claims, gossip, send as post, statement
-from processes import free_port, wait_for
 from test_access import error
-from mesh_port import certificate_of
 from test_trust import is_accepted
+
+from testkit.clients.mesh_port import certificate_of
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.stand_ins.hostile import ALICE, claims, gossip, statement
+from testkit.stand_ins.hostile import chat as send
+from testkit.stand_ins.hostile import send as post
 
 MODELS = {"shared", "south-only", "guarded"}
 

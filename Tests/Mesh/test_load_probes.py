@@ -2,7 +2,7 @@
 
 import re
 
-from processes import wait_for
+from testkit.processes import wait_for
 
 
 def test_full_sites_are_probed(start_mesh):

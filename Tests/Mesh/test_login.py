@@ -7,15 +7,15 @@ import urllib.parse
 
 import httpx
 import pytest
-
-from certificates import Authority
-from globus import ALPHA, BETA, NATIVE, emulated, fault, scope
-from harness import Mesh, write_topology
-from nodes import TOKENS, serving, write_configuration
-from processes import free_port, wait_for
 from test_access import error
 from test_keys import ready
-from visitor import below_prefix
+
+from testkit.certificates import Authority
+from testkit.clients.visitor import below_prefix
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
+from testkit.stand_ins.globus import ALPHA, BETA, NATIVE, emulated, fault, scope
 
 
 @pytest.fixture(scope="module")

@@ -10,12 +10,12 @@ import urllib.request
 import httpx
 import pytest
 
-from globus import emulated
-from globus_emulation import emulation
-from harness import Mesh, write_topology
-from login_stub import CLIENT, LoginStub, SITES, scope_of
-from processes import free_port
-from user import RUN_SECONDS, User, page_of
+from testkit.clients.user import RUN_SECONDS, User, page_of
+from testkit.processes import free_port
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.stand_ins.globus import emulated
+from testkit.stand_ins.globus_emulation import emulation
+from testkit.stand_ins.login_stub import CLIENT, SITES, LoginStub, scope_of
 
 
 @pytest.fixture

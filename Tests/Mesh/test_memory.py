@@ -11,12 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-import rawhttp
-from local_proxy import connected
-from pair import CHAT, DIALECTS, MESSAGES, OTHER, RESPONSES, SECONDS, TOKENS, Pair, question
-from processes import wait_for
-from server_stand_in import StandIn, completion
-from user import User
+
+from testkit.clients import rawhttp
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User
+from testkit.inference.server_stand_in import StandIn, completion
+from testkit.processes import wait_for
+from testkit.rigs.pair import CHAT, DIALECTS, MESSAGES, OTHER, RESPONSES, SECONDS, TOKENS, Pair, question
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -6,9 +6,9 @@ import re
 import httpx
 import pytest
 
-from harness import Mesh, contents
-from processes import private_bytes, wait_for
-from shapes import CATALOG, READY, ROUTE, TOPOLOGY, assert_shape
+from testkit.contracts.shapes import CATALOG, READY, ROUTE, TOPOLOGY, assert_shape
+from testkit.processes import private_bytes, wait_for
+from testkit.rigs.harness import Mesh, contents
 
 MODELS = {"common": {"alpha", "beta", "gamma"}, "pair": {"beta", "gamma"}, "solo": {"beta"}, "embed": {"alpha"},
           "stub-chat": {"gamma"}, "stub-embeddings": {"gamma"}, "stub-media": {"gamma"}}

@@ -6,9 +6,10 @@ import anthropic
 import httpx
 import openai
 import pytest
-from harness import REQUEST_SECONDS, Mesh, write_topology
-from processes import wait_for
-from strict_server import SHORT_TOKENS, StrictServer, text
+
+from testkit.inference.strict_server import SHORT_TOKENS, StrictServer, text
+from testkit.processes import wait_for
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh, write_topology
 
 IMAGE = {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "iVBORw0KGgo="}}
 LOOK = {"name": "look", "input_schema": {"type": "object", "properties": {"at": {"type": "integer"}}}}

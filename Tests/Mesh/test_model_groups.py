@@ -5,12 +5,13 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from job_sites import SECONDS, Federation
-from lone_node import entry, lone_node
-from nodes import TOKENS
-from pair import events_of
-from processes import free_port, wait_for
-from server_stand_in import CRASH, NAME, StandIn
+
+from testkit.inference.server_stand_in import CRASH, NAME, StandIn
+from testkit.processes import free_port, wait_for
+from testkit.rigs.job_sites import SECONDS, Federation
+from testkit.rigs.lone_node import entry, lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.pair import events_of
 
 GROUPS = {"coder": ["first", "second"]}
 USER = TOKENS["user"]

@@ -6,9 +6,10 @@ import datetime
 import anthropic
 import openai
 import pytest
-from lone_node import entry, lone_node
-from nodes import TOKENS
-from server_stand_in import CONTEXT_TOKENS, StandIn
+
+from testkit.inference.server_stand_in import CONTEXT_TOKENS, StandIn
+from testkit.rigs.lone_node import entry, lone_node
+from testkit.rigs.nodes import TOKENS
 
 END = datetime.date.today() + datetime.timedelta(days=30)
 STRICT = {"api_key": TOKENS["user"], "_strict_response_validation": True}

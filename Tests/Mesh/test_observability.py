@@ -12,10 +12,10 @@ import pytest
 import yaml
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
-from collector import Collector, Span
-from harness import ROOT, Mesh, run, write_topology
-from processes import free_port, wait_for, wait_until_gone
-from stub import CHAT_MODEL, Stub
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for, wait_until_gone
+from testkit.rigs.harness import ROOT, Mesh, run, write_topology
+from testkit.stand_ins.collector import Collector, Span
 
 SENT_SECONDS = 20
 RESTED_SECONDS = 70  # a site that failed is passed over for a while

@@ -6,8 +6,8 @@ import json
 import openai
 import pytest
 
-from harness import Mesh
-from stub import CHAT_MODEL, EMBEDDING_MODEL, MEDIA_MODEL, USAGE, VECTOR
+from testkit.inference.stub import CHAT_MODEL, EMBEDDING_MODEL, MEDIA_MODEL, USAGE, VECTOR
+from testkit.rigs.harness import Mesh
 
 EVERYWHERE, AT_TWO = "common", "pair"
 MESSAGES = [{"role": "user", "content": "Hello."}]

@@ -9,7 +9,8 @@ import jsonschema
 import openapi_spec_validator
 import pytest
 import requests
-from harness import ROOT, Mesh
+
+from testkit.rigs.harness import ROOT, Mesh
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +74,8 @@ def test_the_page_is_up_to_date(tmp_path, mesh: Mesh):
 ])
 def test_only_the_published_bounds_make_a_request_invalid(document: dict, path: str, parts: dict, expected: bool):
     import schemathesis
-    from described import is_valid
+
+    from testkit.contracts.described import is_valid
 
     case = schemathesis.openapi.from_dict(document)[path]["POST" if "body" in parts else "GET"].Case(**parts)
     request = requests.Request(**case.as_transport_kwargs("http://localhost")).prepare()
@@ -83,7 +85,7 @@ def test_only_the_published_bounds_make_a_request_invalid(document: dict, path: 
 @pytest.mark.timeout(600)
 def test_schemathesis(mesh: Mesh, document: dict):
     """No 5xx by our own fault, all as described, and every answer within seconds."""
-    from described import ask_all
+    from testkit.contracts.described import ask_all
 
     statuses, problems = ask_all(mesh.nodes[0].api, mesh.headers("operator"), document)
     print(f"\nschemathesis: {sum(statuses.values())} cases, {len(problems)} failures; {dict(sorted(statuses.items()))}")

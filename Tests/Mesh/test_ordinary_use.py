@@ -6,16 +6,17 @@ import json
 import sqlite3
 
 import pytest
-import rawhttp
-from certificates import Authority
-from harness import run
-from local_proxy import connected
-from nodes import write_configuration
-from pair import CHAT, RESPONSES, SECONDS, TOKENS, Pair, question
-from place import Place
-from processes import wait_for
-from server_stand_in import StandIn
-from user import User
+
+from testkit.certificates import Authority
+from testkit.clients import rawhttp
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.nodes import write_configuration
+from testkit.rigs.pair import CHAT, RESPONSES, SECONDS, TOKENS, Pair, question
+from testkit.rigs.place import Place
 
 REFUSED = "meshnode_connections_refused_total"
 QUICK = {"reconcileSeconds": 0.5, "disputeSeconds": 5}

@@ -11,11 +11,11 @@ import threading
 import httpx
 import pytest
 
-from certificates import Authority
-from harness import PROGRAM, ROOT, Mesh
-from namespace import outbound_only
-from nodes import TOKENS, serving, tell, write_configuration
-from processes import free_port, is_running, wait_for
+from testkit.certificates import Authority
+from testkit.processes import free_port, is_running, wait_for
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh
+from testkit.rigs.namespace import outbound_only
+from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
 
 READY_SECONDS = 30
 MODEL = "chat-secluded"

@@ -11,14 +11,15 @@ import threading
 import time
 
 import pytest
-from certificates import Authority
-from job_sites import OPERATOR, SECONDS, Sites, model
-from nodes import TOKENS
-from pair import CHAT, question
-from processes import dialled, free_port, wait_for
-from server_stand_in import NAME, StandIn, completion
-from tcp_relay import Relay
 from test_attachment import running, write_script
+
+from testkit.certificates import Authority
+from testkit.inference.server_stand_in import NAME, StandIn, completion
+from testkit.processes import dialled, free_port, wait_for
+from testkit.rigs.job_sites import OPERATOR, SECONDS, Sites, model
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.pair import CHAT, question
+from testkit.stand_ins.tcp_relay import Relay
 
 #: `DialWindow.initialSize` and `WaitQueue.maxFairWait`.
 DIAL_WINDOW, MAX_FAIR_WAIT_SECONDS = 32, 0.5

@@ -5,8 +5,9 @@ import os
 import subprocess
 
 import pytest
-from job_sites import OPERATOR, SECONDS, SERVER, Federation, Traffic
-from processes import free_port, wait_for
+
+from testkit.processes import free_port, wait_for
+from testkit.rigs.job_sites import OPERATOR, SECONDS, SERVER, Federation, Traffic
 
 KEY = {"VLLM_API_KEY": "key-of-the-server"}
 

@@ -4,16 +4,17 @@ import contextlib
 import json
 
 import pytest
-from browser import PROGRAM
-from job_sites import Sites
-from lone_node import SECONDS, entry
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import StandIn
-from sites import Clock
-from tables import repeating_node
 from test_user_page import browser, picture_path, visiting  # noqa: F401
-from visitor import Visitor
+
+from testkit.clients.browser import PROGRAM
+from testkit.clients.tables import repeating_node
+from testkit.clients.visitor import Visitor
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import Sites
+from testkit.rigs.lone_node import SECONDS, entry
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.sites import Clock
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 

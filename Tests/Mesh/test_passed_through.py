@@ -5,9 +5,9 @@ import os
 import openai
 import pytest
 
-from harness import Mesh
-from rawhttp import exchange, status_of
-from stub import CHAT_MODEL, MEDIA, MEDIA_MODEL, SOUND
+from testkit.clients.rawhttp import exchange, status_of
+from testkit.inference.stub import CHAT_MODEL, MEDIA, MEDIA_MODEL, SOUND
+from testkit.rigs.harness import Mesh
 
 JSON_ROUTES = ["/v1/rerank", "/v1/score", "/tokenize", "/detokenize", "/v1/images/generations", "/v1/audio/speech"]
 FORM_ROUTES = ["/v1/audio/transcriptions", "/v1/audio/translations", "/v1/images/edits", "/v1/images/variations"]

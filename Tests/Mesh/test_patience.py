@@ -2,9 +2,9 @@
 
 import pytest
 
-from answers import stream
-from harness import Mesh
-from scripted import TEXT, Script
+from testkit.clients.answers import stream
+from testkit.inference.scripted import TEXT, Script
+from testkit.rigs.harness import Mesh
 
 MEASURED = 5
 

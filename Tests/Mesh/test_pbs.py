@@ -3,21 +3,22 @@
 import contextlib
 import json
 import os
-import pathlib
 import shlex
 import signal
 import sys
 
 import pytest
-from job_sites import SECONDS, Sites, model
-from processes import wait_for, wait_until_gone
+
+from testkit.processes import wait_for, wait_until_gone
+from testkit.rigs.job_sites import SECONDS, Sites, model
+from testkit.standalone import STANDALONE
 
 
 @pytest.fixture
 def pbs(tmp_path):
     folder = tmp_path / "pbs"
     folder.mkdir()
-    stand_in = pathlib.Path(__file__).with_name("pbs_stand_in.py")
+    stand_in = STANDALONE / "pbs_stand_in.py"
     for name in ("qsub", "qselect", "qstat", "qdel"):
         command = shlex.join([sys.executable, str(stand_in), str(folder), name])
         (folder / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')

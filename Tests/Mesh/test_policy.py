@@ -4,12 +4,13 @@ import json
 
 import httpx
 import pytest
-
-from harness import Mesh, run, write_topology
-from hostile import chat as send, claims, statement
-from processes import wait_for
 from test_access import error
-from mesh_port import certificate_of
+
+from testkit.clients.mesh_port import certificate_of
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, run, write_topology
+from testkit.stand_ins.hostile import chat as send
+from testkit.stand_ins.hostile import claims, statement
 
 
 @pytest.fixture(scope="module")

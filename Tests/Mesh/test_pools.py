@@ -5,9 +5,10 @@ import contextlib
 import threading
 
 import pytest
-from pair import CHAT, DIALECTS, SECONDS, Pair, question
-from processes import wait_for
-from server_stand_in import CRASH, MISTAKE, NAME, StandIn, completion
+
+from testkit.inference.server_stand_in import CRASH, MISTAKE, NAME, StandIn, completion
+from testkit.processes import wait_for
+from testkit.rigs.pair import CHAT, DIALECTS, SECONDS, Pair, question
 
 
 @pytest.fixture

@@ -3,9 +3,10 @@
 import re
 
 import pytest
-from pair import CHAT, DIALECTS, OPERATOR, OTHER, SECONDS, Pair, question
-from processes import wait_for
-from server_stand_in import StandIn
+
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
+from testkit.rigs.pair import CHAT, DIALECTS, OPERATOR, OTHER, SECONDS, Pair, question
 
 PROJECTS = {"projects": {"climate": {"users": ["user", "viewer"], "default": True}}}
 

@@ -10,11 +10,11 @@ import sys
 
 import httpx
 import pytest
-
 from conftest import REAL_MODEL
-from harness import PROGRAM, ROOT, Mesh, Node, contents, run
-from processes import wait_for
-from shapes import assert_shape, count, instant, text, unknown_or
+
+from testkit.contracts.shapes import assert_shape, count, instant, text, unknown_or
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, ROOT, Mesh, Node, contents, run
 
 FACT = {"value": unknown_or(text), "provenance": lambda value: value in ("declared", "observed", "unknown")}
 RECORD = {

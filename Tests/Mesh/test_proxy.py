@@ -8,10 +8,10 @@ import time
 import httpx
 import pytest
 
-from certificates import Authority
-from connect_proxy import ConnectProxy
-from nodes import TOKENS, serving, tell, write_configuration
-from processes import free_port, wait_for
+from testkit.certificates import Authority
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
+from testkit.stand_ins.connect_proxy import ConnectProxy
 
 FEDERATION = "behind-proxies"
 IDLE_SECONDS = 2.5

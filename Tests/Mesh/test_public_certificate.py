@@ -8,10 +8,11 @@ import subprocess
 
 import httpx
 import pytest
-from lab import PORT, SECONDS, Lab, bearer, question, stand_in_ollama
-from pages import PAGES
-from processes import wait_for
-from server_stand_in import chunk
+
+from testkit.inference.server_stand_in import chunk
+from testkit.manual.pages import PAGES
+from testkit.processes import wait_for
+from testkit.rigs.lab import PORT, SECONDS, Lab, bearer, question, stand_in_ollama
 
 NAME = "llm.example.org"
 PAGE = PAGES["docs/lab.md"]

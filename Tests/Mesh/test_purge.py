@@ -9,13 +9,14 @@ import threading
 
 import httpx
 import pytest
-from issuer_stub import IssuerStub
-from lab import bearer
-from lone_node import SECONDS, entry, lone_node
-from nodes import TOKENS
-from open_webui import allowing, naming
-from processes import wait_for
-from server_stand_in import completion
+
+from testkit.clients.open_webui import allowing, naming
+from testkit.inference.server_stand_in import completion
+from testkit.processes import wait_for
+from testkit.rigs.lab import bearer
+from testkit.rigs.lone_node import SECONDS, entry, lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins.issuer_stub import IssuerStub
 
 HOLDERS = ("ci", "owner", "webui", "Robot", "twin", "TWIN", "slow")
 

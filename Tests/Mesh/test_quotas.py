@@ -3,9 +3,9 @@
 import json
 import pathlib
 
-from harness import Mesh, Node
-from processes import wait_for
-from shapes import assert_shape, count, duration, flag, instant, text
+from testkit.contracts.shapes import assert_shape, count, duration, flag, instant, text
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, Node
 
 QUOTAS = {"at": instant, "quotas": [{
     "rule": text, "subject": text, "unit": text, "window": text, "limit": count, "remaining": count, "taken": count,

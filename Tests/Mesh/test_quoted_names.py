@@ -8,9 +8,10 @@ import pathlib
 import re
 
 import pytest
-from harness import ROOT
-from pages import CODE, PAGES, Page
-from source_text import VALUE, SourceText
+
+from testkit.manual.pages import CODE, PAGES, Page
+from testkit.manual.source_text import VALUE, SourceText
+from testkit.rigs.harness import ROOT
 
 GENERATED = [f"docs/reference/{name}.md" for name in ("api", "commands", "fields", "metrics")]
 #: These pages also describe the tests, benchmarks and scripts.
@@ -113,8 +114,8 @@ class Vocabulary:
 
 @functools.cache
 def vocabulary(for_developers: bool) -> Vocabulary:
-    tools = ["Benchmarks/**/*", "scripts/*", "Tests/*/*.py", "Makefile", "Package.swift"] if for_developers else []
-    return Vocabulary("Sources/**/*", "deploy/**/*", "topology/*", *tools)
+    tools = ["Benchmarks/**/*", "scripts/*", "Tests/*/*.py", "Tests/testkit/*/*.py", "Makefile", "Package.swift"]
+    return Vocabulary("Sources/**/*", "deploy/**/*", "topology/*", *(tools if for_developers else []))
 
 
 def fault_of(text: str, known: Vocabulary) -> str | None:

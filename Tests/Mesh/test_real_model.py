@@ -2,9 +2,9 @@
 
 import openai
 import pytest
-
 from conftest import REAL_MODEL
-from harness import Mesh
+
+from testkit.rigs.harness import Mesh
 
 QUESTION = [{"role": "user", "content": "Name the capital of France."}]
 

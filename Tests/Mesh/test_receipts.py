@@ -11,9 +11,20 @@ import threading
 import httpx
 import pytest
 
-from harness import Mesh, run
-from processes import wait_for
-from shapes import MODEL_STATE, REASON, assert_shape, count, flag, instant, number, text, texts, unknown_or
+from testkit.contracts.shapes import (
+    MODEL_STATE,
+    REASON,
+    assert_shape,
+    count,
+    flag,
+    instant,
+    number,
+    text,
+    texts,
+    unknown_or,
+)
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, run
 
 CANDIDATE = {
     "site": text, "node": text, "local": flag, "state": MODEL_STATE, "slots": count, "running": count, "waiting": count,

@@ -6,10 +6,11 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from certificates import Authority
-from harness import Mesh, run
-from nodes import write_configuration
-from pages import PAGES
+
+from testkit.certificates import Authority
+from testkit.manual.pages import PAGES
+from testkit.rigs.harness import Mesh, run
+from testkit.rigs.nodes import write_configuration
 
 COMMANDS_PAGE = PAGES["docs/reference/commands.md"].text
 #: Each command's section of the reference, by the command's name.

@@ -8,12 +8,13 @@ import os
 import threading
 
 import pytest
-from fixed_sites import FixedSites, fixed_model, metric
-from job_sites import SECONDS, SERVER, Sites, Traffic, model
-from processes import wait_for, wait_until_gone
-from server_stand_in import completion
 from test_attachment import running, write_script
 from test_pbs import pbs  # noqa: F401 - a fixture
+
+from testkit.inference.server_stand_in import completion
+from testkit.processes import wait_for, wait_until_gone
+from testkit.rigs.fixed_sites import FixedSites, fixed_model, metric
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites, Traffic, model
 
 
 @pytest.mark.parametrize("servers", [1, 2])

@@ -4,9 +4,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from lone_node import SECONDS, LoneNode, lone_node
-from nodes import TOKENS
-from processes import wait_for
+
+from testkit.processes import wait_for
+from testkit.rigs.lone_node import SECONDS, LoneNode, lone_node
+from testkit.rigs.nodes import TOKENS
 
 USER = TOKENS["user"]
 DATA = {"classes": {"phi": {"paths": ["onSite"]}}}

@@ -5,11 +5,11 @@ import json
 import openai
 import pydantic
 import pytest
+from conftest import REAL_MODEL
 from openai.types.responses import Response
 
-from chat_server import NATIVE_MODEL, USAGE, ChatServer
-from conftest import REAL_MODEL
-from harness import Mesh, write_topology
+from testkit.inference.chat_server import NATIVE_MODEL, USAGE, ChatServer
+from testkit.rigs.harness import Mesh, write_topology
 
 MODEL = "chat"
 TOOL = {"type": "function", "name": "weather", "description": "Tells the weather.", "strict": True,

@@ -7,14 +7,15 @@ import pathlib
 from collections.abc import Iterator
 
 import pytest
-from browser import Browser, Page
-from harness import Mesh, run
-from place import Place
-from processes import free_port, wait_for
-from sites import DAY, Clock
-from stub import CHAT_MODEL, Stub
 from test_batches import ended, line, submit
 from test_console import log_in, show
+
+from testkit.clients.browser import Browser, Page
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import Mesh, run
+from testkit.rigs.place import Place
+from testkit.rigs.sites import DAY, Clock
 
 SECONDS = 60
 END = datetime.datetime.now(datetime.UTC).replace(hour=0, minute=0, second=0, microsecond=0) + datetime.timedelta(2)

@@ -13,10 +13,11 @@ import time
 
 import httpx
 import pytest
-from harness import PROGRAM, run
-from joining import Wire, inference
-from processes import wait_for
-from sites import DAY, SECONDS, Site
+
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.joining import Wire, inference
+from testkit.rigs.sites import DAY, SECONDS, Site
 
 # For so long after its start a node waits for other nodes.
 FIRST_VIEW_SECONDS = 5

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from harness import Mesh, PROGRAM
-from processes import wait_for, wait_until_gone
-from trust import SEEN_SECONDS, Stream, federation, folder, member, operate
+from testkit.clients.trust import SEEN_SECONDS, Stream, federation, folder, member, operate
+from testkit.processes import wait_for, wait_until_gone
+from testkit.rigs.harness import PROGRAM, Mesh
 
 
 @pytest.fixture

@@ -8,11 +8,11 @@ import subprocess
 import httpx
 import pytest
 
-from certificates import Authority
-from harness import PROGRAM, Mesh
-from nodes import TOKENS, serving, write_configuration
-from processes import free_port, wait_for
-from trust import SEEN_SECONDS, Stream, federation, folder, member, operate
+from testkit.certificates import Authority
+from testkit.clients.trust import SEEN_SECONDS, Stream, federation, folder, member, operate
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import PROGRAM, Mesh
+from testkit.rigs.nodes import TOKENS, serving, write_configuration
 
 
 @pytest.fixture

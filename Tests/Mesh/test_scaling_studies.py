@@ -3,7 +3,8 @@
 import json
 
 import pytest
-from harness import run
+
+from testkit.rigs.harness import run
 
 STUDY = {"scaling": "small", "description": "Two small sites.", "hours": 1, "night": 1,
          "sites": [{"name": "a", "peak": 2}, {"name": "b", "peak": 2}],

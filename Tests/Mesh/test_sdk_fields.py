@@ -10,12 +10,12 @@ from collections.abc import Iterator
 
 import anthropic
 import httpx
-import judged_messages
-import judged_openai
 import pytest
-from judgements import Case, Comparison, Ignored, Passed, Refused, Translated, cases
-from pair import CHAT, MESSAGES, RESPONSES, TOKENS, Pair, question
-from recording_server import MODEL, RecordingServer
+
+from testkit.contracts import judged_messages, judged_openai
+from testkit.contracts.judgements import Case, Comparison, Ignored, Passed, Refused, Translated, cases
+from testkit.inference.recording_server import MODEL, RecordingServer
+from testkit.rigs.pair import CHAT, MESSAGES, RESPONSES, TOKENS, Pair, question
 
 COUNT_TOKENS, INPUT_TOKENS, COMPACT = f"{MESSAGES}/count_tokens", f"{RESPONSES}/input_tokens", f"{RESPONSES}/compact"
 #: The modules that define the types of each request.

@@ -4,9 +4,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from pair import CHAT, MESSAGES, RESPONSES, SECONDS, Pair, question
-from processes import wait_for
-from recording_server import MODEL, RecordingServer
+
+from testkit.inference.recording_server import MODEL, RecordingServer
+from testkit.processes import wait_for
+from testkit.rigs.pair import CHAT, MESSAGES, RESPONSES, SECONDS, Pair, question
 
 #: Fields for which Messages and Responses are translated, although the server has their routes.
 TRANSLATING = {"seed": 1, "client_metadata": {}}

@@ -8,9 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-from harness import Mesh
-from processes import wait_for
-from server_stand_in import CONTEXT_TOKENS, CRASH, MISTAKE, NAME, Handler, StandIn, chunk, completion
+
+from testkit.inference.server_stand_in import CONTEXT_TOKENS, CRASH, MISTAKE, NAME, Handler, StandIn, chunk, completion
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh
 
 SECONDS = 30
 CHAT, MESSAGES, RESPONSES = "/v1/chat/completions", "/v1/messages", "/v1/responses"

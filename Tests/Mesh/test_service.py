@@ -15,11 +15,11 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from harness import STOP_SECONDS
-from nodes import TOKENS, serving
-from place import Place
-from processes import free_port, wait_for
-from stub import CHAT_MODEL, EMBEDDING_MODEL, Stub
+from testkit.inference.stub import CHAT_MODEL, EMBEDDING_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import STOP_SECONDS
+from testkit.rigs.nodes import TOKENS, serving
+from testkit.rigs.place import Place
 
 SEEN_SECONDS = 15
 # What systemd does between fork and exec (sd_listen_fds(3)).

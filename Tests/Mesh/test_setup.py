@@ -12,9 +12,10 @@ import httpx
 import pytest
 import tomllib
 import yaml
-from harness import Mesh, run, write_topology
-from laptop import Remote
-from strict_server import StrictServer
+
+from testkit.inference.strict_server import StrictServer
+from testkit.rigs.harness import Mesh, run, write_topology
+from testkit.rigs.laptop import Remote
 
 MODEL = "lab/coder"
 KEY_FILE = ".config/meshnode/clients.env"

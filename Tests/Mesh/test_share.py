@@ -10,14 +10,15 @@ import stat
 import subprocess
 
 import httpx
-import lab_story
 import pytest
-from browser import PROGRAM as CHROMIUM
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from lab import PORT, SECONDS, URL, WORKSTATION, Lab, bearer, question, stand_in_ollama
-from processes import wait_for
-from sites import Clock
+
+from testkit.clients.browser import PROGRAM as CHROMIUM
+from testkit.manual import lab_story
+from testkit.processes import wait_for
+from testkit.rigs.lab import PORT, SECONDS, URL, WORKSTATION, Lab, bearer, question, stand_in_ollama
+from testkit.rigs.sites import Clock
 
 DAY = 86_400
 

@@ -7,14 +7,15 @@ import os
 import signal
 
 import pytest
-from browser import Browser, Page
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from harness import run
-from job_sites import SECONDS, Traffic, model
-from nodes import TOKENS
-from processes import wait_for
-from shared_sites import PATIENT, SharedSites, tenant
 from test_pbs import pbs  # noqa: F401
+
+from testkit.clients.browser import Browser, Page
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import SECONDS, Traffic, model
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.shared_sites import PATIENT, SharedSites, tenant
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 
 def test_servers_get_their_gpus_out_of_the_jobs(tmp_path):

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import PROGRAM, ROOT, run
+from testkit.rigs.harness import PROGRAM, ROOT, run
 
 SCENARIOS = ROOT / "topology/scenarios"
 CHAOS = SCENARIOS / "chaos.json5"

@@ -4,11 +4,11 @@ import ssl
 
 import pytest
 
-from certificates import Authority
-from harness import Mesh
-from nodes import serving, tell, write_configuration
-from processes import dialled, wait_for
-from trust import SEEN_SECONDS, federation, folder, member, operate
+from testkit.certificates import Authority
+from testkit.clients.trust import SEEN_SECONDS, federation, folder, member, operate
+from testkit.processes import dialled, wait_for
+from testkit.rigs.harness import Mesh
+from testkit.rigs.nodes import serving, tell, write_configuration
 
 
 @pytest.fixture

@@ -8,8 +8,9 @@ import anthropic
 import httpx
 import openai
 import pytest
-from harness import REQUEST_SECONDS, Mesh
-from stub import MEDIA_MODEL
+
+from testkit.inference.stub import MEDIA_MODEL
+from testkit.rigs.harness import REQUEST_SECONDS, Mesh
 
 CHAT = {"model": "common", "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 4}
 

@@ -10,11 +10,12 @@ import sys
 import threading
 
 import pytest
-from lone_node import SECONDS, lone_node
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import NAME
-from servers import JSONHandler
+
+from testkit.inference.server_stand_in import NAME
+from testkit.processes import wait_for
+from testkit.rigs.lone_node import SECONDS, lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins.servers import JSONHandler
 
 #: Each with its route at the server, and a field that the server needs.
 ABILITIES = {

@@ -3,9 +3,10 @@
 import subprocess
 
 import pytest
-from harness import run
-from job_sites import SECONDS, SERVER, Sites
-from processes import free_port, wait_for
+
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import SECONDS, SERVER, Sites
 
 
 @pytest.fixture

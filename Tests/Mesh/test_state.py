@@ -13,10 +13,11 @@ import tempfile
 
 import pytest
 
-from harness import PROGRAM, ROOT, run
-from place import Place
-from processes import wait_for
-from stub import Stub
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, ROOT, run
+from testkit.rigs.place import Place
+from testkit.standalone import STANDALONE
 
 DATABASES = {"audit.db", "blocks.db", "keys.db", "mesh.db", "names.db", "provenance.db", "receipts.db", "usage.db",
              "users.db"}
@@ -215,7 +216,7 @@ def test_a_file_system_of_the_network_is_refused(place: Place):
     topology = ROOT / "topology/demo.json5"
     for code, *command in [(1, "serve", "--config", place.configuration), (2, "check", place.configuration),
                            (1, "doctor", "--config", place.configuration), (1, "up", topology, "--state", place.state / "up")]:
-        program = [sys.executable, pathlib.Path(__file__).with_name("network_mount.py"), place.state, PROGRAM, *command]
+        program = [sys.executable, STANDALONE / "network_mount.py", place.state, PROGRAM, *command]
         done = subprocess.run(list(map(str, program)), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30)
         said = done.stdout + done.stderr
         assert done.returncode == code and "on sshfs, a shared file system" in said, (command, said)

@@ -5,13 +5,14 @@ import shutil
 import zipfile
 
 import pytest
-from browser import PROGRAM
-from lone_node import entry
-from nodes import TOKENS
-from tables import csv_of, repeating_node
 from test_console import AXE
 from test_user_page import browser, picture_path, visiting, write_batch  # noqa: F401
-from workbooks import PAPERS, cells, screen_papers, workbook
+
+from testkit.clients.browser import PROGRAM
+from testkit.clients.tables import csv_of, repeating_node
+from testkit.clients.workbooks import PAPERS, cells, screen_papers, workbook
+from testkit.rigs.lone_node import entry
+from testkit.rigs.nodes import TOKENS
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 needs_office = pytest.mark.skipif(shutil.which("soffice") is None, reason="there is no LibreOffice")

@@ -9,13 +9,24 @@ import random
 import re
 
 import pytest
-from job_sites import Federation
-from lab import bearer, question
-from lone_node import SECONDS, entry
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import StandIn
-from tables import answering, await_end, create, csv_of, repeat, repeating_node, result_of, rows_of, upload
+
+from testkit.clients.tables import (
+    answering,
+    await_end,
+    create,
+    csv_of,
+    repeat,
+    repeating_node,
+    result_of,
+    rows_of,
+    upload,
+)
+from testkit.inference.server_stand_in import StandIn
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import Federation
+from testkit.rigs.lab import bearer, question
+from testkit.rigs.lone_node import SECONDS, entry
+from testkit.rigs.nodes import TOKENS
 
 TABLE = [
     ["id", "Title", "dose"],

@@ -7,16 +7,17 @@ import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
-import hostile
 import httpx
 import openai
 import pytest
-from harness import run
-from job_sites import SECONDS, Federation, Sites
-from lone_node import lone_node
-from nodes import TOKENS
-from processes import free_port, wait_for
-from task_server import TaskServer
+
+from testkit.inference.task_server import TaskServer
+from testkit.processes import free_port, wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.job_sites import SECONDS, Federation, Sites
+from testkit.rigs.lone_node import lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.stand_ins import hostile
 
 
 @pytest.fixture(scope="module")

@@ -14,8 +14,8 @@ import threading
 
 import pytest
 
-from harness import PROGRAM, Mesh, Node, run, write_topology
-from processes import wait_for
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM, Mesh, Node, run, write_topology
 
 SECONDS = 30
 

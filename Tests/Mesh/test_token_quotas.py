@@ -9,12 +9,13 @@ import pathlib
 import time
 
 import pytest
-from certificates import DAY, Authority
-from job_sites import SECONDS, Federation
-from lone_node import entry, lone_node
-from processes import TimedOut, wait_for
-from server_stand_in import StandIn, chunk, completion
-from sites import Clock
+
+from testkit.certificates import DAY, Authority
+from testkit.inference.server_stand_in import StandIn, chunk, completion
+from testkit.processes import TimedOut, wait_for
+from testkit.rigs.job_sites import SECONDS, Federation
+from testkit.rigs.lone_node import entry, lone_node
+from testkit.rigs.sites import Clock
 
 DAY_SECONDS = 86_400
 

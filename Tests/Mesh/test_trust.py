@@ -8,11 +8,11 @@ import ssl
 import httpx
 import pytest
 
-from certificates import Authority, Identity
-from harness import Mesh
-from nodes import serving, write_configuration
-from processes import TimedOut, dialled, wait_for
-from mesh_port import ALPN, port_of, certificate_of
+from testkit.certificates import Authority, Identity
+from testkit.clients.mesh_port import ALPN, certificate_of, port_of
+from testkit.processes import TimedOut, dialled, wait_for
+from testkit.rigs.harness import Mesh
+from testkit.rigs.nodes import serving, write_configuration
 
 DAY = datetime.timedelta(days=1)
 # Some dials long: nodes look for their seeds every second.

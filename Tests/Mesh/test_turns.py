@@ -5,9 +5,10 @@ import contextlib
 import threading
 
 import pytest
-from job_sites import SECONDS, Sites
-from processes import wait_for
-from server_stand_in import NAME, StandIn, completion
+
+from testkit.inference.server_stand_in import NAME, StandIn, completion
+from testkit.processes import wait_for
+from testkit.rigs.job_sites import SECONDS, Sites
 
 
 @pytest.fixture

@@ -4,10 +4,10 @@ import socket
 
 import pytest
 
-from harness import Mesh, gauge
-from processes import wait_for
-from rawhttp import chat_request, connect, read_until
-from stub import CHAT_MODEL, Stub
+from testkit.clients.rawhttp import chat_request, connect, read_until
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, gauge
 
 STOPPED_SECONDS = 5
 

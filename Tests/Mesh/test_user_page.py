@@ -14,17 +14,18 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from browser import PROGRAM, Browser
-from certificates import Authority
-from harness import PROGRAM as MESHNODE
-from job_sites import Node, Sites, model
-from nodes import TOKENS, write_configuration
-from processes import wait_for
-from sites import Clock
-from stub import CHAT_MODEL, EMBEDDING_MODEL, Stub
 from test_console import AXE, HOSTILE
 from test_pbs import pbs  # noqa: F401
-from visitor import SECONDS, Visitor, paste
+
+from testkit.certificates import Authority
+from testkit.clients.browser import PROGRAM, Browser
+from testkit.clients.visitor import SECONDS, Visitor, paste
+from testkit.inference.stub import CHAT_MODEL, EMBEDDING_MODEL, Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import PROGRAM as MESHNODE
+from testkit.rigs.job_sites import Node, Sites, model
+from testkit.rigs.nodes import TOKENS, write_configuration
+from testkit.rigs.sites import Clock
 
 pytestmark = pytest.mark.skipif(PROGRAM is None, reason="there is no chromium")
 

@@ -5,16 +5,17 @@ import sqlite3
 import threading
 
 import pytest
-from browser import PROGRAM as CHROMIUM
-from browser import Browser
-from harness import run
-from lab import bearer, question
-from lone_node import SECONDS, entry, lone_node
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import chunk
-from sites import Clock
-from visitor import Visitor
+
+from testkit.clients.browser import PROGRAM as CHROMIUM
+from testkit.clients.browser import Browser
+from testkit.clients.visitor import Visitor
+from testkit.inference.server_stand_in import chunk
+from testkit.processes import wait_for
+from testkit.rigs.harness import run
+from testkit.rigs.lab import bearer, question
+from testkit.rigs.lone_node import SECONDS, entry, lone_node
+from testkit.rigs.nodes import TOKENS
+from testkit.rigs.sites import Clock
 
 DAY = 86_400
 QUOTA = {"name": "daily", "each": "user", "tokensPerDay": 10_000}

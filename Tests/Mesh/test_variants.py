@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from harness import Mesh, write_topology
-from processes import wait_for
-from stub import Stub
+from testkit.inference.stub import Stub
+from testkit.processes import wait_for
+from testkit.rigs.harness import Mesh, write_topology
 
 SEEN_SECONDS = 20
 

@@ -2,11 +2,11 @@
 
 import httpx
 import pytest
-
-from globus import emulated
-from harness import Mesh, write_topology
 from test_access import error
 from test_login import bearer, chat
+
+from testkit.rigs.harness import Mesh, write_topology
+from testkit.stand_ins.globus import emulated
 
 
 @pytest.fixture(scope="module")

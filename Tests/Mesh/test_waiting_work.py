@@ -8,10 +8,11 @@ import re
 import threading
 
 import pytest
-from lone_node import SECONDS, entry, lone_node
-from nodes import TOKENS
-from processes import wait_for
-from server_stand_in import StandIn, completion
+
+from testkit.inference.server_stand_in import StandIn, completion
+from testkit.processes import wait_for
+from testkit.rigs.lone_node import SECONDS, entry, lone_node
+from testkit.rigs.nodes import TOKENS
 
 USER = TOKENS["user"]
 SLOTS = 2

@@ -5,11 +5,12 @@ import dataclasses
 import json
 
 import pytest
-from cells import Cell
-from processes import wait_for
-from ruled_sites import CONFINED, FAR, HOME, SECONDS, SHAREABLE, STORE, RuledSites, succeeded
-from rules import RULES, assert_confined, await_usage, labelled, limited_to
-from ways_in import WAYS
+
+from testkit.processes import wait_for
+from testkit.ways.cells import Cell
+from testkit.ways.ruled_sites import CONFINED, FAR, HOME, SECONDS, SHAREABLE, STORE, RuledSites, succeeded
+from testkit.ways.rules import RULES, assert_confined, await_usage, labelled, limited_to
+from testkit.ways.ways_in import WAYS
 
 #: Most of a cell's time is waiting, so several run at once. No cell changes what another one's user may do.
 CONCURRENT_CELLS = 12

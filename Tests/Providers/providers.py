@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from typing import Any
 
 import httpx
-from processes import TimedOut, free_port, wait_for
+
+from testkit.processes import TimedOut, free_port, wait_for
 
 TIMEOUT_SECONDS = 60
 ASSURANCE = ["https://refeds.org/assurance", "https://refeds.org/assurance/IAP/medium"]

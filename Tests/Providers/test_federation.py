@@ -9,19 +9,20 @@ import re
 import resource
 from collections.abc import Iterator
 
-import globus
 import httpx
 import pytest
-from certificates import Authority
 from glewlwyd import Glewlwyd
 from lemonldap import LemonLDAP
-from local_proxy import connected
-from nodes import TOKENS, serving, tell, write_configuration
-from processes import free_port, wait_for
 from providers import ASSURANCE, CLI, NODE, OTHER, Provider, expect, new_browser
-from sites import DAY, Clock
-from stub import CHAT_MODEL, Stub
-from user import User, page_of
+
+from testkit.certificates import Authority
+from testkit.clients.local_proxy import connected
+from testkit.clients.user import User, page_of
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
+from testkit.rigs.sites import DAY, Clock
+from testkit.stand_ins import globus
 
 SECONDS = 60
 each_issuer = pytest.mark.parametrize("name", ["university", "laboratory"])

@@ -6,14 +6,15 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from browser import Browser
-from certificates import Authority
 from lemonldap import LemonLDAP
-from nodes import serving, write_configuration
-from processes import free_port, wait_for
 from providers import NODE
-from stub import CHAT_MODEL, Stub
-from visitor import SECONDS, Visitor, below_prefix, paste
+
+from testkit.certificates import Authority
+from testkit.clients.browser import Browser
+from testkit.clients.visitor import SECONDS, Visitor, below_prefix, paste
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.rigs.nodes import serving, write_configuration
 
 
 @pytest.fixture(params=["at the root", "below a prefix"])

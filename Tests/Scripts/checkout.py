@@ -6,7 +6,7 @@ import shutil
 import signal
 import subprocess
 
-from processes import descendants, wait_for, wait_until_gone
+from testkit.processes import descendants, wait_for, wait_until_gone
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SECONDS = 300

@@ -1,4 +1,4 @@
-"""What Tests/Mesh/levels.py hides from tests, on a machine that has everything, as CI's does."""
+"""What Tests/testkit/levels.py hides from tests, on a machine that has everything, as CI's does."""
 
 import os
 import pathlib
@@ -8,7 +8,8 @@ import sys
 
 import pytest
 from checkout import ROOT, SECONDS
-from levels import HIGHER_SUITES
+
+from testkit.levels import HIGHER_SUITES
 
 # Programs of `scripts/test --all`, of the checks that it runs, and of the budgets.
 HIGHER_PROGRAMS = ["Rscript", "glewlwyd", "pgrep", "rabbitmq-server", "soffice", "valgrind"]
@@ -42,10 +43,11 @@ def test_higher_programs_are_hidden_and_an_installation_fails_its_test(tmp_path:
         (programs / name).write_text(f'#!/bin/sh\ntouch "{tmp_path}/reached"\n')
         (programs / name).chmod(0o755)
     (tmp_path / "test_probe.py").write_text(PROBE)
-    machine = {"PATH": f"{programs}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT / "Tests/Mesh"),
+    machine = {"PATH": f"{programs}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT / "Tests"),
                "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PIP_NO_INDEX": "1"}
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "isolation", "-p", "xdist", "-n", workers, "-o", "markers=slow"],
+        [sys.executable, "-m", "pytest", "-p", "testkit.isolation", "-p", "xdist", "-n", workers,
+         "-o", "markers=slow"],
         cwd=tmp_path, env=os.environ | machine, capture_output=True, text=True, timeout=SECONDS)
     assert f"= {2 + len(INSTALLATIONS)} passed, {len(INSTALLATIONS)} errors in" in done.stdout, done.stdout
     named = re.findall(r"^a test must install nothing.*\n(.*)", done.stdout, re.MULTILINE)
@@ -59,5 +61,7 @@ def test_no_suite_of_the_first_level_uses_a_folder_that_a_check_installs():
     folders = set(re.findall(r"=\$root/(\.build-[a-z]+)", checks))
     assert folders
     files = [path for path in ROOT.glob("Tests/*/**/*") if path.suffix in (".py", ".swift")
-             and path.relative_to(ROOT).parts[1] not in HIGHER_SUITES]
+             and path.relative_to(ROOT).parts[1] not in HIGHER_SUITES and path.parent != ROOT / "Tests/testkit/real"]
     assert [(path.name, folder) for path in files for folder in folders if folder in path.read_text()] == []
+    imports_real_programs = re.compile(r"^ *(from|import) testkit(\.| import .*)real\b", re.MULTILINE)
+    assert [path.name for path in files if imports_real_programs.search(path.read_text())] == []

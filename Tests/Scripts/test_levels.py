@@ -2,7 +2,8 @@
 
 import pytest
 from checkout import Checkout
-from levels import higher_needs
+
+from testkit.levels import higher_needs
 
 # It skips or fails if the variable SKIP or FAIL occurs in its command line.
 PART = """#!/bin/sh
@@ -21,7 +22,7 @@ def project(checkout: Checkout) -> Checkout:
     benchmarks = [f"Benchmarks/{name}" for name in ("budgets", "growth")]
     for path in [*(f"scripts/{name}" for name in SCRIPTS), *benchmarks, ".build-venv/bin/python"]:
         checkout.write_program(path, PART)
-    for path in ("Tests/Mesh/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
+    for path in ("Tests/testkit/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
         checkout.write(path, "")
     return checkout
 

@@ -26,7 +26,7 @@ def project(checkout: Checkout) -> Checkout:
         if script.is_file() and script.name not in ("lint", "lint-exempt.txt", "lib.sh"):
             script.unlink()
     shutil.copytree(ROOT / "Sources/Console/Page", checkout.root / "Sources/Console/Page")
-    checkout.write("Tests/Mesh/requirements.txt", "")
+    checkout.write("Tests/testkit/requirements.txt", "")
     checkout.write(".build-venv/installed", "")
     checkout.write_program(".build-venv/bin/mypy", "#!/bin/sh\n")
     checkout.write_program(checkout.stand_ins / "shellcheck", "#!/bin/sh\n")

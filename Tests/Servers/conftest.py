@@ -7,20 +7,18 @@ pytest in that server's network, with `-m "not destructive"` if the server is to
 
 import contextlib
 import functools
-import pathlib
 import signal
-import sys
 from collections.abc import Callable, Iterator
 
 import httpx._transports.default
 import pytest
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "Mesh"))
 pytest.register_assert_rewrite("federation")
 
 from federation import Federation, model  # noqa: E402
-from programs import CHAT_OPTIONS, Vllm, vllm_serving  # noqa: E402
-from stub import Stub  # noqa: E402
+
+from testkit.inference.stub import Stub  # noqa: E402
+from testkit.real.programs import CHAT_OPTIONS, Vllm, vllm_serving  # noqa: E402
 
 # Each `httpx.get` would read all root certificates, with a processor that vLLM needs.
 httpx._transports.default.create_ssl_context = functools.cache(httpx.create_ssl_context)

@@ -6,9 +6,10 @@ import pathlib
 from collections.abc import Callable
 
 import httpx
-from harness import Mesh
-from processes import wait_for
-from programs import SECONDS, UPSTREAM_MODEL
+
+from testkit.processes import wait_for
+from testkit.real.programs import SECONDS, UPSTREAM_MODEL
+from testkit.rigs.harness import Mesh
 
 MODEL = "public-name"
 CHAT, COMPLETIONS, MESSAGES, RESPONSES = "/v1/chat/completions", "/v1/completions", "/v1/messages", "/v1/responses"

@@ -18,8 +18,9 @@ from federation import (
     request,
     streamed_text,
 )
-from processes import wait_for
-from programs import CONTEXT_TOKENS, Vllm
+
+from testkit.processes import wait_for
+from testkit.real.programs import CONTEXT_TOKENS, Vllm
 
 ROUTES = [CHAT, COMPLETIONS, MESSAGES, RESPONSES]
 each_delivery = pytest.mark.parametrize("stream", [False, True], ids=["plain", "streamed"])

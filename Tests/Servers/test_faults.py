@@ -25,11 +25,12 @@ from federation import (
     request,
     streamed_text,
 )
-from processes import dialled, wait_for
-from programs import CONTEXT_TOKENS, SECONDS, UPSTREAM_MODEL, Vllm
-from server_stand_in import StandIn, report_the_crash
-from stub import CHAT_MODEL, Stub
-from tcp_relay import Relay
+
+from testkit.inference.server_stand_in import StandIn, report_the_crash
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import dialled, wait_for
+from testkit.real.programs import CONTEXT_TOKENS, SECONDS, UPSTREAM_MODEL, Vllm
+from testkit.stand_ins.tcp_relay import Relay
 
 RESUME = {"Mesh-Resume": "continue"}
 USAGE = {"include_usage": True}

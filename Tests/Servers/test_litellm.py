@@ -6,9 +6,10 @@ from collections.abc import Callable
 
 import pytest
 from federation import CHAT, NOTICE_SECONDS, model, request
-from processes import free_port, wait_for
-from programs import INSTALLED, UPSTREAM_MODEL, running
-from stub import CHAT_MODEL, Stub
+
+from testkit.inference.stub import CHAT_MODEL, Stub
+from testkit.processes import free_port, wait_for
+from testkit.real.programs import INSTALLED, UPSTREAM_MODEL, running
 
 KEY = "sk-made-up-key-of-this-test"
 POLLS = 5

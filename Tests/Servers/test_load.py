@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from federation import CHAT, COMPLETIONS, RESPONSES, model, request
-from processes import wait_for
-from programs import SECONDS, SEQUENCES, START_SECONDS, Vllm
+
+from testkit.processes import wait_for
+from testkit.real.programs import SECONDS, SEQUENCES, START_SECONDS, Vllm
 
 
 def completions(count: int, tokens: int, **fields: object) -> list[dict]:

@@ -11,10 +11,11 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from federation import CHAT, model, request
-from harness import PROGRAM, Mesh
-from pages import PAGES
-from processes import free_port
-from programs import SECONDS, UPSTREAM_MODEL, Vllm, running
+
+from testkit.manual.pages import PAGES
+from testkit.processes import free_port
+from testkit.real.programs import SECONDS, UPSTREAM_MODEL, Vllm, running
+from testkit.rigs.harness import PROGRAM, Mesh
 
 MODEL = "smollm2-135m-instruct"
 #: The other models that examples name.

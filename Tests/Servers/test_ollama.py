@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator
 import httpx
 import pytest
 from federation import CHAT, MESSAGES, MODEL, NOTICE_SECONDS, RESPONSES, Federation, model, request
-from harness import ROOT
-from processes import free_port, wait_for
-from programs import INSTALLED, SECONDS, UPSTREAM_MODEL, running
+
+from testkit.processes import free_port, wait_for
+from testkit.real.programs import INSTALLED, SECONDS, UPSTREAM_MODEL, running
+from testkit.rigs.harness import ROOT
 
 pytestmark = pytest.mark.further
 CONTEXT_TOKENS = 128

@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from federation import model
-from programs import Vllm, vllm_serving
+
+from testkit.real.programs import Vllm, vllm_serving
 
 pytestmark = pytest.mark.further
 POOLING = ["--runner", "pooling"]

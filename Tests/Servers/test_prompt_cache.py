@@ -5,7 +5,8 @@ from collections.abc import Callable
 
 import pytest
 from federation import CHAT, COMPLETIONS, MESSAGES, QUESTION, RESPONSES, Federation, model, request
-from programs import Vllm
+
+from testkit.real.programs import Vllm
 
 
 def cached_tokens(mesh: Federation, path: str, text: str, role: str) -> int:

@@ -3,11 +3,12 @@
 import pathlib
 
 import httpx
-import lab_story
 import pytest
-from lab import OLLAMA_PORT, Lab
-from programs import SECONDS, UPSTREAM_MODEL
 from test_ollama import serving_ollama
+
+from testkit.manual import lab_story
+from testkit.real.programs import SECONDS, UPSTREAM_MODEL
+from testkit.rigs.lab import OLLAMA_PORT, Lab
 
 pytestmark = pytest.mark.further
 

@@ -5,12 +5,13 @@ from collections.abc import Callable
 
 import httpx
 import pytest
-from browser import Browser
 from federation import MODEL, Federation, model
-from programs import SECONDS, Vllm
-from tables import create, csv_of, result_of, rows_of
-from visitor import Visitor
-from workbooks import screen_papers
+
+from testkit.clients.browser import Browser
+from testkit.clients.tables import create, csv_of, result_of, rows_of
+from testkit.clients.visitor import Visitor
+from testkit.clients.workbooks import screen_papers
+from testkit.real.programs import SECONDS, Vllm
 
 
 def answers(mesh: Federation, texts: list[str], **table: object) -> list[list[str]]:

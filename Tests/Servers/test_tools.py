@@ -5,7 +5,8 @@ import pathlib
 
 import pytest
 from federation import MODEL, Federation
-from programs import INSTALLED, UPSTREAM_MODEL, Vllm, run_tool
+
+from testkit.real.programs import INSTALLED, UPSTREAM_MODEL, Vllm, run_tool
 
 # The tools would download the tokenizer by the model's name.
 TOKENIZER = INSTALLED / "chat-model"

@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterator
 import httpx
 import pytest
 from federation import CHAT, QUESTION
-from job_sites import Node, Sites
-from processes import free_port, wait_for
-from programs import INSTALLED, SECONDS, running
-from real_models import LLAMA_SERVER, llama_tenants, take_turns, weights_file
-from shared_sites import SharedSites
+
+from testkit.processes import free_port, wait_for
+from testkit.real.programs import INSTALLED, SECONDS, running
+from testkit.real.real_models import LLAMA_SERVER, llama_tenants, take_turns, weights_file
+from testkit.rigs.job_sites import Node, Sites
+from testkit.rigs.shared_sites import SharedSites
 
 pytestmark = pytest.mark.further
 #: Long enough for the node to have Ollama check its length.

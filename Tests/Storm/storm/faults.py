@@ -10,7 +10,8 @@ import signal
 from collections.abc import Awaitable, Callable, Iterator
 
 import httpx
-from globus_emulation import ENDPOINT
+
+from testkit.stand_ins.globus_emulation import ENDPOINT
 
 from . import settings
 from .batches import Batches

@@ -10,9 +10,9 @@ import subprocess
 from collections.abc import Coroutine
 from typing import Any
 
-from globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
-from processes import free_port, release_ports
-from sites import COMPILER, Clock
+from testkit.processes import free_port, release_ports
+from testkit.rigs.sites import COMPILER, Clock
+from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 from .history import Recorder
 from .inference import Server

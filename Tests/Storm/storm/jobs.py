@@ -12,7 +12,7 @@ import signal
 import sys
 from collections.abc import Iterator
 
-from processes import is_running
+from testkit.processes import is_running
 
 from .history import NEVER, Job, Recorder
 from .inference import Server

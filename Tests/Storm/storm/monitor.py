@@ -11,7 +11,7 @@ import socket
 import sqlite3
 import sys
 
-from processes import private_bytes
+from testkit.processes import private_bytes
 
 from .history import Connections, Recorder, Resources, Stall
 from .node import Node

@@ -12,8 +12,9 @@ import subprocess
 from typing import Any
 
 import httpx
-from processes import free_port
-from sites import Clock
+
+from testkit.processes import free_port
+from testkit.rigs.sites import Clock
 
 from .history import Exit, Recorder
 from .settings import Settings, common_settings

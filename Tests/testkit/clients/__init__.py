@@ -1,0 +1,1 @@
+"""Ways to use a node: commands, HTTP, the mesh port and a browser."""

@@ -1,0 +1,1 @@
+"""Stand-ins for inference servers, which run in the process of the test."""

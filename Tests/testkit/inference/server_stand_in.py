@@ -1,0 +1,175 @@
+"""A stand-in for one inference server, with the habits that real vLLM, Ollama and LiteLLM show in Tests/Servers."""
+
+import contextlib
+import json
+import socket
+import threading
+from collections.abc import Callable, Iterable
+from http.server import ThreadingHTTPServer
+
+from testkit.processes import free_port
+from testkit.stand_ins.servers import JSONHandler
+
+NAME = "/weights/8b"
+CONTEXT_TOKENS = 2048
+USAGE = {"prompt_tokens": 36, "completion_tokens": 8}
+CRASH = {"error": {"message": "EngineCore encountered an issue.", "type": "InternalServerError", "code": 500}}
+MISTAKE = {"error": {"message": "logit_bias contains out-of-vocab token ids.", "type": "BadRequestError", "code": 400}}
+NO_PARSER = '"auto" tool choice requires --enable-auto-tool-choice and --tool-call-parser to be set'
+OWNERS = {"vllm": "vllm", "sglang": "sglang", "ollama": "library", "litellm": "openai"}
+
+
+def chunk(text: str, finish: str | None = None) -> dict:
+    return {"id": "c", "created": 1, "model": NAME,
+            "choices": [{"index": 0, "delta": {"content": text}, "finish_reason": finish}]}
+
+
+def completion(**more: object) -> dict:
+    choice = {"index": 0, "message": {"role": "assistant", "content": "One two"}, "finish_reason": "stop"}
+    return {"id": "c", "model": NAME, "choices": [choice], "usage": USAGE, **more}
+
+
+class StandIn:
+    def __init__(self, make: str = "vllm", port: int | None = None):
+        self.make = make
+        self.cards: list[dict] = [{"id": f"{NAME}:latest"} if make == "ollama" else {"id": NAME}]
+        if make in ("vllm", "sglang"):
+            self.cards[0]["max_model_len"] = CONTEXT_TOKENS
+        self.has_parser = self.is_ready = self.is_awake = True
+        self.running = self.waiting = 0
+        #: The models that Ollama has loaded, in order. It has the last in memory, unless it keeps none.
+        self.loads = [f"{NAME}:latest"]
+        self.keeps_models = True
+        #: The models whose requests Ollama passes on to another host, and the routes at which it fails.
+        self.remote: set[str] = set()
+        self.failing: set[str] = set()
+        #: Answers a request instead of the defaults.
+        self.script: Callable[[Handler, dict], None] | None = None
+        #: The bodies of the requests for which it would have generated.
+        self.generated: list[dict] = []
+        self.polls = 0
+        #: How many of the next polls get no answer.
+        self.late_polls = 0
+        self.released = threading.Event()
+        self.idle: set[socket.socket] = set()
+        address = ("127.0.0.1", port or free_port())
+        self.server = ThreadingHTTPServer(address, type("Bound", (Handler,), {"owner": self}))
+        self.server.daemon_threads = True
+        self.server.handle_error = lambda *_: None
+        self.url = f"http://127.0.0.1:{self.server.server_address[1]}/v1"
+        threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
+
+    def stop_listening(self) -> None:
+        """As uvicorn after SIGTERM: connections with a request stay open."""
+        self.server.shutdown()
+        self.server.server_close()
+        for connection in list(self.idle):
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self.released.set()
+        self.stop_listening()
+
+    def location(self, name: str) -> dict:
+        return {"remote_host": "https://cloud.invalid:443"} if name.removesuffix(":latest") in self.remote else {}
+
+    def metrics(self) -> str:
+        return (f"vllm:num_requests_running {self.running}\nvllm:num_requests_waiting {self.waiting}\n"
+                f'vllm:engine_sleep_state{{sleep_state="awake"}} {int(self.is_awake)}\n'
+                + "vllm:tool_call_parser_invocations_total 0\n" * self.has_parser)
+
+
+class Handler(JSONHandler):
+    owner: StandIn
+
+    def handle_one_request(self) -> None:
+        self.owner.idle.add(self.connection)
+        super().handle_one_request()
+
+    def chunks(self, media_type: str, pieces: Iterable[bytes]) -> None:
+        self.send_response(200)
+        self.send_header("Content-Type", media_type)
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        for data in pieces:
+            self.wfile.write(b"%x\r\n%s\r\n" % (len(data), data))
+        self.wfile.write(b"0\r\n\r\n")
+
+    def events(self, events: Iterable[dict | str]) -> None:
+        self.chunks("text/event-stream", (
+            f"data: {event if isinstance(event, str) else json.dumps(event)}\n\n".encode() for event in events))
+
+    def refuse(self, status: int, message: str) -> None:
+        self.answer(status, {"error": {"message": message, "type": "BadRequestError", "code": status}})
+
+    def do_GET(self) -> None:
+        owner = self.owner
+        match owner.make, self.path:
+            case _ if self.path in owner.failing:
+                self.answer(500, {"error": "failed"})
+            case _, "/v1/models":
+                owner.polls += 1
+                if owner.late_polls > 0:
+                    owner.late_polls -= 1
+                    self.rfile.read()
+                    return
+                self.answer(200, {"data": [{"owned_by": OWNERS[owner.make], **card} for card in owner.cards]})
+            case "vllm", "/metrics":
+                text = owner.metrics().encode()
+                self.send_response(200)
+                self.send_header("Content-Length", str(len(text)))
+                self.end_headers()
+                self.wfile.write(text)
+            case ("vllm", "/health") | ("sglang", "/ready"):
+                self.answer(200 if owner.is_ready else 503, {})
+            case "sglang" | "litellm", "/health":
+                owner.generated.append({})
+                self.answer(200, {})
+            case "litellm", "/health/liveliness":
+                self.answer(200, "I'm alive!")
+            case "ollama", "/api/version":
+                self.answer(200, {"version": "0.24.0"})
+            case "ollama", "/api/tags":
+                tags = [{"name": card["id"], **owner.location(card["id"])} for card in owner.cards]
+                self.answer(200, {"models": tags})
+            case "ollama", "/api/ps":
+                loaded = [{"name": owner.loads[-1], "context_length": CONTEXT_TOKENS}]
+                self.answer(200, {"models": loaded if owner.keeps_models else []})
+            case _:
+                self.answer(404, {"detail": "Not Found"})
+
+    def do_POST(self) -> None:
+        owner = self.owner
+        raw = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path in owner.failing:
+            return self.answer(500, {"error": "failed"})
+        if owner.make == "ollama" and self.path == "/api/show":
+            location = owner.location(json.loads(raw)["model"])
+            return self.answer(200, {"capabilities": ["completion", "tools"], **location})
+        if owner.make == "ollama" and self.path == "/api/generate":
+            owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
+            return self.answer(200, {"done_reason": "load"})
+        if owner.make == "ollama" and self.path == "/api/chat":
+            is_too_long = len(raw.split()) > CONTEXT_TOKENS
+            return self.answer(400 if is_too_long else 200, {"error": "the input length exceeds the context length"})
+        if self.path not in ("/v1/chat/completions", "/v1/audio/speech"):
+            return self.answer(404, {"detail": "Not Found"})
+        body = json.loads(raw)
+        if not any(body["model"] in (card["id"], card["id"].removesuffix(":latest")) for card in owner.cards):
+            return self.refuse(404, f"The model `{body['model']}` does not exist.")
+        if body.get("tools") and not owner.has_parser:
+            return self.refuse(400, NO_PARSER)
+        owner.idle.discard(self.connection)
+        owner.generated.append(body)
+        if owner.script:
+            owner.script(self, body)
+        elif body.get("stream"):
+            self.events([chunk("One"), chunk(" two", "stop"), {"choices": [], "usage": USAGE}, "[DONE]"])
+        else:
+            self.answer(200, completion())
+
+
+def report_the_crash(handler):
+    handler.owner.is_ready = False
+    handler.answer(500, CRASH)

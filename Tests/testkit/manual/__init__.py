@@ -1,0 +1,1 @@
+"""Reads the manual, follows its steps and takes its pictures."""

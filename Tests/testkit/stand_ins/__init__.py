@@ -1,0 +1,1 @@
+"""Stand-ins for the other services that a node talks to."""
