@@ -32,7 +32,7 @@ class Limiting(Handler):
 def limited(tmp_path_factory: pytest.TempPathFactory):
     folder = tmp_path_factory.mktemp("limits")
     stub = Stub()
-    stub.server.RequestHandlerClass = type("Bound", (Limiting,), {"stub": stub})
+    stub.set_handler(Limiting)
     try:
         with Mesh(write_topology("limits.json5", folder, STUB_PORT=stub.port), folder) as running:
             yield running

@@ -32,7 +32,7 @@ class RecordingServer(StandIn):
         self.cards[0]["max_model_len"] = MODEL["contextTokens"]
         self.has_native_routes = has_native_routes
         self.requests: dict[str | None, Received] = {}
-        self.server.RequestHandlerClass = type("Bound", (RecordingHandler,), {"owner": self})
+        self.set_handler(RecordingHandler)
 
     def received(self, answer: httpx.Response) -> Received:
         """The request that led to a node's answer."""
@@ -42,10 +42,9 @@ class RecordingServer(StandIn):
 
 class RecordingHandler(Handler):
     owner: RecordingServer
-    disable_nagle_algorithm = True
 
     def do_POST(self) -> None:
-        raw = self.rfile.read(int(self.headers["Content-Length"]))
+        raw = self.read_body()
         if self.path in NATIVE_ROUTES and not self.owner.has_native_routes:
             return self.answer(404, {"detail": "Not Found"})
         if raw == b"{}":

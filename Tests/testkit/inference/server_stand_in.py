@@ -4,11 +4,10 @@ import contextlib
 import json
 import socket
 import threading
-from collections.abc import Callable, Iterable
-from http.server import ThreadingHTTPServer
+from collections.abc import Callable
 
 from testkit.processes import free_port
-from testkit.stand_ins.servers import JSONHandler
+from testkit.stand_ins.servers import JSONHandler, LoopbackServer
 
 NAME = "/weights/8b"
 CONTEXT_TOKENS = 2048
@@ -29,7 +28,7 @@ def completion(**more: object) -> dict:
     return {"id": "c", "model": NAME, "choices": [choice], "usage": USAGE, **more}
 
 
-class StandIn:
+class StandIn(LoopbackServer):
     def __init__(self, make: str = "vllm", port: int | None = None):
         self.make = make
         self.cards: list[dict] = [{"id": f"{NAME}:latest"} if make == "ollama" else {"id": NAME}]
@@ -52,17 +51,12 @@ class StandIn:
         self.late_polls = 0
         self.released = threading.Event()
         self.idle: set[socket.socket] = set()
-        address = ("127.0.0.1", port or free_port())
-        self.server = ThreadingHTTPServer(address, type("Bound", (Handler,), {"owner": self}))
-        self.server.daemon_threads = True
-        self.server.handle_error = lambda *_: None
-        self.url = f"http://127.0.0.1:{self.server.server_address[1]}/v1"
-        threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
+        super().__init__(Handler, port or free_port())
+        self.url = f"http://127.0.0.1:{self.port}/v1"
 
     def stop_listening(self) -> None:
         """As uvicorn after SIGTERM: connections with a request stay open."""
-        self.server.shutdown()
-        self.server.server_close()
+        super().close()
         for connection in list(self.idle):
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
@@ -87,19 +81,6 @@ class Handler(JSONHandler):
         self.owner.idle.add(self.connection)
         super().handle_one_request()
 
-    def chunks(self, media_type: str, pieces: Iterable[bytes]) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", media_type)
-        self.send_header("Transfer-Encoding", "chunked")
-        self.end_headers()
-        for data in pieces:
-            self.wfile.write(b"%x\r\n%s\r\n" % (len(data), data))
-        self.wfile.write(b"0\r\n\r\n")
-
-    def events(self, events: Iterable[dict | str]) -> None:
-        self.chunks("text/event-stream", (
-            f"data: {event if isinstance(event, str) else json.dumps(event)}\n\n".encode() for event in events))
-
     def refuse(self, status: int, message: str) -> None:
         self.answer(status, {"error": {"message": message, "type": "BadRequestError", "code": status}})
 
@@ -116,11 +97,7 @@ class Handler(JSONHandler):
                     return
                 self.answer(200, {"data": [{"owned_by": OWNERS[owner.make], **card} for card in owner.cards]})
             case "vllm", "/metrics":
-                text = owner.metrics().encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(text)))
-                self.end_headers()
-                self.wfile.write(text)
+                self.send("text/plain", owner.metrics().encode())
             case ("vllm", "/health") | ("sglang", "/ready"):
                 self.answer(200 if owner.is_ready else 503, {})
             case "sglang" | "litellm", "/health":
@@ -141,7 +118,7 @@ class Handler(JSONHandler):
 
     def do_POST(self) -> None:
         owner = self.owner
-        raw = self.rfile.read(int(self.headers["Content-Length"]))
+        raw = self.read_body()
         if self.path in owner.failing:
             return self.answer(500, {"error": "failed"})
         if owner.make == "ollama" and self.path == "/api/show":

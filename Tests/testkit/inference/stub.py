@@ -15,7 +15,8 @@ import select
 import struct
 import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from testkit.stand_ins.servers import JSONHandler, LoopbackServer, encode_event
 
 CHAT_MODEL = "stub-chat"
 EMBEDDING_MODEL = "stub-embeddings"
@@ -40,7 +41,7 @@ MEDIA = {
 USAGE = {"prompt_tokens": 3, "completion_tokens": 5, "total_tokens": 8}
 
 
-class Stub:
+class Stub(LoopbackServer):
     def __init__(self, context: int = 4096, **steering: object):
         """`steering` is for clients that cannot send such fields: it applies to every request."""
         self.context, self.steering = context, steering
@@ -48,9 +49,7 @@ class Stub:
         self.abandoned = 0
         self.running = 0
         self.lock = threading.Lock()
-        self.server = Server(("127.0.0.1", 0), type("Bound", (Handler,), {"stub": self}))
-        self.port = self.server.server_address[1]
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        super().__init__(Handler)
 
     def request_with(self, marker: str) -> dict:
         """The one request whose body contains a marker."""
@@ -58,46 +57,21 @@ class Stub:
         assert len(found) == 1, f"{len(found)} requests with {marker}"
         return found[0]
 
-    def close(self) -> None:
-        self.server.shutdown()
-        self.server.server_close()
 
-
-class Server(ThreadingHTTPServer):
-    daemon_threads = True
-    request_queue_size = 256
-
-
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    # Head and body are two writes: without this the second waits for the first to be acknowledged, up to 40 ms.
-    disable_nagle_algorithm = True
-    stub: Stub
-
-    def log_message(self, *_):
-        pass
-
-    def answer(self, status: int, body: object, content_type: str = "application/json") -> None:
-        if not isinstance(body, bytes):
-            body = (body if isinstance(body, str) else json.dumps(body)).encode()
-        data = body
-        self.send_response(status)
-        self.send_header("Content-Type", content_type)
-        self.send_header("Content-Length", str(len(data)))
-        self.end_headers()
-        self.wfile.write(data)
+class Handler(JSONHandler):
+    owner: Stub
 
     def do_GET(self):
         if self.path == "/health":
             self.answer(200, {"status": "ok"})
         elif self.path == "/v1/models":
             self.answer(200, {"object": "list", "data": [
-                {"id": name, "object": "model", "created": 0, "owned_by": "tests", "max_model_len": self.stub.context}
+                {"id": name, "object": "model", "created": 0, "owned_by": "tests", "max_model_len": self.owner.context}
                 for name in (CHAT_MODEL, EMBEDDING_MODEL, MEDIA_MODEL)]})
         elif self.path == "/metrics":
             lines = [f'vllm:num_requests_{kind}{{model_name="{CHAT_MODEL}"}} {count}'
-                     for kind, count in (("running", self.stub.running), ("waiting", 0))]
-            self.answer(200, "\n".join(lines) + "\n", "text/plain; version=0.0.4")
+                     for kind, count in (("running", self.owner.running), ("waiting", 0))]
+            self.send("text/plain; version=0.0.4", ("\n".join(lines) + "\n").encode())
         else:
             self.answer(404, {"error": {"message": "no such path", "type": "not_found", "param": None, "code": None}})
 
@@ -108,17 +82,17 @@ class Handler(BaseHTTPRequestHandler):
             return
         is_form = self.headers.get("Content-Type", "").startswith("multipart/form-data")
         body = {} if is_form else json.loads(raw)
-        with self.stub.lock:
-            self.stub.requests.append({"path": self.path, "headers": dict(self.headers.items()), "body": raw})
-            self.stub.running += 1
+        with self.owner.lock:
+            self.owner.requests.append({"path": self.path, "headers": dict(self.headers.items()), "body": raw})
+            self.owner.running += 1
         try:
-            self.infer(self.stub.steering | body)
+            self.infer(self.owner.steering | body)
         except (BrokenPipeError, ConnectionResetError):
-            self.stub.abandoned += 1
+            self.owner.abandoned += 1
             self.close_connection = True
         finally:
-            with self.stub.lock:
-                self.stub.running -= 1
+            with self.owner.lock:
+                self.owner.running -= 1
 
     def read_body(self) -> bytes:
         if "chunked" not in self.headers.get("Transfer-Encoding", ""):
@@ -146,10 +120,10 @@ class Handler(BaseHTTPRequestHandler):
         elif status := body.get("stub_status"):
             self.answer(status, {"error": {"message": f"stub says {status}", "type": "stub_error", "param": "stub_status",
                                            "code": "stub_code"}})
-        elif body.get("stub_prompt_tokens", 0) > self.stub.context:
+        elif body.get("stub_prompt_tokens", 0) > self.owner.context:
             # As vLLM says it.
             self.answer(400, {"error": {
-                "message": f"This model's maximum context length is {self.stub.context} tokens. However, your request has "
+                "message": f"This model's maximum context length is {self.owner.context} tokens. However, your request has "
                            f"{body['stub_prompt_tokens']} input tokens. Please reduce the length of the input messages.",
                 "type": "BadRequestError", "param": "input_tokens", "code": 400}})
         elif self.path == "/v1/embeddings":
@@ -158,7 +132,7 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(200, {"object": "list", "model": body["model"], "usage": {"prompt_tokens": 1, "total_tokens": 1},
                               "data": [{"object": "embedding", "index": 0, "embedding": vector}]})
         elif self.path in MEDIA:
-            self.answer(200, *MEDIA[self.path])
+            self.send_media(*MEDIA[self.path])
         elif body.get("stream"):
             self.stream(body)
         else:
@@ -171,11 +145,11 @@ class Handler(BaseHTTPRequestHandler):
                               "model": body["model"], "usage": body.get("stub_usage", USAGE),
                               "choices": [choice]})
 
+    def send_media(self, body: dict | bytes, media_type: str = "application/json") -> None:
+        self.send(media_type, body if isinstance(body, bytes) else json.dumps(body).encode())
+
     def stream(self, body: dict) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", "text/event-stream")
-        self.send_header("Transfer-Encoding", "chunked")
-        self.end_headers()
+        self.begin_chunks("text/event-stream")
         base = {"id": "chatcmpl-stub", "object": "chat.completion.chunk", "created": 0, "model": body["model"]}
         deltas = body.get("stub_deltas")
         count = len(deltas) if deltas else body.get("stub_events", 5)
@@ -194,11 +168,10 @@ class Handler(BaseHTTPRequestHandler):
         if (body.get("stream_options") or {}).get("include_usage"):
             self.event(body, json.dumps({**base, "choices": [], "usage": USAGE}))
         self.event(body, "[DONE]")
-        self.wfile.write(b"0\r\n\r\n")
+        self.end_chunks()
 
     def event(self, body: dict, data: str) -> None:
-        text = f"data: {data}\n\n".encode()
+        text = encode_event(data)
         piece = body.get("stub_piece_bytes", len(text))
         for start in range(0, len(text), piece):
-            part = text[start:start + piece]
-            self.wfile.write(b"%x\r\n%s\r\n" % (len(part), part))
+            self.write_chunk(text[start:start + piece])

@@ -47,8 +47,6 @@ class FixedSites(Sites):
 
     def add_servers(self, count: int) -> list[StandIn]:
         added = [self.enter_context(contextlib.closing(StandIn())) for _ in range(count)]
-        for server in added:
-            server.server.socket.listen(128)
         self.servers += added
         return added
 

@@ -45,15 +45,14 @@ class TracingServer(StandIn):
         self.site = site
         self.texts = texts
         self.cards = [{"id": name} for name in UPSTREAM_MODELS]
-        self.server.RequestHandlerClass = type("Bound", (TracingHandler,), {"owner": self})
-        self.server.socket.listen(128)
+        self.set_handler(TracingHandler)
 
 
 class TracingHandler(Handler):
     owner: TracingServer
 
     def do_POST(self) -> None:
-        raw = self.rfile.read(int(self.headers["Content-Length"]))
+        raw = self.read_body()
         found = TEXT_PATTERN.search(raw)
         if self.path in LACKING_ROUTES:
             return self.answer(404, {"detail": "Not Found"})
