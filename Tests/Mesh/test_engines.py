@@ -25,7 +25,7 @@ def engines() -> Iterator[Engines]:
 @pytest.fixture(scope="module")
 def mesh(tmp_path_factory: pytest.TempPathFactory, engines: Engines) -> Iterator[Mesh]:
     folder = tmp_path_factory.mktemp("engines")
-    with Mesh(write_topology("engines.json5", folder, PORT=engines.port), folder) as running:
+    with Mesh(write_topology("engines.json5", folder, **engines.urls), folder) as running:
         yield running
 
 
@@ -61,14 +61,15 @@ def test_what_a_model_lacks_is_named(mesh: Mesh, model: str, path: str, fields: 
 
 def test_sglang_tells_its_load_and_is_not_asked_for_its_health(start_mesh, engines: Engines):
     # A mesh of its own: every answer carries a newer load, which counts only what came through the node.
-    mesh = start_mesh("engines.json5", PORT=engines.port)
+    mesh = start_mesh("engines.json5", **engines.urls)
 
     def load() -> list[tuple[int, int]]:
         nodes = mesh.get("/mesh/load").json()["sites"]
         return [(one["running"], one["waiting"]) for node in nodes for one in node["models"] if one["id"] == "sglang"]
 
     wait_for("the server's load is shown", lambda: load() == [(3, 2)], 30)
-    assert "/vllm/health" in engines.read and "/sglang/health" not in engines.read
+    assert "/health" in engines.servers["vllm"].fetched_paths
+    assert "/health" not in engines.servers["sglang"].fetched_paths
 
 
 def test_a_full_queue_is_no_failure_and_a_path_no_variant(mesh: Mesh, engines: Engines):

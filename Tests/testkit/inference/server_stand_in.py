@@ -29,8 +29,15 @@ def completion(**more: object) -> dict:
 
 
 class StandIn(LoopbackServer):
-    def __init__(self, make: str = "vllm", port: int | None = None):
+    def __init__(self, make: str = "vllm", port: int | None = None, path_prefix: str = ""):
         self.make = make
+        self.path_prefix = path_prefix
+        #: The routes at which it runs a model, and the API key that they require, if any.
+        self.routes = {"/v1/chat/completions", "/v1/audio/speech"}
+        self.key: str | None = None
+        #: Responses to GET that replace the defaults, by path: JSON, plain text, or None for 404.
+        self.pages: dict[str, dict | str | None] = {}
+        self.fetched_paths: set[str] = set()
         self.cards: list[dict] = [{"id": f"{NAME}:latest"} if make == "ollama" else {"id": NAME}]
         if make in ("vllm", "sglang"):
             self.cards[0]["max_model_len"] = CONTEXT_TOKENS
@@ -52,7 +59,7 @@ class StandIn(LoopbackServer):
         self.released = threading.Event()
         self.idle: set[socket.socket] = set()
         super().__init__(Handler, port or free_port())
-        self.url = f"http://127.0.0.1:{self.port}/v1"
+        self.url = f"http://127.0.0.1:{self.port}{path_prefix}/v1"
 
     def stop_listening(self) -> None:
         """As uvicorn after SIGTERM: connections with a request stay open."""
@@ -81,14 +88,35 @@ class Handler(JSONHandler):
         self.owner.idle.add(self.connection)
         super().handle_one_request()
 
+    def parse_request(self) -> bool:
+        """Removes the server's prefix from `path`. A request without the prefix gets 404."""
+        if not super().parse_request():
+            return False
+        if not self.path.startswith(self.owner.path_prefix):
+            self.send_error(404)
+            return False
+        self.path = self.path.removeprefix(self.owner.path_prefix)
+        return True
+
+    def send_page(self, page: dict | str | None) -> None:
+        if page is None:
+            self.answer(404, {"detail": "Not Found"})
+        elif isinstance(page, str):
+            self.send("text/plain", page.encode())
+        else:
+            self.answer(200, page)
+
     def refuse(self, status: int, message: str) -> None:
         self.answer(status, {"error": {"message": message, "type": "BadRequestError", "code": status}})
 
     def do_GET(self) -> None:
         owner = self.owner
+        owner.fetched_paths.add(self.path)
         match owner.make, self.path:
             case _ if self.path in owner.failing:
                 self.answer(500, {"error": "failed"})
+            case _ if self.path in owner.pages:
+                self.send_page(owner.pages[self.path])
             case _, "/v1/models":
                 owner.polls += 1
                 if owner.late_polls > 0:
@@ -130,8 +158,10 @@ class Handler(JSONHandler):
         if owner.make == "ollama" and self.path == "/api/chat":
             is_too_long = len(raw.split()) > CONTEXT_TOKENS
             return self.answer(400 if is_too_long else 200, {"error": "the input length exceeds the context length"})
-        if self.path not in ("/v1/chat/completions", "/v1/audio/speech"):
+        if self.path not in owner.routes:
             return self.answer(404, {"detail": "Not Found"})
+        if owner.key and self.headers["Authorization"] != f"Bearer {owner.key}":
+            return self.answer(401, {"error": "Unauthorized"})
         body = json.loads(raw)
         if not any(body["model"] in (card["id"], card["id"].removesuffix(":latest")) for card in owner.cards):
             return self.refuse(404, f"The model `{body['model']}` does not exist.")
