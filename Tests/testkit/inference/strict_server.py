@@ -1,4 +1,4 @@
-"""A scripted inference server that is as strict as vLLM and the chat templates of Qwen.
+"""A `ChatServer` that is as strict as vLLM and the chat templates of Qwen.
 
 It calls the first tool that it is given, and otherwise says the last message's text. Words in capitals in the prompt
 make it do something else: `INTERLEAVE` writes the arguments of two calls in turn, `EMPTY` says nothing, `ABORT` gives
@@ -9,29 +9,48 @@ above high, and `short` also answers longer than what its context has left. `lax
 """
 
 import json
-import threading
 from collections.abc import Callable
-from http.server import ThreadingHTTPServer
 
-from testkit.stand_ins.servers import JSONHandler
+from testkit.inference.chat_server import ChatServer, Handler, Reply
+from testkit.stand_ins.servers import encode_event
 
 MODELS = ("strict", "blind", "plain", "short", "lax")
 SHORT_TOKENS = 16384
 
 
-class StrictServer:
+class StrictServer(ChatServer):
     def __init__(self, writes: Callable[[dict], list[dict]] | None = None):
         """`writes` replaces `deltas`."""
+        super().__init__()
         self.writes = writes or deltas
-        self.bodies: list[dict] = []
-        self.server = ThreadingHTTPServer(("127.0.0.1", 0), type("Bound", (Handler,), {"strict": self}))
-        self.server.daemon_threads = True
-        self.port = self.server.server_address[1]
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        self.cards = [{"id": name, "object": "model"} for name in MODELS]
+        self.routes["/v1/audio/transcriptions"] = self.transcribe
 
-    def close(self) -> None:
-        self.server.shutdown()
-        self.server.server_close()
+    def transcribe(self, handler: Handler, raw: bytes) -> None:
+        handler.stream_and_close([encode_event({"type": "transcript.text.delta", "delta": "Hello."}),
+                                  encode_event({"type": "transcript.text.done", "text": "Hello."})])
+
+    def chat(self, handler: Handler, raw: bytes) -> None:
+        body = json.loads(raw)
+        self.bodies.append(body)
+        if body["model"] == "blind" and b'"image_url"' in raw:
+            message = "image input is not supported - hint: you may need to provide the mmproj"
+            return handler.answer(500, {"error": {"code": 500, "type": "server_error", "message": message}})
+        why = None if body["model"] == "lax" else refusal(body)
+        if why:  # As SGLang words it.
+            error = {"object": "error", "message": why, "type": "BadRequest", "param": None, "code": 400}
+            return handler.answer(400, error)
+        handler.complete(body, self.reply(body))
+
+    def reply(self, body: dict) -> Reply:
+        parts, prompt = self.writes(body), text(body["messages"][-1]["content"])
+        reason = "abort" if "ABORT" in prompt else "tool_calls" if "tool_calls" in parts[0] else "stop"
+        usage = {"prompt_tokens": len(json.dumps(body)) // 4, "completion_tokens": len(parts), "total_tokens": 99}
+        message = {"content": "".join(part.get("content") or "" for part in parts)}
+        if calls := [call for part in parts for call in part.get("tool_calls", [])]:
+            message["tool_calls"] = calls
+        streamed = [{"role": "assistant", "content": ""}, *parts]
+        return Reply(message, streamed, reason, usage, cut_after=len(streamed) if "CUT" in prompt else None)
 
 
 def text(content: object) -> str:
@@ -86,62 +105,3 @@ def deltas(body: dict) -> list[dict]:
         return [{"tool_calls": [{"index": 0, "id": "call_0", "type": "function",
                                  "function": {"name": function["name"], "arguments": arguments}}]}]
     return [{"content": word} for word in said.replace(" ", " \0").split("\0")]
-
-
-class Handler(JSONHandler):
-    strict: StrictServer
-
-    def do_GET(self):
-        if self.path == "/v1/models":
-            return self.answer(200, {"object": "list", "data": [{"id": name, "object": "model"} for name in MODELS]})
-        self.answer(200 if self.path == "/health" else 404, {})
-
-    def do_POST(self):
-        raw = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if self.path == "/v1/audio/transcriptions":
-            self.begin_stream()
-            for kind, field in (("delta", "delta"), ("done", "text")):
-                self.event({"type": f"transcript.text.{kind}", field: "Hello."})
-            return
-        if self.path != "/v1/chat/completions":
-            return self.answer(404, {"detail": "Not Found"})
-        body = json.loads(raw)
-        self.strict.bodies.append(body)
-        if body["model"] == "blind" and b'"image_url"' in raw:
-            message = "image input is not supported - hint: you may need to provide the mmproj"
-            return self.answer(500, {"error": {"code": 500, "type": "server_error", "message": message}})
-        why = None if body["model"] == "lax" else refusal(body)
-        if why:  # As SGLang words it.
-            error = {"object": "error", "message": why, "type": "BadRequest", "param": None, "code": 400}
-            return self.answer(400, error)
-        self.say(body)
-
-    def say(self, body: dict) -> None:
-        parts, prompt = self.strict.writes(body), text(body["messages"][-1]["content"])
-        reason = "abort" if "ABORT" in prompt else "tool_calls" if "tool_calls" in parts[0] else "stop"
-        usage = {"prompt_tokens": len(json.dumps(body)) // 4, "completion_tokens": len(parts), "total_tokens": 99}
-        base = {"id": "x", "created": 1, "model": body["model"]}
-        if not body.get("stream"):
-            message = {"role": "assistant", "content": "".join(part.get("content", "") for part in parts)}
-            if calls := [call for part in parts for call in part.get("tool_calls", [])]:
-                message["tool_calls"] = calls
-            choice = {"index": 0, "finish_reason": reason, "message": message}
-            return self.answer(200, {**base, "object": "chat.completion", "usage": usage, "choices": [choice]})
-        self.begin_stream()
-        for part in [{"role": "assistant", "content": ""}, *parts]:
-            self.event({**base, "choices": [{"index": 0, "delta": part, "finish_reason": None}]})
-        if "CUT" in prompt:
-            return
-        self.event({**base, "choices": [{"index": 0, "delta": {}, "finish_reason": reason}]})
-        self.event({**base, "choices": [], "usage": usage})
-        self.wfile.write(b"data: [DONE]\n\n")
-
-    def begin_stream(self) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", "text/event-stream")
-        self.send_header("Connection", "close")
-        self.end_headers()
-        self.close_connection = True
-
-    def event(self, value: dict) -> None:
-        self.wfile.write(f"data: {json.dumps(value)}\n\n".encode())

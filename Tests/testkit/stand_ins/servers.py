@@ -73,10 +73,7 @@ class Listener(ThreadingHTTPServer):
 
 
 class LoopbackServer:
-    """Serves in a thread of the test. Handlers reach this object as `owner`.
-
-    Requests can arrive as soon as `__init__` runs, so a subclass sets its own attributes first.
-    """
+    """Serves in a thread of the test. Handlers reach this object as `owner`."""
 
     def __init__(self, handler: type[JSONHandler], port: int = 0):
         self.server = Listener(("127.0.0.1", port), handler)
