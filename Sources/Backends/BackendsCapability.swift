@@ -339,11 +339,11 @@ package final class BackendsCapability: Capability {
     }
 
     private func driver(for entry: ModelConfiguration) -> ServerDriver {
-        let configured = entry.singleServer
-        if let record = starts.state(of: entry.id) { configured?.restore(record) }
+        let server = entry.singleServer ?? SingleServer(.loadedByServer, launcher: .load)
+        if let record = starts.state(of: entry.id) { server.restore(record) }
         return ServerDriver(
-            server: configured ?? SingleServer(.loadedByServer, launcher: .load), store: starts, worker: workers[0],
-            log: log, mayStart: { [meshState, id = entry.id] in meshState.mayStart(id) })
+            server: server, store: starts, worker: workers[0], log: log,
+            mayStart: { [meshState, id = entry.id] in meshState.mayStart(id) })
     }
 
     /// Starts polling one server.

@@ -51,3 +51,12 @@ def test_a_server_that_keeps_no_idle_model_answers_other_sites(sites, ollama):
     ollama.keeps_models = False
     assert sites.entry.ask(name="other").status_code == 200
     assert ollama.loads[1:] == ["other:latest"]
+
+
+def test_a_pin_survives_a_restart(sites, ollama):
+    assert sites.gpu.command("pin", "other").returncode == 0
+    sites.gpu.await_state("running", "other")
+    sites.gpu.kill()
+    ollama.loads.append("third:latest")
+    sites.gpu.start()
+    wait_for("it is loaded again", lambda: ollama.loads[-1] == "other:latest", SECONDS)

@@ -191,7 +191,14 @@ final class SingleServer: Sendable {
 
     var record: StartRecord { update { state, now in state.planner.startRecord(now: now) } }
 
-    func restore(_ record: StartRecord) { update { state, now in state.planner.restore(record, now: now) } }
+    func restore(_ record: StartRecord) {
+        if launcher != .load {
+            update { state, now in state.planner.restore(record, now: now) }
+        } else if let isPinned = record.pinned {
+            // A load ends with the node's request for it, so only the pin is left.
+            pin(isPinned)
+        }
+    }
 }
 
 extension Planner.ServerState {
