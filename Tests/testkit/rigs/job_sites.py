@@ -15,7 +15,7 @@ import httpx
 
 from testkit.certificates import Authority
 from testkit.processes import free_port, wait_for
-from testkit.rigs.harness import run
+from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
 from testkit.rigs.pair import events_of
 from testkit.standalone import STANDALONE
@@ -34,8 +34,9 @@ def model(name="m", *arguments, scheduler="slurm", servers=None, start=None, **b
 
 
 class Node:
-    def __init__(self, path: pathlib.Path, environment: dict[str, str] | None):
+    def __init__(self, path: pathlib.Path, environment: dict[str, str] | None, program: pathlib.Path = PROGRAM):
         self.path, self.environment = path, environment
+        self.program = program
         self.settings = json.loads(path.read_text())
         self.api = f"http://{self.settings['listen']['api']}"
         self.client = httpx.Client(base_url=self.api, headers={"Authorization": f"Bearer {TOKENS['user']}"},
@@ -44,7 +45,8 @@ class Node:
         self.earlier_logs = ""
 
     def start(self) -> None:
-        self.process, self.log_file = self.running.enter_context(serving(self.path, self.environment))
+        self.process, self.log_file = self.running.enter_context(
+            serving(self.path, self.environment, program=self.program))
         wait_for("the node is ready",
                  lambda: self.process.poll() is not None or self.client.get("/readyz").is_success, SECONDS)
         assert self.process.poll() is None, self.log
@@ -116,14 +118,15 @@ class Sites(contextlib.ExitStack):
             self.close()
             raise
 
-    def add(self, site: str, name: str, **settings: object) -> Node:
+    def add(self, site: str, name: str, program: pathlib.Path = PROGRAM, seeds: list[str] | None = None,
+            **settings: object) -> Node:
         path = write_configuration(
             self.folder, self.authority.issue(site, name), "tests", site, name,
-            [node.settings["listen"]["mesh"] for node in self.nodes],
+            seeds or [node.settings["listen"]["mesh"] for node in self.nodes],
             **{"listen": {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"}, "loops": 2,
                **settings})
         tell(path, [self.authority.admission(admitted) for admitted in self.admitted])
-        node = Node(path, self.environment)
+        node = Node(path, self.environment, program)
         self.nodes.append(node)
         self.enter_context(node.client)
         self.enter_context(node.running)

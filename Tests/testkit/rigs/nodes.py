@@ -49,13 +49,13 @@ def tell(configuration: pathlib.Path, statements: list[str]) -> None:
 
 @contextlib.contextmanager
 def serving(configuration: pathlib.Path, environment: dict[str, str] | None = None,
-            prefix: list[str] | None = None, descriptors: list[int] | None = None,
+            prefix: list[str] | None = None, descriptors: list[int] | None = None, program: pathlib.Path = PROGRAM,
             ) -> Iterator[tuple[subprocess.Popen, pathlib.Path]]:
     """A running node and the file of all that it says. `prefix` stands before its command line; it inherits `descriptors`."""
     log = configuration.with_suffix(".log")
     with log.open("wb") as output:
         process = subprocess.Popen(
-            [*(prefix or []), PROGRAM, "serve", "--config", configuration], stdin=subprocess.DEVNULL, stdout=output,
+            [*(prefix or []), program, "serve", "--config", configuration], stdin=subprocess.DEVNULL, stdout=output,
             stderr=output, env={**os.environ, **(environment or {})}, pass_fds=descriptors or [])
     try:
         yield process, log
