@@ -242,6 +242,12 @@ prepare_python() {
         cp "$requirements" "$venv/installed"
 }
 
+# The router that benchmarks run beside MeshNode.
+prepare_smg() {
+    [ ! -x .build-smg/bin/smg ] || return 0
+    python3 -m venv --clear .build-smg && .build-smg/bin/pip install -q smg==1.13.0 >&2
+}
+
 # Builds a product in .build/release as packages have it: with Swift's runtime linked in, and checked for lost hops.
 build_release() { # product [argument...]
     # Spread over the program, the functions of the request path take a fifth more time. Without gold, the build does without their order.
