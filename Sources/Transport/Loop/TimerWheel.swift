@@ -21,6 +21,8 @@ struct TimerWheel: ~Copyable {
     static let tick: UInt64 = 16_000_000
 
     private var slots: [TimerNode?] = Array(repeating: nil, count: slotCount)
+    /// One bit for each slot that has a node.
+    private var occupied = InlineArray<8, UInt64>(repeating: 0)
     private var position: UInt64
     private(set) var count = 0
 
@@ -29,9 +31,14 @@ struct TimerWheel: ~Copyable {
     /// Nanoseconds until the next occupied slot; nil if the wheel is empty.
     func wait(now: UInt64) -> UInt64? {
         guard count > 0 else { return nil }
-        for step in 1...UInt64(Self.slotCount) where slots[Self.index(position &+ step)] != nil {
-            let at = (position &+ step) &* Self.tick
-            return at > now ? at &- now : 0
+        var next = position &+ 1
+        while next &- position <= Self.slotCount {
+            let ahead = occupied[Self.index(next) / 64] >> (next % 64)
+            if ahead != 0 {
+                let at = (next &+ UInt64(ahead.trailingZeroBitCount)) &* Self.tick
+                return at > now ? at &- now : 0
+            }
+            next &+= 64 - next % 64
         }
         return nil
     }
@@ -60,11 +67,13 @@ struct TimerWheel: ~Copyable {
         node.next = slots[slot]
         slots[slot]?.previous = node
         slots[slot] = node
+        occupied[slot / 64] |= 1 &<< UInt64(slot % 64)
         count &+= 1
     }
 
     private mutating func unlink(_ node: TimerNode) {
         if let previous = node.previous { previous.next = node.next } else { slots[node.slot] = node.next }
+        if slots[node.slot] == nil { occupied[node.slot / 64] &= ~(1 &<< UInt64(node.slot % 64)) }
         node.next?.previous = node.previous
         node.next = nil
         node.previous = nil

@@ -88,4 +88,14 @@ private let tick = TimerWheel.tick
         let wait = wheel.wait(now: 0) ?? 0
         #expect(wait >= 20 * tick && wait <= 22 * tick)
     }
+
+    @Test(arguments: [0, 63, 100, 511] as [UInt64], [1, 62, 63, 64, 300, 510] as [UInt64])
+    func waitSkipsSlotsThatWereEmptied(start: UInt64, ticks: UInt64) {
+        var wheel = TimerWheel(now: start * tick)
+        let earlier = Node(0)
+        wheel.arm(earlier, at: start * tick)
+        wheel.arm(Node(1), at: (start + ticks) * tick)
+        wheel.disarm(earlier)
+        #expect(wheel.wait(now: start * tick) == (ticks + 1) * tick)
+    }
 }
