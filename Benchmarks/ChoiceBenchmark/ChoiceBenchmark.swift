@@ -41,17 +41,19 @@ enum ChoiceBenchmark {
         if !isJSON {
             print("\(sites) sites, \(models) models, \(choices) choices in each of \(repeats) repeats, seed \(seed)")
         }
+        var builder = PromptPrefixes.Builder(for: PrefixIndex())
+        [UInt8](repeating: 32, count: 4000).withUnsafeBytes { builder.append($0) }
+        let prompt = PromptPrefixes(builder, tokens: 1000)
         var trail = ReceiptTrail()
         // As each request does, with all that it is decided by written down for its receipt.
         func choose(_ candidates: [[Candidate]], _ model: Int, _ now: UInt64, _ random: inout SplitMix64) -> Int {
-            var needs = needs[model]
-            needs.affinity = random.next() | 1
+            let needs = needs[model]
             var attempts = AttemptPlan()
             trail.begin(
                 requestID: RequestID(RequestNumber(high: now, low: 0)), user: "", entry: candidates[0][0].node, needs: needs,
                 candidates: candidates[model], at: now,
                 now: now)
-            let step = trail.next(&attempts, Choice(), for: needs, now: now, random: &random)
+            let step = trail.next(&attempts, Choice(), for: needs, prompt: prompt, now: now, random: &random)
             trail.clear()
             return step?.index ?? -1
         }

@@ -63,7 +63,7 @@ package enum NativeSchema {
     private static func isText(_ content: WireValue) -> Bool {
         guard let blocks = content.items else { return content.isNull || content.isText }
         return blocks.allSatisfy {
-            $0["type"]?.text == "text" && $0["text"]?.encodedText?.starts(with: ChatTurns.billing) == false
+            $0["type"]?.text == "text" && $0["text"]?.encodedText?.starts(with: billingNotePrefix) == false
         }
     }
 

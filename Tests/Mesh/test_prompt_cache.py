@@ -1,6 +1,6 @@
 """The `cache_salt` that a server gets. Tests/Servers shows its effect on vLLM's cache."""
 
-import re
+import contextlib
 
 import pytest
 
@@ -46,12 +46,14 @@ def test_a_server_that_may_reject_it_gets_none(tmp_path):
 
 
 @pytest.mark.parametrize(("scope", "is_shared"), [("user", False), ("site", True)])
-def test_affinity_follows_the_scope(tmp_path, scope, is_shared):
-    with Pair(tmp_path, model={"promptCache": scope}) as pair:
-        def key(headers=None):
-            answer = pair.entry.post(CHAT, json=question(CHAT), headers=headers)
-            path = f"/mesh/receipts/{answer.headers['x-request-id']}"
-            return wait_for("the receipt", lambda: re.search(r'"affinity":\s*("?\w+)', pair.entry.get(
-                path, headers=OPERATOR).text), SECONDS)[1]
+def test_expected_cache_hits_follow_the_scope(tmp_path, scope, is_shared):
+    with contextlib.closing(StandIn()) as first, contextlib.closing(StandIn()) as second:
+        backend = {"urls": [first.url, second.url]}
+        with Pair(tmp_path, model={"promptCache": scope}, backend=backend, server=first) as pair:
+            def expects_hit(headers=None):
+                answer = pair.serving.post(CHAT, json=question(CHAT), headers=headers)
+                path = f"/mesh/receipts/{answer.headers['x-request-id']}"
+                receipt = wait_for("the receipt", lambda: pair.read(pair.serving, path), SECONDS)
+                return receipt["candidates"][0]["wait"]["cachedTokens"] > 0
 
-        assert key() == key() and (key() == key(OTHER)) == is_shared
+            assert [expects_hit(), expects_hit(), expects_hit(OTHER)] == [False, True, is_shared]

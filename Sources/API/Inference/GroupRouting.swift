@@ -25,7 +25,7 @@ extension NodeAPI {
             let prepared = try request(parsed, at: member.routes, member.needs, for: call)
             prepared.request.isForGroup = true
             call.retirement = retirement(of: member.routes, for: member.needs)
-            conversation.remember(member.routes.id, in: meshState.affinities)
+            conversation.remember(member.routes.id, in: meshState.groupConversations)
             guard hasNext else { return try await dispatch(prepared, call) }
             // A model that can be started is, unless the next one runs.
             let canStart = member.routes.candidates.contains { $0.variant.start != nil }
@@ -54,7 +54,8 @@ extension NodeAPI {
         }
         let tokens = parsed.facts.longestPromptTokens + (parsed.facts.scan.maxTokens ?? 0)
         let earlier =
-            parsed.draft.previousModel ?? usable.map(\.id).first { conversation.isWith($0, in: meshState.affinities) }
+            parsed.draft.previousModel
+            ?? usable.map(\.id).first { conversation.isWith($0, in: meshState.groupConversations) }
         let rated = usable.compactMap { routes -> Member? in
             guard let own = try? self.needs(of: parsed, at: routes, needs, for: call) else { return nil }
             // A model that is known to lack tools would be left to reject them.
@@ -107,10 +108,10 @@ struct ConversationKey: Sendable {
         }
     }
 
-    func remember(_ member: String, in table: AffinityTable) { table.served(hash, by: AffinityKey.tag(member)) }
+    func remember(_ member: String, in table: GroupConversations) { table.served(hash, by: AffinityKey.tag(member)) }
 
     /// Whether this member had the conversation's last turn at this node.
-    func isWith(_ member: String, in table: AffinityTable) -> Bool {
-        isContinued && table.place(of: hash) == AffinityKey.tag(member)
+    func isWith(_ member: String, in table: GroupConversations) -> Bool {
+        isContinued && table.member(of: hash) == AffinityKey.tag(member)
     }
 }

@@ -257,10 +257,6 @@ extension NodeAPI {
         if route == .embeddings, !needs.mayChangeVariant, needs.revision == nil, needs.dtype == nil {
             needs.variant = routes.embeddingVariant
         }
-        needs.affinity = AffinityKey.of(
-            scan, bytes, model: routes.id,
-            sharedBy: routes.cacheSharers(user: call.caller?.name, project: parsed.draft.project))
-        needs.servedBy = meshState.affinities.place(of: needs.affinity)
         try checkKey(call.caller, model: routes.id)
         let request = InferenceRequest(
             call.inFlight, route: route, body: parsed.body, modelRange: parsed.facts.model, needs: needs, id: call.id,
@@ -279,6 +275,7 @@ extension NodeAPI {
         if let dialect = parsed.draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
         request.project = parsed.draft.project
+        request.indexPrompt(scan, at: routes, meshState)
         if scan.isFlexible || call.isBatchLine { request.priority = .batch }
         if let attempt = call.lineAttempt {
             request.mayWait = attempt.mayQueue

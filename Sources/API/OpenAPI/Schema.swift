@@ -138,7 +138,12 @@ extension Schema {
 
     package static let seen: Schema = [
         "site": .text, "node": .text, "state": modelState, "score": .maybe(.number), "ageSeconds": .maybe(.number),
-        "excluded": .maybe(.text), "expectedSeconds": .maybe(.number),
+        "excluded": .maybe(.text), "expectedSeconds": .maybe(.number), "wait": .optional(.maybe(expectedWait)),
+    ]
+
+    private static let expectedWait: Schema = [
+        "distanceSeconds": .number, "slotSeconds": .number, "promptsSeconds": .number, "readingSeconds": .number,
+        "runningSeconds": .number, "lateSeconds": .number, "cachedTokens": .integer,
     ]
 
     package static let receipt: Schema = [

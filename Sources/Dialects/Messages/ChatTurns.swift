@@ -1,5 +1,8 @@
 import Base
 
+/// The start of Claude Code's billing note for Anthropic. The note differs per session, which would defeat the server's prefix cache.
+public let billingNotePrefix: StaticString = "x-anthropic-billing-header"
+
 /// Converts the messages of a conversation to the chat completions format.
 ///
 /// There, tool results are separate messages that directly follow the calls. They can contain only text, so their images move to the next user
@@ -18,9 +21,6 @@ struct ChatTurns {
 
     init(acceptsImages: Bool) { self.acceptsImages = acceptsImages }
 
-    /// Claude Code's billing note for Anthropic. It differs per session, which would defeat the server's prefix cache.
-    static let billing: StaticString = "x-anthropic-billing-header"
-
     /// - Parameter isCleared: Whether the model no longer sees the text. Changes of tools stay in effect.
     mutating func addSystem(_ content: WireValue, _ path: @autoclosure () -> String, isCleared: Bool = false)
         throws(TranslationError)
@@ -29,7 +29,7 @@ struct ChatTurns {
         let blocks = content.items
         for (index, block) in (blocks ?? [content]).enumerated() {
             if let text = block.encodedText ?? (block["type"]?.text == "text" ? block["text"]?.encodedText : nil) {
-                let lines = text.starts(with: Self.billing) ? Self.withoutFirstLine(text) : text
+                let lines = text.starts(with: billingNotePrefix) ? Self.withoutFirstLine(text) : text
                 if !lines.isEmpty { messageContent.add(lines) }
             } else if let change = change(of: block) {
                 messageContent.add(text: change)

@@ -17,7 +17,7 @@ extension ModelLoad {
     public init(from decoder: any Decoder) throws {
         enum Key: CodingKey {
             case id, slots, running, waiting, tokensPerSecond, queueSeconds, timeToFirstTokenSeconds,
-                walltimeRemainingSeconds, servers
+                walltimeRemainingSeconds, servers, work
         }
         let container = try decoder.container(keyedBy: Key.self)
         func count(_ key: Key) throws -> Int { Bounds.count(try container.decode(Int.self, forKey: key)) }
@@ -31,5 +31,6 @@ extension ModelLoad {
             timeToFirstTokenSeconds: try number(.timeToFirstTokenSeconds),
             walltimeRemainingSeconds: try number(.walltimeRemainingSeconds))
         servers = try container.decodeIfPresent(ServerReport.self, forKey: .servers)
+        work = try container.decodeIfPresent(WorkReport.self, forKey: .work)
     }
 }

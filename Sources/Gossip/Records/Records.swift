@@ -295,6 +295,8 @@ public struct ModelLoad: Codable, Sendable, Equatable {
     public var walltimeRemainingSeconds: Double?
     /// Set if the node runs the model as jobs, and starts them for other sites too.
     public var servers: ServerReport?
+    /// Nil for a single server whose speed is not measured.
+    public var work: WorkReport?
 
     public init(
         id: String, slots: Int, running: Int, waiting: Int, tokensPerSecond: Double? = nil, queueSeconds: Double? = nil,

@@ -98,7 +98,8 @@ struct StudyColumns {
     private var oracle: StudyTable.Row? { table.rows.first { $0.placement == .oracle } }
 
     private static let times: [(StudyMeasure, String)] = [
-        (.waitMean, "wait s"), (.waitP99, "p99"), (.completionMean, "done s"), (.completionP99, "p99"),
+        (.waitMean, "wait s"), (.waitP99, "p99"), (.firstTokenMean, "token s"), (.completionMean, "done s"),
+        (.completionP99, "p99"),
     ]
 
     /// The columns other than times, omitting those that are zero in every row.

@@ -302,6 +302,12 @@ public final class LocalModel: Sendable {
         if observe(observed) { hooks?.changed() }
     }
 
+    /// The work at its servers, as far as it is tracked: see `ModelRoutes.hasChoice`.
+    public func workReport(now: UInt64) -> WorkReport? {
+        if let pool { return pool.workReport(now: now) }
+        return WorkTracker.report(on: CollectionOfOne(gate.load.work), now: now)
+    }
+
     /// This model's part of the node's load record.
     public var loadReport: ModelLoad {
         let snapshot = gate.snapshot
@@ -313,6 +319,8 @@ public final class LocalModel: Sendable {
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
+        // One server that has done nothing is what other nodes assume anyway.
+        load.work = workReport(now: mesh_monotonic_ns()).flatMap { $0.servers > 1 || $0.readingSpeed != nil ? $0 : nil }
         load.servers = pool?.supplier?.report
         if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load

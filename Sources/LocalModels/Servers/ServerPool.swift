@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import Planning
 import Selection
+import Transport
 
 /// What a pool needs to know of the jobs that its servers come from.
 package protocol ServerSupplier: Sendable {
@@ -19,7 +20,7 @@ package final class ServerPool: Sendable {
     package struct Member: Sendable {
         package let name: String
         package let server: InferenceServer
-        /// Requests that this node runs there.
+        /// Requests that this node runs there, with those in `waiters`.
         package fileprivate(set) var running = 0
         /// Whether it may be given new requests while it answers.
         package fileprivate(set) var isOpen: Bool
@@ -31,7 +32,9 @@ package final class ServerPool: Sendable {
         /// Others are preferred until this time, in monotonic nanoseconds.
         fileprivate var avoidedUntil: UInt64 = 0
         fileprivate var ejection = Ejection()
-        fileprivate let tag: UInt32
+        fileprivate let work = WorkTracker()
+        /// The requests that wait for one of its slots, because it has their prompts cached.
+        fileprivate var waiters: [OneShotWaiter] = []
 
         package var state: ModelState { observation.state }
         /// Whether it is left out because it hangs or keeps failing.
@@ -80,8 +83,6 @@ package final class ServerPool: Sendable {
     /// How the slots of a server are found if they are not declared.
     private let settings: Gate.Settings
     private let state = Locked(State())
-    /// Which server has each conversation's prompt.
-    private let affinities = AffinityTable(count: 8192)
     /// Held while the pool's state is applied to its model, so that an older one never replaces a newer one.
     let publishing = Locked(())
 
@@ -118,7 +119,7 @@ package final class ServerPool: Sendable {
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
         state.withLock { state in
             guard state.index(of: server) == nil else { return }
-            let member = Member(name: name, server: server, isOpen: isOpen, tag: AffinityKey.tag(name))
+            let member = Member(name: name, server: server, isOpen: isOpen)
             state.replaceMembers(with: state.members + [member])
         }
     }
@@ -126,7 +127,10 @@ package final class ServerPool: Sendable {
     /// Starts with the open servers of the pool that this one replaces, and with what is known of them. Their requests stay there.
     package func inheritServers(from old: ServerPool) {
         var inherited = old.members.filter(\.isOpen)
-        for index in inherited.indices { inherited[index].running = 0 }
+        for index in inherited.indices {
+            inherited[index].running = 0
+            inherited[index].waiters = []
+        }
         state.withLock { state in
             state.replaceMembers(with: inherited)
             resize(inherited)
@@ -152,7 +156,10 @@ package final class ServerPool: Sendable {
         change(server) { member in
             hasChanged = member.observation != observation || member.reported != load
             // It has been restarted.
-            if member.state != .running, observation.state == .running { member.ejection = Ejection() }
+            if member.state != .running, observation.state == .running {
+                member.ejection = Ejection()
+                member.work.forget()
+            }
             member.observation = observation
             member.reported = load
         }
@@ -205,7 +212,9 @@ package final class ServerPool: Sendable {
             guard let index = state.index(of: server) else { return Gate.Demand() }
             let member = state.members[index]
             let isFull = member.running >= slots(of: member)
-            return Gate.Demand(running: member.running, queued: isFull ? queued / state.members.count : 0, wasFull: isFull)
+            return Gate.Demand(
+                running: member.running - member.waiters.count, queued: isFull ? queued / state.members.count : 0,
+                wasFull: isFull)
         }
     }
 
@@ -213,60 +222,98 @@ package final class ServerPool: Sendable {
 
     // MARK: Choosing a server
 
+    /// What the choice of a server depends on.
+    package struct Request {
+        let prompt: PromptPrefixes?
+        let answerTokens: Int
+        /// How long the request may take.
+        let seconds: Double
+        /// Whether it may wait for a full server that has its prompt cached.
+        package var mayWait = true
+
+        package init(prompt: PromptPrefixes?, answerTokens: Int, seconds: Double) {
+            self.prompt = prompt
+            self.answerTokens = answerTokens
+            self.seconds = seconds
+        }
+    }
+
+    package struct Assignment {
+        package let server: InferenceServer
+        package let work: WorkTracker
+        /// Whether the request could move on to another server.
+        package let hasOther: Bool
+        /// Set if the request must first wait for a slot of the server. If it gives up, it must `withdraw`.
+        package fileprivate(set) var turn: (waiter: OneShotWaiter, deadline: UInt64)?
+    }
+
     package enum Pick {
-        /// `hasOther`: the request could move on to another server.
-        case server(InferenceServer, hasOther: Bool)
+        case server(Assignment)
         /// Every server would end before the request.
         case endsTooSoon
         case none
     }
 
     /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`. If all servers are ejected, none is.
-    ///
-    /// - Parameters:
-    ///   - key: the request's affinity key, or 0.
-    ///   - seconds: how long the request may take.
-    package func take(for key: UInt64, seconds: Double, excluding tried: [InferenceServer], now: UInt64) -> Pick {
-        let remembered = affinities.place(of: key)
-        return state.withLock { state in
-            var best: Int?
-            var familiar: Int?
-            var tested: Int?
-            var hasUsable = false
-            var eligible = 0
-            let ignoresEjections = !state.members.contains(where: \.isTrusted)
-            // A server whose limit was not measured yet is presumably like the others.
-            let typical = state.members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
-            func rank(_ index: Int) -> (Int, Double) {
-                let member = state.members[index]
-                let slots = slots(of: member)
-                let size = member.measuredSlots == nil && declaredSlots == nil ? min(slots, typical) : slots
-                let penalty = (member.avoidedUntil > now ? 2 : 0) + (member.running >= slots ? 1 : 0)
-                return (penalty, Double(member.running) / Double(size))
+    package func take(for request: Request, excluding tried: [InferenceServer], now: UInt64) -> Pick {
+        state.withLock { state in
+            let options = options(among: state.members, seconds: request.seconds, excluding: tried, now: now)
+            guard let choice = ServerChoice(among: options, for: request, now: now) else {
+                return self.options(among: state.members, seconds: 0, excluding: tried, now: now).isEmpty
+                    ? .none : .endsTooSoon
             }
-            for (index, member) in state.members.enumerated()
-            where member.isUsable && !tried.contains(where: { $0 === member.server }) {
-                let outlasts = member.end?.outlasts(seconds, now: now) ?? true
-                // A request that has failed already has no time for experiments.
-                if outlasts, tried.isEmpty, member.ejection.isTestDue(now: now) { tested = index }
-                guard ignoresEjections || !member.isEjected else { continue }
-                hasUsable = true
-                guard outlasts else { continue }
-                eligible += 1
-                if member.tag == remembered, rank(index).0 == 0 { familiar = index }
-                if best.map({ rank(index) < rank($0) }) ?? true { best = index }
+            // A request that has failed already has no time for experiments.
+            let tested = state.members.lastIndex {
+                tried.isEmpty && $0.ejection.isTestDue(now: now) && $0.isUsable
+                    && $0.end?.outlasts(request.seconds, now: now) ?? true
             }
-            guard var chosen = best else { return hasUsable ? .endsTooSoon : .none }
-            // One key may stand for many requests, which must not pile up at one server.
-            if let familiar, state.members[familiar].running <= 2 * state.members[chosen].running + 8 { chosen = familiar }
-            if let tested {
-                chosen = tested
-                state.members[tested].ejection.onTest(now: now)
-            }
+            let chosen = tested ?? choice.member
             state.members[chosen].running += 1
-            affinities.served(key, by: state.members[chosen].tag)
-            return .server(state.members[chosen].server, hasOther: eligible > 1 || chosen != best)
+            var assignment = Assignment(
+                server: state.members[chosen].server, work: state.members[chosen].work,
+                hasOther: options.count > 1 || chosen != choice.member)
+            if tested != nil {
+                state.members[chosen].ejection.onTest(now: now)
+            } else if let seconds = choice.waitSeconds {
+                let waiter = OneShotWaiter()
+                state.members[chosen].waiters.append(waiter)
+                assignment.turn = (waiter, now &+ LiveLoad.nanoseconds(seconds))
+            }
+            return .server(assignment)
         }
+    }
+
+    /// What a request would meet at the server that it would get now.
+    package func outlook(for request: Request, now: UInt64) -> Outlook? {
+        let options = state.withLock { self.options(among: $0.members, seconds: request.seconds, excluding: [], now: now) }
+        return ServerChoice(among: options, for: request, now: now)?.outlook
+    }
+
+    private func options(among members: [Member], seconds: Double, excluding tried: [InferenceServer], now: UInt64)
+        -> [ServerChoice.Option]
+    {
+        let ignoresEjections = !members.contains(where: \.isTrusted)
+        // A server whose limit was not measured yet is presumably like the others.
+        let typical = members.reduce(Int.max) { min($0, $1.measuredSlots ?? .max) }
+        var options: [ServerChoice.Option] = []
+        options.reserveCapacity(members.count)
+        for (index, member) in members.enumerated() where ignoresEjections ? member.isUsable : member.isTrusted {
+            guard member.end?.outlasts(seconds, now: now) ?? true, !tried.contains(where: { $0 === member.server }) else {
+                continue
+            }
+            let slots = slots(of: member)
+            let size = member.measuredSlots == nil && declaredSlots == nil ? min(slots, typical) : slots
+            options.append(
+                ServerChoice.Option(
+                    member: index, work: member.work, slots: slots, taken: member.running,
+                    occupancy: Double(member.running) / Double(size), isAvoided: member.avoidedUntil > now))
+        }
+        return options
+    }
+
+    /// Takes a request out of a server's queue. It must still `leave`.
+    package func withdraw(_ waiter: OneShotWaiter, from server: InferenceServer) {
+        change(server) { $0.waiters.removeAll { $0 === waiter } }
     }
 
     package func hasTrustedServer(besides excluded: [InferenceServer]) -> Bool {
@@ -275,11 +322,15 @@ package final class ServerPool: Sendable {
 
     /// Call this before the request's slot is released, so that the next request finds the room.
     package func leave(_ server: InferenceServer) {
-        state.withLock { state in
-            guard let index = state.index(of: server) else { return }
+        let next: OneShotWaiter? = state.withLock { state in
+            guard let index = state.index(of: server) else { return nil }
             state.members[index].running -= 1
             if !state.members[index].isTrusted { resize(state.members) }
+            let waiting = state.members[index].waiters.count
+            guard waiting > 0, state.members[index].running - waiting < slots(of: state.members[index]) else { return nil }
+            return state.members[index].waiters.removeFirst()
         }
+        next?.grant()
     }
 
     package func avoid(_ server: InferenceServer, now: UInt64) { change(server) { $0.avoidedUntil = now &+ Self.avoidance } }
@@ -331,6 +382,12 @@ package final class ServerPool: Sendable {
     // MARK: The pool as a whole
 
     package var hasUsableServer: Bool { state.withLock { $0.members.contains(where: \.isUsable) } }
+
+    package var hasSeveralServers: Bool { state.withLock { $0.members.count > 1 } }
+
+    func workReport(now: UInt64) -> WorkReport? {
+        WorkTracker.report(on: members.compactMap { $0.isTrusted ? $0.work : nil }, now: now)
+    }
 
     /// The servers that take requests now.
     var usableServers: [InferenceServer] { state.withLock { $0.members.filter(\.isUsable).map(\.server) } }

@@ -130,7 +130,7 @@ struct CatalogPublication {
     }
 
     private static func maxBytes(of load: ModelLoad) -> Int {
-        2 * load.id.utf8.count + 220 + (load.servers == nil ? 0 : 240)
+        2 * load.id.utf8.count + 220 + (load.servers == nil ? 0 : 240) + (load.work == nil ? 0 : 130)
     }
 
     /// A record is in base64, and has a header, a signature, and names of up to 63 bytes.

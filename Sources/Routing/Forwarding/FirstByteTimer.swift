@@ -31,12 +31,15 @@ struct FirstByteTimer: Sendable {
         return FirstByteWait(
             time: isStreamSample ? time : nil, nonStreamed: isNonStreamedSample ? time : nil, promptTokens: tokens,
             answerTokens: request.needs.answerTokens, hasAlternative: request.attempt.hasAlternative, startedAt: now,
-            deadline: deadline, patientDeadline: patientDeadline, finalDeadline: finalDeadline)
+            deadline: deadline, patientDeadline: patientDeadline, finalDeadline: finalDeadline,
+            expectedSeconds: request.attempt.expected?.seconds)
     }
 
     /// How long a live server may work before its first byte, beyond the usual timeout, in nanoseconds.
     private func generationTime(of request: InferenceRequest) -> UInt64 {
-        let reading = FirstByteRule.readingTime(of: request.needs.promptTokens)
+        // A wait that the choice has accepted is no reason to leave.
+        let accepted = LiveLoad.nanoseconds(request.attempt.expected?.seconds ?? 0)
+        let reading = accepted + FirstByteRule.readingTime(of: request.needs.promptTokens)
         guard !request.isStream else { return reading }
         guard request.route.generatesText, let tokens = request.outputLimit else { return .max }
         return reading + UInt64(min(tokens, 1 << 30)) * FirstByteRule.slowestToken

@@ -183,6 +183,7 @@ extension Forwarder {
         _ request: InferenceRequest, _ hedge: Hedge
     ) {
         let now = request.loop.now
+        request.inFlight.endWork()
         // Record the elapsed time as a lower bound.
         wait.recordTimeout(now: now)
         if let end {

@@ -1,4 +1,5 @@
 import Dialects
+import Gossip
 import LocalModels
 import Selection
 import Transport
@@ -12,6 +13,11 @@ extension Forwarder {
             let report = LoadReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
         else { return false }
         load.update(slots: report.slots, running: report.running, waiting: report.waiting, now: now)
+        if let range = connection.head.first(named: "meshnode-work", in: connection.headBytes),
+            let work = WorkReport(UnsafeRawBufferPointer(rebasing: connection.headBytes[range]))
+        {
+            load.work.apply(work, now: now)
+        }
         return true
     }
 

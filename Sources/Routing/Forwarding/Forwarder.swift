@@ -41,7 +41,11 @@ final class Forwarder: Sendable {
         // The node gives it a slot or refuses it at once.
         if !queues { request.earlyHead?.didGetSlot() }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
-        defer { candidate.load.ended(reported: call.isLoadReported) }
+        request.beginWork(at: candidate.load.work)
+        defer {
+            request.inFlight.endWork()
+            candidate.load.ended(reported: call.isLoadReported)
+        }
         if upstream.link.isFar {
             upstream.link.recordUse(now: request.loop.now)
             if candidate.hasCurrentPort {
@@ -261,6 +265,7 @@ final class Forwarder: Sendable {
         let delivered = request.partialResponse?.tokensDelivered ?? 0
         let relay = Relay(request: request, source: source, site: site, forwarder: self, server: server, wait: wait)
         guard source.status < 400 else { return await relay.relayError(fields) }
+        if let work = request.inFlight.work, !source.isEventStream { work.answerBegan(now: request.loop.now) }
         if let adaptation = request.attempt.adaptation { request.attempt.model?.refused.learn(adaptation.trial) }
         let isUnchanged = request.attempt.form.rewriters.isEmpty
         let attempt = isUnchanged ? await relay.run(decorate: fields) : await relay.runRewritten(decorate: fields)

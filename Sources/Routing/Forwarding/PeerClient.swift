@@ -70,10 +70,15 @@ public final class PeerClient: Sendable {
             let candidate = routes.candidates[index]
             context.spawn { context in
                 let response = try? await context.pool.request(
-                    upstream, method: "POST", target: MeshWire.loadPath.description, body: Array(candidate.variant.id.utf8),
+                    upstream, method: "POST", target: MeshWire.loadPath.description, fields: [("Meshnode-Work", "1")],
+                    body: Array(candidate.variant.id.utf8),
                     limit: 1024, deadline: context.loop.now &+ Self.probeTimeoutNanoseconds,
                     checkPeer: { (stream) throws(TransportError) in try stream.checkPeer(is: candidate.node) })
-                guard let report = response?.body.withUnsafeBytes({ LoadReport($0) }) else { return }
+                let lines = response?.body.split(separator: UInt8(ascii: "\n")) ?? []
+                guard let report = lines.first?.withUnsafeBytes({ LoadReport($0) }) else { return }
+                if let work = lines.dropFirst().first?.withUnsafeBytes({ WorkReport($0) }) {
+                    candidate.load.work.apply(work, now: context.loop.now)
+                }
                 candidate.load.probeAnswered(
                     slots: report.slots, running: report.running, waiting: report.waiting, now: context.loop.now)
                 self.state.counters.probes.increment()

@@ -70,10 +70,10 @@ extension Relay {
             let events = UnsafeRawBufferPointer(rebasing: request.inFlight.scratch.readable[checkedBytes..<completeBytes])
             checkedBytes = completeBytes
             if let fault = faultAtBeginning(events, awaitsText: awaitsText) { return await reject(fault, decorate) }
-            guard awaitsText else { break }
-            observer.observe(events)
-            if observer.tokens > 0 || observer.finished { break }
+            if awaitsText || request.inFlight.work != nil { observer.observe(events) }
+            if !awaitsText || observer.tokens > 0 || observer.finished { break }
         }
+        if observer.tokens > 0 { source.didReceiveText() }
         wait?.ended(now: loop.now)
         server?.didProgress(now: loop.now)
         return nil

@@ -63,11 +63,11 @@ struct Relay<Source: ResponseSource>: ~Copyable {
         let sink = request.sink
         sink.startResponse(source.status)
         source.copyFields(to: sink, from: server?.party ?? .otherSite)
+        if isStream { sink.respondsWithEvents = true }
         decorate(sink)
         guard isStream else { return }
         sink.field("Cache-Control", "no-cache")
         sink.field("X-Accel-Buffering", "no")
-        sink.respondsWithEvents = true
     }
 
     // MARK: Non-streamed responses
@@ -260,7 +260,12 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Prepares to send events: ends the head or, if the client has got one before this attempt, sends the routing headers as a comment.
     func beginEvents() async throws(TransportError) {
         request.earlyHead = nil
-        if !request.sink.isHeadCommitted { request.sink.endFields(.streamed) }
+        if !request.sink.isHeadCommitted {
+            if request.inFlight.peer != nil, let model = request.attempt.model {
+                request.sink.reportLoad(of: model, withWork: request.prompt != nil)
+            }
+            request.sink.endFields(.streamed)
+        }
         // Another node has its link's keep-alives.
         if request.inFlight.peer == nil { request.sink.startKeepAlives(every: forwarder.state.timeouts.streamKeepAlive) }
         if let originComment = request.attempt.originComment { try await request.sink.write(originComment) }

@@ -1,5 +1,6 @@
 import Base
 import LocalModels
+import Selection
 import Transport
 
 /// The input of a `Relay`: a response whose head is known and whose body arrives in chunks.
@@ -111,9 +112,18 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
 
     func forward(to forwarder: any BodyForwarder) async { await source.forward(to: forwarder) }
 
-    func didReceiveText() { clock?.firstToken(now: loop.now) }
+    func didReceiveText() {
+        clock?.firstToken(now: loop.now)
+        inFlight.work?.answerBegan(now: loop.now)
+    }
 
-    func didReceiveLastChunk() { inFlight.releaseSlot() }
+    func didReceiveLastChunk() {
+        if let work = inFlight.work, status < 300 {
+            work.answerBegan(now: loop.now)
+            inFlight.endWork()
+        }
+        inFlight.releaseSlot()
+    }
 
     func ended(tokens: Int) { clock?.ended(tokens: tokens, now: loop.now) }
 }

@@ -40,18 +40,23 @@ extension LocalRunner {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
-        // Requests share a cached prompt only if their salts are equal.
-        let affinity = request.needs.affinity
-        let key = affinity == 0 ? 0 : request.attempt.form.salt.map { AffinityKey.hash($0, affinity) | 1 << 63 } ?? affinity
+        var wanted = ServerPool.Request(prompt: request.prompt, answerTokens: request.needs.answerTokens, seconds: seconds)
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()
         while true {
-            switch pool.take(for: key, seconds: seconds, excluding: visit.failed + visit.occupied, now: request.loop.now) {
-            case .server(let server, let hasOther):
+            switch pool.take(for: wanted, excluding: visit.failed + visit.occupied, now: request.loop.now) {
+            case .server(let assignment):
+                let server = assignment.server
+                wanted.mayWait = false
+                if assignment.turn != nil, await !awaitSlot(assignment, in: pool, request) {
+                    guard request.cancellation.reason == nil else { return request.inFlight.cancelledAttempt() }
+                    continue
+                }
                 request.inFlight.setServer(server, of: pool)
+                request.attempt.poolWork = assignment.work
                 let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
-                request.attempt.hasOtherServer = mayMove && hasOther
-                request.attempt.failedServers = mayMove && !hasOther ? visit.failed : nil
+                request.attempt.hasOtherServer = mayMove && assignment.hasOther
+                request.attempt.failedServers = mayMove && !assignment.hasOther ? visit.failed : nil
                 let startedAt = request.loop.now
                 let attempt = await call(server, of: model, request, fields: fields)
                 request.inFlight.leaveServer()
@@ -70,6 +75,21 @@ extension LocalRunner {
                 return .failed(.stale("site \(state.me.site) has no server for \(model.id) now"))
             }
         }
+    }
+
+    /// Waits for a slot of the server that has the prompt cached. Returns false if the request has given up, and has left that server.
+    @inline(never)
+    private func awaitSlot(_ assignment: ServerPool.Assignment, in pool: ServerPool, _ request: InferenceRequest) async
+        -> Bool
+    {
+        guard let turn = assignment.turn else { return true }
+        // Half of the client's time is kept for another server.
+        let now = request.loop.now
+        let deadline = min(turn.deadline, now + (request.deadline - min(now, request.deadline)) / 2)
+        if await turn.waiter.wait(for: request.cancellation, deadline: deadline) == .granted { return true }
+        pool.withdraw(turn.waiter, from: assignment.server)
+        pool.leave(assignment.server)
+        return false
     }
 
     /// Counts the end of an attempt for or against the servers that had the request.

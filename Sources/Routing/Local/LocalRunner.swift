@@ -215,7 +215,9 @@ public final class LocalRunner: Sendable {
         if server.isOllama, let refusal = await prepareForOllama(request, model, at: server, fields: fields) {
             return refusal
         }
+        request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
         let attempt = await forwarder.attempt(request, &call, fields: fields)
+        request.inFlight.endWork()
         if case .answered = attempt { return attempt }
         return await crashes.review(attempt, at: server, of: model, request)
     }

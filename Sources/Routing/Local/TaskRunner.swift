@@ -49,7 +49,9 @@ final class TaskRunner: Sendable {
             } catch {
                 return .failed(error)
             }
+            request.beginWork(at: model.gate.load.work, isBuffered: true)
             let attempt = await relay(task, request, model, fields: fields)
+            request.inFlight.endWork()
             withExtendedLifetime(payload) {}
             if case .answered = attempt { task.didComplete() } else { task.abandon() }
             guard attempt.isAdapted else { return attempt }

@@ -126,7 +126,7 @@ extension MeshPort {
         let body = errorBody(failure.message, type: "permission_error", code: code)
         await exchange.respond(status: 403, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", code)
-            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
+            if let model { $0.reportLoad(of: model) }
         }
     }
 
@@ -157,7 +157,7 @@ extension MeshPort {
         await exchange.respond(status: 503, contentType: "application/json", body: body) {
             $0.field("Meshnode-Refused", MeshWire.overQuota)
             if let seconds = refusal.retryAfterSeconds { $0.field("Retry-After", seconds) }
-            $0.field("Meshnode-Load", Self.loadReport(model).text)
+            $0.reportLoad(of: model)
         }
     }
 }

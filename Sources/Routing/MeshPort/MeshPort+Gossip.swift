@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import LocalModels
 import Transport
 
 /// The outcome of a gossip exchange that a peer started.
@@ -37,8 +38,14 @@ extension MeshPort {
             guard let model = models.current[String(decoding: exchange.headBytes[id], as: UTF8.self)] else {
                 return await sendError(exchange, 404, "no_such_model", "this node does not have that model")
             }
-            await exchange.respond(
-                status: 200, contentType: "text/plain", body: Self.loadReport(model).text.description)
+            var text = LoadReport(of: model).text.description
+            // Older nodes do not ask, and would reject a second line.
+            if exchange.request.head.first(named: "meshnode-work", in: exchange.headBytes) != nil,
+                let work = model.workReport(now: exchange.worker.loop.now)
+            {
+                text += "\n\(work.text)"
+            }
+            await exchange.respond(status: 200, contentType: "text/plain", body: text)
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 }

@@ -127,7 +127,8 @@ extension MeshPort {
         guard await read(exchange, model, into: request, queues: queues) else { return false }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
         let attempt = await local.run(request, model, slot, queues: queues) {
-            $0.field("Meshnode-Load", Self.loadReport(model).text)
+            // The head of a stream waits for its first event, and gets the load of that time.
+            if !$0.respondsWithEvents { $0.reportLoad(of: model, withWork: request.prompt != nil) }
             if request.received?.isKept == true { $0.field("Meshnode-Kept", "1") }
         }
         switch attempt {
@@ -224,7 +225,7 @@ extension MeshPort {
         request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
-        if model.pool != nil { request.needs.affinity = AffinityKey.of(scan, bytes, model: model.id) }
+        if let routes = state.view.routes[model.id] { request.indexPrompt(scan, at: routes, state) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
     }
@@ -299,7 +300,7 @@ extension MeshPort {
             if failure.kind == .dataPolicy { $0.field("Meshnode-Refused", failure.kind.rawValue) }
             if failure.isOutage { $0.field("Meshnode-Outage", "1") }
             if let seconds = failure.retryAfterSeconds { $0.field("Retry-After", seconds) }
-            $0.field("Meshnode-Load", Self.loadReport(model).text)
+            $0.reportLoad(of: model)
         }
     }
 }

@@ -203,7 +203,7 @@ public final class MeshPort: HTTPHandler {
             $0.field("Meshnode-Refused", code)
             if let history { $0.field("Meshnode-History", history.text) }
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
-            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
+            if let model { $0.reportLoad(of: model) }
         }
     }
 
@@ -215,14 +215,9 @@ public final class MeshPort: HTTPHandler {
         let body = errorBody(message, type: Self.errorType(of: status), code: code)
         await exchange.respond(status: status, contentType: "application/json", body: body) {
             if let retryAfterSeconds { $0.field("Retry-After", retryAfterSeconds) }
-            if let model { $0.field("Meshnode-Load", Self.loadReport(model).text) }
+            if let model { $0.reportLoad(of: model) }
         }
     }
 
     static func errorType(of status: Int) -> String { status < 500 ? "invalid_request_error" : "server_error" }
-
-    static func loadReport(_ model: LocalModel) -> LoadReport {
-        let counts = model.gate.counts
-        return LoadReport(slots: counts.slots, running: counts.running, waiting: counts.waiting)
-    }
 }

@@ -68,6 +68,19 @@ public final class RequestRecorder: Sendable {
                 isDirect: request.attempt.endpointSite != nil, isContinuation: request.attempt.isContinuation))
     }
 
+    /// Adds an answered attempt to its candidate's track record.
+    func compareWithEstimate(_ request: InferenceRequest, at candidate: Candidate, startedAt: UInt64) {
+        guard let expected = request.attempt.expected, let part = request.inFlight.parts.last else { return }
+        let expectedShare = Double(expected.cachedTokens) / Double(max(request.needs.promptTokens, 1))
+        let seconds = request.isStream ? Double(part.firstAt - min(startedAt, part.firstAt)) * 1e-9 : nil
+        candidate.load.trackRecord.withLock { record in
+            record.addPrompt(
+                tokens: Bounds.tokens(part.tokens.input), cached: Bounds.tokens(part.tokens.cached),
+                expectedShare: expectedShare)
+            if let seconds { record.addWait(expectedSeconds: expected.seconds, realSeconds: seconds) }
+        }
+    }
+
     /// The token counts that the server reported. Missing ones are estimated.
     private func tokens(of request: InferenceRequest, from server: NodeID, isComplete: Bool) -> TokenCount {
         if request.route == .tasks { return TokenCount(isEstimated: false) }

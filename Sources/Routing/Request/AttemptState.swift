@@ -55,6 +55,9 @@ struct AttemptState {
     /// The site whose endpoint runs the request while its nodes are down, or nil if a node runs it.
     var endpointSite: String?
 
+    /// What the choice expected: the seconds to the first token, and the cached tokens. Nil if it had no prompt to compare.
+    var expected: (seconds: Double, cachedTokens: Int)?
+
     // MARK: At a distant node
 
     /// Whether a large body is sent without asking first, because the node is believed to have room.
@@ -66,6 +69,8 @@ struct AttemptState {
     // MARK: At a model of this node
 
     var model: LocalModel?
+    /// The tracker of the server, if it is one of a pool.
+    var poolWork: WorkTracker?
     /// Whether another server of its pool is available if this one hangs.
     var hasOtherServer = false
     /// Set if none was available at first, but the request may still move to one that comes up: the servers that have failed it.

@@ -5,18 +5,22 @@ import Transport
 import Trust
 
 extension InferenceRequest {
+    /// Names those who share cached prompts with this request.
+    func cacheSharers(in scope: PromptCacheScope, user: RequestUser?, at me: NodeID) -> String {
+        let site = inFlight.peer?.siteName ?? me.site
+        switch (scope, project) {
+        case (.all, _): return "all"
+        case (.site, _): return "site \(site)"
+        case (.project, let project?): return "project \(project) \(site)"
+        default:
+            return "user " + (user.map { $0.accountSubject(below: $0.identity.subjectInDomain) } ?? "unknown of \(site)")
+        }
+    }
+
     /// The salt of a request for a model whose cache has this scope. A client's own salt divides its share further.
     @inline(never)
     func cacheSalt(in scope: PromptCacheScope, at me: NodeID, secret: [UInt8]) -> String {
-        let site = inFlight.peer?.siteName ?? me.site
-        let sharers: String
-        switch (scope, project) {
-        case (.site, _): sharers = "site \(site)"
-        case (.project, let project?): sharers = "project \(project) \(site)"
-        default:
-            let user = inFlight.user.map { $0.accountSubject(below: $0.identity.subjectInDomain) }
-            sharers = "user " + (user ?? "unknown of \(site)")
-        }
+        let sharers = cacheSharers(in: scope, user: inFlight.user, at: me)
         var message = Array("\(sharers.utf8.count) \(sharers)".utf8)
         if let range = form.saltRange, case let own = UnsafeRawBufferPointer(rebasing: receivedBytes[range]),
             !own.elementsEqual("null".utf8)

@@ -71,6 +71,10 @@ public final class InFlightRequest {
     private var silence = (bytes: 0, since: UInt64(0))
     /// Whether this node has broken the connection to that server.
     private(set) var wasEvicted = false
+    /// Whether the response may report no cached tokens without knowing.
+    private var mayInventZero = false
+    /// The current attempt as its place's tracker knows it.
+    private(set) var work: TrackedRequest?
 
     public init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext
@@ -152,6 +156,22 @@ public final class InFlightRequest {
     func releaseSlot() {
         leaveServer()
         slot = nil
+    }
+
+    func beginWork(_ work: TrackedRequest, mayInventZero: Bool) {
+        self.work = work
+        self.mayInventZero = mayInventZero
+    }
+
+    /// Lets the place's tracker learn from the attempt. Further calls do nothing.
+    @inline(never)
+    func endWork() {
+        guard let work = work.take() else { return }
+        let usage = tap.reportedUsage
+        let cached = mayInventZero && usage.cachedTokens == 0 ? nil : usage.cachedTokens
+        work.end(
+            TrackedRequest.Usage(promptTokens: usage.inputTokens, cachedTokens: cached, answerTokens: usage.outputTokens),
+            now: worker.loop.now)
     }
 
     /// Whether the server of a pool that has the request hangs.

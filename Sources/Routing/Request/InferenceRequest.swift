@@ -23,6 +23,8 @@ public final class InferenceRequest {
     var attempt: AttemptState
     /// The range of the JSON value that holds the prompt, relative to the start of the body. Nil if unknown.
     public var promptRange: Range<Int>?
+    /// Nil unless the request generates text, and more than one server may run it.
+    var prompt: PromptPrefixes?
     /// The body as the entry node received it, with its outline. Set for the routes that may be translated.
     public var outlinedBody: OutlinedBody?
     /// Whether a message has an earlier thought of the model.

@@ -62,7 +62,9 @@ extension Router {
             var needs = request.needs
             needs.answerTokens = max(needs.answerTokens - partial.tokens, 1)
             let step = progress.slot.trail.next(
-                &progress.attemptPlan, state.choice, for: needs, now: loop.now, random: &random.generator)
+                &progress.attemptPlan, state.choice, for: needs, prompt: request.prompt,
+                pool: eligible.poolOutlook(for: request.prompt, needs, now: loop.now), now: loop.now,
+                random: &random.generator)
             guard let step else { break }
             request.trace?.beginAttempt(progress.receipt)
             let candidate = eligible.candidates[step.index]

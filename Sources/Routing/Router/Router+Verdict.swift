@@ -30,7 +30,7 @@ extension Router {
             state.counters.ranDirectly.increment()
             return .end(nil)
         }
-        state.affinities.served(request.needs.affinity, by: placement.candidate.tag)
+        recorder.compareWithEstimate(request, at: placement.candidate, startedAt: placement.startedAt)
         if placement.candidate.isLocal {
             state.counters.ranLocally.increment()
         } else {

@@ -85,7 +85,10 @@ public final class Router: Sendable {
     @inline(never)
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> RequestProgress {
         state.policies.apply(to: &request.needs, model: routes.id)
-        if !request.mayWait, request.priority == .batch, request.needs.policy == .best { request.needs.policy = .spread }
+        if !request.mayWait, request.priority == .batch, request.needs.policy == .best {
+            request.needs.policy = .spread
+            request.needs.followsCaches = true
+        }
         var progress = RequestProgress(request.inFlight.spareTrail.take() ?? TrailSlot())
         progress.receipt.begin(
             requestID: request.id, user: request.user, entry: state.me, needs: request.needs, candidates: routes.candidates,
@@ -162,14 +165,16 @@ public final class Router: Sendable {
     private func plan(_ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress) -> Plan? {
         let (now, random) = (request.loop.now, state.random(request.worker))
         let step = progress.slot.trail.next(
-            &progress.attemptPlan, state.choice, for: request.needs, now: now, random: &random.generator)
+            &progress.attemptPlan, state.choice, for: request.needs, prompt: request.prompt,
+            pool: routes.poolOutlook(for: request.prompt, request.needs, now: now), now: now, random: &random.generator)
         guard let step else { return nil }
+        let expectation = request.prompt == nil ? nil : progress.slot.trail.expectation(state.choice)
         if recorder.isTracing { request.trace?.beginAttempt(progress.receipt) }
         let candidates = routes.candidates
         let candidate = candidates[step.index]
         if request.mayWait {
             let due = state.choice.claimProbes(
-                beside: step, of: progress.attemptPlan, candidates, for: request.needs, now: now)
+                beside: step, of: progress.attemptPlan, candidates, for: request.needs, work: expectation?.work, now: now)
             if due != 0 { peers.probe(due, of: routes, from: request.worker) }
         }
         let site = candidate.node.siteName
@@ -180,6 +185,7 @@ public final class Router: Sendable {
             candidate: candidate, reason: step.reason, tries: progress.receipt.tries,
             candidates: candidates.count, ageSeconds: candidate.load.sample().ageSeconds(now: now))
         request.beginAttempt(at: candidate)
+        if let wait = expectation?.wait { request.attempt.expected = (wait.firstTokenSeconds, wait.cachedTokens) }
         request.attempt.hasAlternative = hasAlternative(
             request, than: step.index, candidates, progress.attemptPlan, now: now)
         request.attempt.canRetryWithLongerContext =

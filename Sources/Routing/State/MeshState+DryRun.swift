@@ -16,7 +16,11 @@ extension MeshState {
         var attemptPlan = AttemptPlan()
         // Use a new random draw for each call, as for each request.
         var random = SplitMix64(seed: seed ^ now)
-        let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random)
+        // A prompt without text is cached nowhere.
+        let prompt = PromptPrefixes(PromptPrefixes.Builder(for: prefixes), tokens: needs.contextTokens)
+        let step = trail.next(
+            &attemptPlan, choice, for: needs, prompt: prompt, pool: routes.poolOutlook(for: prompt, needs, now: now),
+            now: now, random: &random)
         return (step, trail.candidateSnapshots(choice))
     }
 

@@ -15,8 +15,8 @@ public final class MeshState: Sendable {
     public let blocks: Blocks
     /// The quota rules, if any.
     public let quotas: QuotaRules?
-    /// Which node last served each prompt prefix.
-    public let affinities = AffinityTable()
+    let prefixes = PrefixIndex()
+    public let groupConversations = GroupConversations()
     /// Statistics of users' response lengths.
     public let lengths = ResponseLengthTable()
     /// Recent bodies that need not cross a long link again.

@@ -18,6 +18,8 @@ struct FirstByteWait {
     let patientDeadline: UInt64
     /// How long to wait for a server that is not known to be alive.
     let finalDeadline: UInt64
+    /// The estimate that the candidate was chosen by, if there was one.
+    var expectedSeconds: Double?
 
     /// When even a slow server has read the prompt.
     var readingDeadline: UInt64 { deadline &+ min(FirstByteRule.readingTime(of: promptTokens), .max - deadline) }
@@ -42,7 +44,9 @@ struct FirstByteWait {
     }
 
     /// Records the arrival of the first byte.
-    func ended(now: UInt64) { time?.add(seconds: seconds(now), promptTokens: promptTokens, now: now) }
+    func ended(now: UInt64) {
+        time?.add(seconds: seconds(now), promptTokens: promptTokens, expectedSeconds: expectedSeconds, now: now)
+    }
 
     /// Records an abandoned wait, whose duration is a lower bound.
     func recordTimeout(now: UInt64) {

@@ -29,7 +29,9 @@ public final class ModelRoutes: Sendable {
     /// Whether some site starts the model for others, or may start its parent. Its requests are then counted for gossip.
     let isScaled: Bool
     /// The narrowest of its variants.
-    private let promptCache: PromptCacheScope
+    let promptCache: PromptCacheScope
+    /// The local model's pool, if it has one.
+    private let pool: ServerPool?
 
     public init(
         id: String, candidates: [Candidate], targets: [RouteTarget], directs: [DirectRoute] = [],
@@ -47,15 +49,16 @@ public final class ModelRoutes: Sendable {
         isRetiring = hasRetiredOffers || candidates.contains { $0.variant.retirement != nil }
         promptCache =
             PromptCacheScope.allCases.first { scope in candidates.contains { $0.variant.promptCache == scope } } ?? .all
+        pool = targets.lazy.compactMap { if case .local(let model) = $0 { model.pool } else { nil } }.first
     }
 
-    /// The user or project that shares cached prompts with a request of this site; nil if all users do.
-    public func cacheSharers(user: String?, project: String?) -> String? {
-        switch promptCache {
-        case .user: user
-        case .project: project ?? user
-        case .site, .all: nil
-        }
+    /// Whether more than one server may run a request. Only then are prompts hashed and their work tracked.
+    var hasChoice: Bool { candidates.count > 1 || pool?.hasSeveralServers == true }
+
+    /// What a prompt would meet in the local model's pool. Nil if there is no pool or no prompt.
+    func poolOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, now: UInt64) -> Outlook? {
+        guard let prompt else { return nil }
+        return pool?.outlook(for: ServerPool.Request(prompt: prompt, answerTokens: needs.answerTokens, seconds: 0), now: now)
     }
 }
 

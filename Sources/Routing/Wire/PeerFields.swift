@@ -207,51 +207,6 @@ struct Digits {
     }
 }
 
-/// A model's load at the time of a response (`slots=4; running=3; waiting=0`), sent over the authenticated link.
-struct LoadReport: Equatable {
-    var slots: Int
-    var running: Int
-    var waiting: Int
-
-    init(slots: Int, running: Int, waiting: Int) {
-        self.slots = slots
-        self.running = running
-        self.waiting = waiting
-    }
-
-    /// Returns nil unless the text has exactly this format, with numbers below one million.
-    init?(_ bytes: UnsafeRawBufferPointer) {
-        var position = 0
-        func number(after name: StaticString) -> Int? {
-            guard bytes.count - position > name.utf8CodeUnitCount else { return nil }
-            for index in 0..<name.utf8CodeUnitCount where bytes[position + index] != name.utf8Start[index] { return nil }
-            position += name.utf8CodeUnitCount
-            var value = 0
-            let start = position
-            while position < bytes.count, bytes[position] >= 48, bytes[position] <= 57, position - start < 6 {
-                value = value * 10 + Int(bytes[position] - 48)
-                position += 1
-            }
-            return position > start ? value : nil
-        }
-        guard let slots = number(after: "slots="), let running = number(after: "; running="),
-            let waiting = number(after: "; waiting="), position == bytes.count
-        else { return nil }
-        self.init(slots: slots, running: running, waiting: waiting)
-    }
-
-    var text: ShortText {
-        var text = ShortText()
-        text.append("slots=")
-        text.append(slots)
-        text.append("; running=")
-        text.append(running)
-        text.append("; waiting=")
-        text.append(waiting)
-        return text
-    }
-}
-
 extension Stream {
     /// Checks that the peer's certificate is that of the expected node.
     @inline(never)

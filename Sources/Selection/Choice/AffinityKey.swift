@@ -1,4 +1,4 @@
-/// A 64-bit hash that requests with the same prompt prefix share, for cache affinity. 0 means there is no key.
+/// Hashes that are the same at every node.
 public enum AffinityKey {
     /// Hashes a name to a nonzero tag of 24 bits, such as a `Candidate.tag`.
     public static func tag(_ name: String) -> UInt32 {

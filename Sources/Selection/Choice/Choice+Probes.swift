@@ -8,14 +8,20 @@ extension Choice {
 
     /// A bit mask of the nearest other candidates that are due for a load probe. They are marked as probed, so the caller must send the probes.
     ///
-    /// - Parameter now: monotonic nanoseconds.
+    /// - Parameters:
+    ///   - work: the estimate at the step's candidate.
+    ///   - now: monotonic nanoseconds.
     package func claimProbes(
         beside step: AttemptPlan.Step, of attemptPlan: AttemptPlan, _ candidates: [Candidate], for needs: RequestNeeds,
-        now: UInt64
+        work: WorkEstimate? = nil, now: UInt64
     ) -> UInt64 {
-        guard candidates.count > 1, step.queues || !candidates.isLocal(step.index),
-            attemptPlan.refusals > 0 || chance(candidates[step.index].load.sample(), now: now) < Self.probeBelowChance
-        else { return 0 }
+        guard candidates.count > 1 else { return 0 }
+        let waitsForPrompts =
+            needs.policy != .home && work.map { $0.promptsSeconds > WorkEstimate.minMarginSeconds } ?? false
+        let mayLackSlot =
+            (step.queues || !candidates.isLocal(step.index))
+            && (attemptPlan.refusals > 0 || chance(candidates[step.index].load.sample(), now: now) < Self.probeBelowChance)
+        guard waitsForPrompts || mayLackSlot else { return 0 }
         var due: [(roundTrip: Double, index: Int)] = []
         for (index, candidate) in candidates.enumerated() where index != step.index && candidate.load.isProbeDue(now: now) {
             guard candidate.isOwn, !candidate.isLocal, exclusion(of: candidate, for: needs, now: now) == nil else {

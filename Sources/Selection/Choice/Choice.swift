@@ -80,8 +80,8 @@ public struct AttemptPlan: Sendable {
 /// Selects the candidate for a request. It is a pure function of the known state and a seeded generator.
 ///
 /// Ineligible candidates are removed first (`exclusion`). Those that failed recently, or whose job may end before the request, are skipped while
-/// others remain. The local model wins if it has a free slot, unless another site has the prompt cached and reaching it is faster than processing
-/// the prompt again. Otherwise the candidate expected to respond first wins, with load reports weighted by age. The target's gate makes the final
+/// others remain. The local model wins if it has a free slot, unless another site is clearly sooner because of the work that waits or of
+/// its cache. Otherwise the candidate expected to respond first wins, with load reports weighted by age. The target's gate makes the final
 /// decision and rejects before it queues, so a stale report costs at most one round trip.
 public struct Choice: Sendable {
     public struct Settings: Sendable, Equatable, Codable {
@@ -115,7 +115,7 @@ public struct Choice: Sendable {
         public var firstByteHalfLife: UInt64 = 20_000_000_000
         /// Below this probability of a free slot, a request queues instead of trying for one.
         public var leastChance = 0.09
-        /// Assumed prompt processing speed, used to estimate cache savings and whether a request finishes in time.
+        /// Assumed prompt processing speed, used to estimate whether a request finishes in time.
         public var promptTokensPerSecond = 8_000.0
         /// Generation speed assumed for a site that reports none.
         public var answerTokensPerSecond = 20.0
@@ -130,7 +130,7 @@ public struct Choice: Sendable {
     public struct Picked: Sendable, Equatable {
         public let index: Int
         public let reason: RouteReason
-        /// False if no candidate is believed to have a free slot, so the request would have to queue.
+        /// False if the candidate is believed to be full, so the request would have to queue.
         public let hasRoom: Bool
     }
 
@@ -159,7 +159,14 @@ public struct Choice: Sendable {
                     return nil
                 }
                 let isOnly = shortlist.count == 1 && tried == 0
-                guard let found = pick(from: &shortlist, candidates, needs, random: &random) else { return nil }
+                guard var found = pick(from: &shortlist, candidates, needs, isFirstTry: tried == 0, random: &random) else {
+                    return nil
+                }
+                if found.hasRoom, tried == 0, needs.policy == .best || needs.policy == .latency,
+                    let full = worthQueueing(insteadOf: found.index, &shortlist)
+                {
+                    found = Picked(index: full, reason: shortlist.reason(for: full), hasRoom: false)
+                }
                 let isPinned = needs.sites?.count == 1 || needs.policy == .pinned
                 let reason: RouteReason = isPinned ? .pinned : isOnly && found.reason != .home ? .only : found.reason
                 return Picked(index: found.index, reason: reason, hasRoom: found.hasRoom)
@@ -167,7 +174,7 @@ public struct Choice: Sendable {
         }
     }
 
-    /// Fast path that examines no remote candidate: the local model has a free slot and the prompt is not cached elsewhere.
+    /// Fast path that examines no remote candidate: the local model has a free slot, and nothing is to be gained elsewhere.
     private func localFastPath(
         _ candidates: [Candidate], _ loads: UnsafeBufferPointer<LiveLoad.Sample>, _ needs: RequestNeeds, tried: UInt64,
         now: UInt64
@@ -176,7 +183,8 @@ public struct Choice: Sendable {
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 && candidates.isLocal(index) {
             let candidate = candidates[index]
             if case .some = exclusion(of: candidate, for: needs) { continue }
-            let isHere = needs.servedBy == 0 || needs.servedBy == candidate.tag || needs.policy == .home
+            let isQuiet = loads[index].work?.avoidableSeconds ?? 0 <= WorkEstimate.minMarginSeconds
+            let isHere = isQuiet && (needs.servedBy == 0 || needs.servedBy == candidate.tag) || needs.policy == .home
             guard isHere, loads[index].free > 0, !isSkipped(loads[index], needs, now: now) else { return nil }
             return Picked(index: index, reason: .home, hasRoom: true)
         }
@@ -184,34 +192,30 @@ public struct Choice: Sendable {
     }
 
     private func pick(
-        from shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds,
+        from shortlist: inout Shortlist, _ candidates: [Candidate], _ needs: RequestNeeds, isFirstTry: Bool,
         random: inout some RandomNumberGenerator
     ) -> Picked? {
         if needs.policy == .pinned { return pinned(&shortlist, candidates, needs) }
         let affinityMatch = affinityMatch(&shortlist, needs)
+        func drawn(from tier: UInt64) -> Picked? {
+            guard tier != 0, let index = draw(from: tier, &shortlist, needs, affinityMatch, random: &random) else {
+                return nil
+            }
+            return Picked(
+                index: index, reason: shortlist.reason(for: index, hasKey: index == affinityMatch?.index), hasRoom: true)
+        }
         if let home = shortlist.home, needs.policy == .best || needs.policy == .home {
             let hasRoom = shortlist.load(home).free > 0
             // With this policy, requests queue locally before they go elsewhere.
             if needs.policy == .home { return Picked(index: home, reason: .home, hasRoom: hasRoom) }
             if hasRoom {
+                if isFirstTry, let sooner = drawn(from: clearlySooner(than: home, &shortlist, needs)) { return sooner }
                 guard let affinityMatch, affinityMatch.isKnown, affinityMatch.index != home,
+                    candidates[affinityMatch.index].isOwn,
                     cost(shortlist.estimate(affinityMatch.index), of: 1) < affinityMatch.savedSeconds
+                        + shortlist.estimate(home).workSeconds
                 else { return Picked(index: home, reason: .home, hasRoom: true) }
                 return Picked(index: affinityMatch.index, reason: .affinity, hasRoom: true)
-            }
-        }
-        // The last-slot penalty protects other requests, but `latency` optimizes only this one.
-        let lastSlot = needs.policy == .latency ? 0 : settings.lastSlotSeconds ?? 0
-        func drawn(from tier: UInt64) -> Picked? {
-            guard tier != 0 else { return nil }
-            let drawn =
-                needs.policy == .spread
-                ? spread(&shortlist, tier, random: &random)
-                : fastestCandidate(&shortlist, tier, affinityMatch, lastSlotSeconds: lastSlot, random: &random)
-            return drawn.map { index in
-                let reason: RouteReason =
-                    index == shortlist.home ? .home : index == affinityMatch?.index ? .affinity : .spill
-                return Picked(index: index, reason: reason, hasRoom: true)
             }
         }
         // Use linked federations only if our own has no room.
@@ -223,6 +227,21 @@ public struct Choice: Sendable {
         // All seem full.
         let shortest = shortestQueue(&shortlist, shortlist.own != 0 ? shortlist.own : shortlist.all)
         return Picked(index: shortest, reason: shortest == shortlist.home ? .home : .spill, hasRoom: false)
+    }
+
+    /// One of some candidates by the request's policy, or nil if none is likely to have a free slot.
+    private func draw(
+        from tier: UInt64, _ shortlist: inout Shortlist, _ needs: RequestNeeds, _ affinityMatch: AffinityMatch?,
+        random: inout some RandomNumberGenerator
+    ) -> Int? {
+        guard needs.policy == .spread else {
+            return fastestCandidate(&shortlist, tier, needs, affinityMatch, random: &random)
+        }
+        guard let drawn = spread(&shortlist, tier, random: &random) else { return nil }
+        guard needs.followsCaches, let work = shortlist.load(drawn).work, work.rereadingCostSeconds > work.marginSeconds
+        else { return drawn }
+        let cached = tier & shortlist.cachingMore(than: drawn) & clearlySooner(than: drawn, &shortlist, needs)
+        return fastestCandidate(&shortlist, cached, needs, nil, random: &random) ?? drawn
     }
 }
 
@@ -289,33 +308,37 @@ extension Choice {
         return Double(settings.loadHalfLife) / (Double(settings.loadHalfLife) + age)
     }
 
-    /// Expected seconds until a candidate starts a request: its round trip, its recent excess time to first byte, and the expected cost of a
-    /// rejection scaled by `share`. Infinite if a free slot is unlikely.
+    /// The cost of a request at a candidate, in seconds: its round trip, its work, its recent excess time to first byte, and the expected
+    /// cost of a rejection scaled by `share`. Infinite if a free slot is unlikely.
     func cost(_ estimate: CandidateEstimate, of share: Double) -> Double {
         guard estimate.chance > settings.leastChance else { return .infinity }
-        let taken = 1 - estimate.expectedFree / Double(max(estimate.slots, 1))
         return estimate.roundTrip + estimate.late + (1 - estimate.chance) * settings.refusalSeconds * share
-            + min(max(taken, 0), 1) * settings.crowdedSeconds
+            + estimate.occupancy * settings.crowdedSeconds + estimate.workSeconds
     }
 
     /// The candidate that is expected to respond first, or nil if none is likely to have a free slot.
     ///
-    /// The rejection cost is randomized per candidate by ±50%, and the round trip gets a little jitter. This keeps nodes with the same
+    /// The rejection cost is randomized per candidate by ±50%, and so is the work that an old report may lack. This keeps nodes with the same
     /// information from choosing the same candidate (on the harm of greedy choices from stale data, see Mitzenmacher 2000).
     func fastestCandidate(
-        _ shortlist: inout Shortlist, _ eligible: UInt64, _ affinityMatch: AffinityMatch?, lastSlotSeconds: Double,
+        _ shortlist: inout Shortlist, _ eligible: UInt64, _ needs: RequestNeeds, _ affinityMatch: AffinityMatch?,
         random: inout some RandomNumberGenerator
     ) -> Int? {
         var best: Int?
         var bestSeconds = Double.infinity
         Shortlist.forEach(in: eligible) { index in
-            let saved = if let affinityMatch, affinityMatch.index == index { affinityMatch.savedSeconds } else { 0.0 }
+            var saved = if let affinityMatch, affinityMatch.index == index { affinityMatch.savedSeconds } else { 0.0 }
+            if needs.policy == .best, shortlist.tag(index) == needs.servedBy {
+                saved += shortlist.load(index).work?.marginSeconds ?? 0
+            }
             // Skip the common case in which the round trip alone exceeds the best total so far.
             guard shortlist.roundTrip(index) - saved < bestSeconds else { return }
             let estimate = shortlist.estimate(index)
-            let seconds =
-                cost(estimate, of: 0.5 + randomFraction(&random)) + randomFraction(&random) * settings.nearSeconds - saved
-                + lastSlotSeconds / max(estimate.expectedFree, 1)
+            let cost = cost(estimate, of: 0.5 + randomFraction(&random))
+            let jitter = randomFraction(&random) * (settings.nearSeconds + estimate.unseenSeconds)
+            // Sparing slots protects other requests, but `latency` optimizes only this one.
+            let scarcity = needs.policy == .latency ? 0 : scarcitySeconds(estimate, shortlist.load(index).work)
+            let seconds = cost + jitter - saved + scarcity
             if seconds < bestSeconds {
                 best = index
                 bestSeconds = seconds
@@ -357,23 +380,19 @@ extension Choice {
         return best
     }
 
-    /// The estimated queue time, including the round trip.
-    private func queueSeconds(_ estimate: CandidateEstimate) -> Double {
-        let queueLength = max(1 - estimate.expectedFree, 0.5) / Double(max(estimate.slots, 1))
-        var service = settings.meanServiceSeconds
-        if let tokens = settings.meanAnswerTokens, estimate.tokensPerSecond > 0 {
-            service = tokens / max(estimate.tokensPerSecond, 1)
-        }
-        return queueLength * service + estimate.roundTrip + estimate.late
+    /// The cost of a request that queues at a candidate, in seconds.
+    func queueSeconds(_ estimate: CandidateEstimate) -> Double {
+        slotSeconds(estimate) + estimate.roundTrip + estimate.late + estimate.workSeconds
     }
 
-    /// Expected seconds until a request starts at a candidate, for display. It has no random terms, and is the queue time if a free slot is
-    /// unlikely.
-    func expectedSeconds(_ load: LiveLoad.Sample, isLocal: Bool, now: UInt64) -> Double {
-        var estimate = CandidateEstimate(tag: 0, roundTrip: isLocal ? 0 : roundTrip(load))
-        fillEstimate(of: load, now: now, &estimate)
-        let cost = cost(estimate, of: 1)
-        return cost.isFinite ? cost : queueSeconds(estimate)
+    /// The estimated wait for a slot of a full candidate.
+    func slotSeconds(_ estimate: CandidateEstimate) -> Double {
+        let queueLength = max(1 - estimate.expectedFree, 0.5) / Double(max(estimate.slots, 1))
+        if estimate.serviceSeconds > 0 { return queueLength * estimate.serviceSeconds }
+        guard let tokens = settings.meanAnswerTokens, estimate.tokensPerSecond > 0 else {
+            return queueLength * settings.meanServiceSeconds
+        }
+        return queueLength * (tokens / max(estimate.tokensPerSecond, 1))
     }
 
     private func randomFraction(_ random: inout some RandomNumberGenerator) -> Double {

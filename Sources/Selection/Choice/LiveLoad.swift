@@ -1,3 +1,4 @@
+import Base
 import Synchronization
 
 /// The latest known load of one model at one node: the gossiped load, later reports from its responses, and this node's own in-flight requests
@@ -25,6 +26,10 @@ public final class LiveLoad: Sendable {
 
     /// The time to first byte of streamed responses there.
     public let firstByte: FirstByteTime
+
+    /// The work there. For a local model with a pool, each server has a tracker of its own instead.
+    public let work = WorkTracker()
+    public let trackRecord = Locked(TrackRecord())
 
     public init() { firstByte = FirstByteTime() }
 
@@ -213,6 +218,8 @@ public final class LiveLoad: Sendable {
         public var lateSeconds: Double
         /// When `lateSeconds` was measured, in monotonic nanoseconds, or 0 if never.
         public var lateAt: UInt64
+        /// The estimate for one request. Nil if that has no prompt to compare, and in receipts of older versions. Slots then stand in.
+        public var work: WorkEstimate?
         public var freeVariance: Double { meanSquare - meanFree * meanFree }
 
         public init(

@@ -13,11 +13,13 @@ public struct RequestNeeds: Sendable {
     public var bodyBytes = 0
     /// Expected number of output tokens.
     public var answerTokens = 0
-    /// The request's `AffinityKey`, or 0 if it has none.
+    /// A hash of the request's `prompt_cache_key`, or 0 if it has none.
     public var affinity: UInt64 = 0
-    /// The `Candidate.tag` of the node that last served this affinity key, or 0 if unknown.
+    /// The `Candidate.tag` of the node that had the conversation's last turn, or the last request with that key, or 0 if unknown.
     public var servedBy: UInt32 = 0
     public var policy = RoutingPolicy.best
+    /// Whether the policy `spread` gives way to a candidate that has the prompt cached, as for the lines of a batch.
+    public var followsCaches = false
     /// Whether the caller accepts embeddings from any variant.
     public var mayChangeVariant = false
     /// The requesting user. If nil, only models that are open to everyone are eligible.
@@ -57,6 +59,11 @@ extension RequestNeeds {
 
     /// The round trips that sending the whole body takes. Each carries twice as much as the one before.
     var roundTrips: Int { Int.bitWidth - (max(bodyBytes, 0) / Self.firstFlightBytes + 1).leadingZeroBitCount }
+
+    /// The node that had the conversation's last turn gets only the difference.
+    func roundTrips(to candidate: Candidate) -> Double {
+        candidate.isLocal ? 0 : candidate.tag == servedBy ? 1 : Double(roundTrips)
+    }
 
     /// Shared by copies; replaced as a whole.
     private final class Pins: Sendable {

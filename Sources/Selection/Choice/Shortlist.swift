@@ -78,6 +78,14 @@ struct CandidateEstimate {
     var late = 0.0
     /// Generation speed of one response, or 0 if unknown.
     var tokensPerSecond = 0.0
+    /// `WorkEstimate.costSeconds`, and how long a request holds a slot. Both are 0 without that estimate.
+    var workSeconds = 0.0
+    var serviceSeconds = 0.0
+    /// The prompt work that other nodes may have sent there since its report.
+    var unseenSeconds = 0.0
+
+    /// The share of its slots that are believed to be taken.
+    var occupancy: Double { min(max(1 - expectedFree / Double(max(slots, 1)), 0), 1) }
 }
 
 extension Choice {
@@ -93,7 +101,6 @@ extension Choice {
         var own: UInt64 = 0
         var home: Int?
         var filter = EligibilityFilter(needs)
-        let roundTrips = Double(needs.roundTrips)
         for index in candidates.indices where tried & (1 << UInt64(index)) == 0 {
             candidates.withUnretained(index) { candidate in
                 guard filter.admits(candidate, needs, self) else { return }
@@ -107,8 +114,7 @@ extension Choice {
                 }
                 if candidate.isOwn { own |= bit }
                 if candidate.isLocal, home == nil { home = index }
-                // The node that had the conversation's last turn gets only the difference.
-                let trips = candidate.isLocal ? 0 : candidate.tag == needs.servedBy ? 1 : roundTrips
+                let trips = needs.roundTrips(to: candidate)
                 estimates.initializeElement(
                     at: index, to: CandidateEstimate(tag: candidate.tag, roundTrip: trips * roundTrip(loads[index])))
             }
@@ -130,12 +136,16 @@ extension Choice {
         estimate.tokensPerSecond = load.tokensPerSecond
         estimate.hasLoadReport = load.heard > 0
         estimate.late = excessLatency(load, now: now)
+        guard let work = load.work else { return }
+        estimate.workSeconds = work.costSeconds
+        estimate.serviceSeconds = work.serviceSeconds
+        estimate.unseenSeconds = work.readingSeconds * (1 - reportWeight)
     }
 }
 
 /// A fast path for the hard constraints. It admits a candidate directly if nothing can exclude it, which is the common case. All others go to
 /// `exclusion`, which alone defines the rules.
-private struct EligibilityFilter {
+struct EligibilityFilter {
     /// Whether the request constrains only context length and capabilities.
     private let isPlain: Bool
     /// Whether the request's user must be vouched for.

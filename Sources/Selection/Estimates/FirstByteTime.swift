@@ -18,7 +18,7 @@ public final class FirstByteTime: Sendable {
     private let state = Locked(State())
 
     /// Seconds beyond the expected prompt processing time, and when that was measured (monotonic nanoseconds; 0: never). It exposes a site that
-    /// accepts requests and then makes them wait, whatever load it reports. A peak value, as in `FirstByteEstimate`.
+    /// accepts requests and then makes them wait, whatever load it reports.
     var lateness: (seconds: Double, at: UInt64) {
         (Double(bitPattern: lateBits.load(ordering: .relaxed)), measuredAt.load(ordering: .relaxed))
     }
@@ -28,14 +28,22 @@ public final class FirstByteTime: Sendable {
 
     public var measured: FirstByteEstimate { state.withLock { $0.estimate } }
 
-    public func add(seconds: Double, promptTokens: Int, now: UInt64) {
+    /// Weight of the newest sample in the lateness against an estimate. A single estimate may be far off.
+    private static let latenessWeight = 0.25
+
+    /// - Parameter expectedSeconds: the estimate that the candidate was chosen by, if there was one.
+    public func add(seconds: Double, promptTokens: Int, expectedSeconds: Double? = nil, now: UInt64) {
         let measured = state.withLock { state in
             state.estimate.add(seconds: seconds, promptTokens: promptTokens, now: now)
             state.streams.add(seconds: seconds, promptTokens: promptTokens)
             return state.estimate
         }
-        let late = max(measured.seconds - measured.promptTokens / Self.readTokensPerSecond, 0)
-        lateBits.store(late.bitPattern, ordering: .relaxed)
+        var late = measured.seconds - measured.promptTokens / Self.readTokensPerSecond
+        if let expectedSeconds {
+            let before = lateness.seconds
+            late = min(late, before + (seconds - expectedSeconds - before) * (measured.count == 1 ? 1 : Self.latenessWeight))
+        }
+        lateBits.store(max(late, 0).bitPattern, ordering: .relaxed)
         measuredAt.store(now, ordering: .relaxed)
     }
 

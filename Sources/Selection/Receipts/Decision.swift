@@ -2,7 +2,8 @@ import Gossip
 
 /// All route selections for one request, with every input needed to reproduce them.
 ///
-/// When selection gains an input, add it to `Request`, `Place`, `LiveLoad.Sample` or `Choice.Settings`, and raise `version`.
+/// When selection gains an input, add it to `Request`, `Place`, `LiveLoad.Sample` or `Choice.Settings`. If older receipts, which lack it,
+/// would then replay differently, raise `version`.
 public struct Decision: Sendable, Equatable, Codable {
     /// The format version. Data of another version may mean something else.
     public static let currentVersion = 3
@@ -60,11 +61,13 @@ public struct Decision: Sendable, Equatable, Codable {
         public var order: [String]?
         public var promptTokens: Int
         public var answerTokens: Int
-        /// `RequestNeeds.affinity`. It shows which requests share a prefix, but not its content.
+        /// `RequestNeeds.affinity`. It shows which requests share a `prompt_cache_key`.
         public var affinity: UInt64
         public var servedBy: UInt32
         /// Nil if the body needs only one round trip, as is assumed for receipts without this field.
         public var bodyBytes: Int?
+        /// Nil means false.
+        public var followsCaches: Bool?
     }
 
     public var version: Int
@@ -80,7 +83,7 @@ extension Decision.Request {
         self.init(
             sites: needs.sites, policy: needs.policy, order: needs.order, promptTokens: needs.promptTokens,
             answerTokens: needs.answerTokens, affinity: needs.affinity, servedBy: needs.servedBy,
-            bodyBytes: needs.roundTrips > 1 ? needs.bodyBytes : nil)
+            bodyBytes: needs.roundTrips > 1 ? needs.bodyBytes : nil, followsCaches: needs.followsCaches ? true : nil)
     }
 
     /// The needs for replaying the selection.
@@ -93,6 +96,7 @@ extension Decision.Request {
         needs.affinity = affinity
         needs.servedBy = servedBy
         needs.bodyBytes = bodyBytes ?? 0
+        needs.followsCaches = followsCaches ?? false
         return needs
     }
 }
@@ -101,12 +105,7 @@ extension Decision {
     /// Whether a node could have written this decision. Input from elsewhere is untrusted.
     public var isInRange: Bool {
         guard version == Self.currentVersion, steps.count <= ReceiptTrail.maxMarks, settings.isInRange else { return false }
-        return steps.indices.allSatisfy { number in
-            let (step, places) = (steps[number], among(number))
-            return places.count <= 64 && step.loads.count == places.count && step.excluded.count == places.count
-                && step.picked.map { places.indices.contains($0.index) } ?? true
-                && step.loads.allSatisfy { $0?.isInRange ?? true }
-        }
+        return steps.indices.allSatisfy { steps[$0].isInRange(places: among($0).count) }
     }
 
     /// The candidates of a step.
@@ -151,6 +150,15 @@ extension Decision {
         return step.loads.map { $0.map { choice.chance($0, now: step.now) } }
     }
 
+    /// Each candidate's expected wait at a step, or nil if it was excluded.
+    public func waits(_ number: Int) -> [ExpectedWait?] {
+        let choice = Choice(settings: settings)
+        let step = steps[number]
+        return zip(candidates(step, among(number)), step.loads).map { candidate, load in
+            load.map { choice.expectedWait(at: candidate, $0, for: (step.request ?? request).needs, now: step.now) }
+        }
+    }
+
     /// Reconstructs the candidates of a step. One that any hard constraint excluded stays excluded.
     private func candidates(_ step: Step, _ places: [Place]) -> [Candidate] {
         zip(places, step.loads).map { place, load in
@@ -162,11 +170,20 @@ extension Decision {
     }
 }
 
+extension Decision.Step {
+    fileprivate func isInRange(places: Int) -> Bool {
+        guard places <= Shortlist.maxCandidates, loads.count == places, excluded.count == places else { return false }
+        if let picked, !loads.indices.contains(picked.index) { return false }
+        return loads.allSatisfy { $0?.isInRange ?? true }
+    }
+}
+
 extension LiveLoad.Sample {
     /// Whether the values are in range, so that no sum overflows and no derived value is NaN.
     fileprivate var isInRange: Bool {
         [slots, running, waiting, sentSince, failures].allSatisfy { $0.magnitude < 1 << 40 }
             && [roundTripSeconds, meanFree, meanSquare, tokensPerSecond, lateSeconds].allSatisfy { $0.magnitude < 1e15 }
+            && work?.isInRange ?? true
     }
 }
 

@@ -58,14 +58,19 @@ extension Receipt {
         public var failedSecondsAgo: Double?
         /// Why it could not serve the request.
         public var excluded: String?
-        /// Expected time until the request would start there. Nil if excluded, or in receipts of older versions.
+        /// The expected wait there, and its parts. Nil if excluded, or in receipts of older versions.
         public var expectedSeconds: Double?
+        public var wait: ExpectedWait?
     }
 }
 
 extension Receipt.Seen {
     /// - Parameter excluded: why the candidate is excluded, or nil if it is not.
-    init(_ candidate: Candidate, _ load: LiveLoad.Sample, _ choice: Choice, excluded: Exclusion?, now: UInt64) {
+    init(
+        _ candidate: Candidate, _ load: LiveLoad.Sample, _ choice: Choice, for needs: RequestNeeds, excluded: Exclusion?,
+        now: UInt64
+    ) {
+        let wait = excluded == nil ? choice.expectedWait(at: candidate, load, for: needs, now: now) : nil
         self.init(
             site: candidate.node.siteName, node: candidate.node.node, isLocal: candidate.isLocal, state: candidate.state,
             slots: load.slots, running: load.running, waiting: load.waiting, sentSince: load.sentSince, free: load.free,
@@ -74,8 +79,7 @@ extension Receipt.Seen {
             roundTripSeconds: candidate.isLocal || load.roundTripSeconds <= 0 ? nil : Self.rounded(load.roundTripSeconds),
             failedSecondsAgo: load.failed == 0 ? nil : Self.rounded(Double(now - min(now, load.failed)) / 1e9),
             excluded: excluded?.description,
-            expectedSeconds: excluded == nil
-                ? Self.rounded(choice.expectedSeconds(load, isLocal: candidate.isLocal, now: now)) : nil)
+            expectedSeconds: wait.map { Self.rounded($0.totalSeconds) }, wait: wait)
     }
 
     /// Rounds to six decimals for readability.
@@ -86,7 +90,7 @@ extension Receipt.Seen: Codable {
     private enum CodingKeys: String, CodingKey {
         case site, node, state, slots, running, waiting, sentSince, free, score, ageSeconds, roundTripSeconds,
             failedSecondsAgo
-        case excluded, expectedSeconds
+        case excluded, expectedSeconds, wait
         case isLocal = "local"
     }
 
@@ -107,6 +111,7 @@ extension Receipt.Seen: Codable {
         try fields.encode(failedSecondsAgo, forKey: .failedSecondsAgo)
         try fields.encode(excluded, forKey: .excluded)
         try fields.encode(expectedSeconds, forKey: .expectedSeconds)
+        try fields.encode(wait, forKey: .wait)
     }
 }
 

@@ -167,8 +167,11 @@ public struct ReceiptTrail: Sendable {
     ///
     /// Other workers' requests change the loads at any moment. The selection sees only the recorded samples, so that a replay gives the same
     /// result.
+    ///
+    /// - Parameter pool: the prompt's outlook at the local model, if that has a pool.
     package mutating func next(
-        _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, now: UInt64, random: inout SplitMix64
+        _ attemptPlan: inout AttemptPlan, _ choice: Choice, for needs: RequestNeeds, prompt: PromptPrefixes? = nil,
+        pool: Outlook? = nil, now: UInt64, random: inout SplitMix64
     ) -> AttemptPlan.Step? {
         let before = random.state
         let listIndex = laterCandidates.count
@@ -177,6 +180,8 @@ public struct ReceiptTrail: Sendable {
         let isRecorded = marks.count < Self.maxMarks
         let first = samples.count
         candidates.appendLoads(to: &samples)
+        var needs = needs
+        if let prompt { choice.estimateWork(of: prompt, at: candidates, pool: pool, for: &needs, &samples, now: now) }
         let picked = attemptPlan.next(
             choice, candidates, samples.span.extracting(first..<samples.count), for: needs, now: now, random: &random)
         if isRecorded {
@@ -188,6 +193,14 @@ public struct ReceiptTrail: Sendable {
             samples.removeLast(samples.count - first)
         }
         return picked
+    }
+
+    /// What the latest selection expects of its pick. Nil if it had no prompt to compare.
+    package func expectation(_ choice: Choice) -> (work: WorkEstimate, wait: ExpectedWait)? {
+        guard marks.count < Self.maxMarks, let mark = marks.last, let index = mark.picked?.index else { return nil }
+        let load = samples[mark.firstSample + index]
+        let candidate = candidateList(mark.listIndex)[index]
+        return load.work.map { ($0, choice.expectedWait(at: candidate, load, for: mark.needs, now: mark.now)) }
     }
 
     /// Records the outcome of the latest attempt.
@@ -243,7 +256,7 @@ extension ReceiptTrail {
             return candidates.map { candidate in
                 let load = candidate.load.sample()
                 let rule = choice.exclusion(of: candidate, for: needs)
-                return Receipt.Seen(candidate, load, choice, excluded: rule, now: startedAt)
+                return Receipt.Seen(candidate, load, choice, for: needs, excluded: rule, now: startedAt)
             }
         }
         let rules = rules(0, choice)
@@ -251,7 +264,8 @@ extension ReceiptTrail {
         let candidates = candidateList(mark.listIndex)
         return candidates.indices.map { index in
             Receipt.Seen(
-                candidates[index], samples[mark.firstSample + index], choice, excluded: rules[index] ?? skipReasons[index],
+                candidates[index], samples[mark.firstSample + index], choice, for: mark.needs,
+                excluded: rules[index] ?? skipReasons[index],
                 now: mark.now)
         }
     }

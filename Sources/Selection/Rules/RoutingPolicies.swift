@@ -1,6 +1,6 @@
 /// How a federation or a model's operator wants requests to be placed.
 public enum RoutingPolicy: String, Sendable, Codable, CaseIterable {
-    /// Local while a slot is free, or where the prompt is cached, or else where the response is expected first.
+    /// Local unless the response is expected clearly sooner elsewhere.
     case best
     /// Local, even if that means queueing. Elsewhere only if the local model cannot serve the request.
     case home

@@ -1,6 +1,6 @@
-/// A site's inference server with continuous batching. Running requests share its throughput, and the rest are queued.
+/// A site's inference server. It reads the prompts of the requests that have a slot one after another, and writes their answers together.
 struct InferenceSite {
-    /// A running request, and the value of `service` at which it completes.
+    /// A request whose answer is being written, and the value of `service` at which it completes.
     private struct Running: Comparable {
         var request: Int
         var end: Double
@@ -16,6 +16,9 @@ struct InferenceSite {
     let slowdown: Double
     /// The cache of prompts already processed.
     var cache: PrefixCache
+    /// The requests whose prompts are not read yet, in order, and when the last of them will be.
+    private var reading: [Int] = []
+    private var readingEndsAt = 0.0
     private var running = Heap<Running>()
     private(set) var queue: [Int] = []
     private var queueStart = 0
@@ -32,9 +35,9 @@ struct InferenceSite {
         cache = PrefixCache(capacity: cacheTokens)
     }
 
-    var runningCount: Int { running.count }
+    var runningCount: Int { reading.count + running.count }
     var waitingCount: Int { queue.count - queueStart }
-    var hasRoom: Bool { running.count < slots && waitingCount == 0 }
+    var hasRoom: Bool { runningCount < slots && waitingCount == 0 }
 
     /// The service rate of each request, relative to running alone.
     private func speed(_ running: Int) -> Double {
@@ -42,17 +45,27 @@ struct InferenceSite {
         return 1 / (1 + slowdown * Double(running - 1) / Double(slots - 1))
     }
 
-    /// Seconds of work in one request.
-    func work(input: Double, output: Double) -> Double { input / prefillTokensPerSecond + output * tokenSeconds }
-
-    /// Maximum requests per second, given the mean seconds of work per request.
-    func capacity(meanWork: Double) -> Double { Double(slots) * speed(slots) / meanWork }
-
-    /// The expected wait in seconds for one more request, behind those queued and `inTransit` others in transit.
-    func expectedWait(meanWork: Double, inTransit: Int) -> Double {
-        let behind = running.count + waitingCount + inTransit + 1 - slots
-        return behind <= 0 ? 0 : Double(behind) / capacity(meanWork: meanWork)
+    /// Maximum requests per second, given their mean lengths. The server reads unless all its slots are writing, which happens as often as Erlang's
+    /// loss formula says.
+    func capacity(input: Double, output: Double) -> Double {
+        let promptsPerSecond = prefillTokensPerSecond / input
+        let offered = promptsPerSecond * output * tokenSeconds / speed(slots)
+        let idleShare = (1...slots).reduce(1.0) { offered * $0 / (Double($1) + offered * $0) }
+        return promptsPerSecond * (1 - idleShare)
     }
+
+    /// The expected wait for a slot in seconds, behind those queued and `inTransit` others in transit.
+    func expectedWait(capacity: Double, inTransit: Int) -> Double {
+        Double(max(runningCount + waitingCount + inTransit + 1 - slots, 0)) / capacity
+    }
+
+    /// The seconds until a prompt that gets a slot now is read.
+    func readingSeconds(input: Double, now: Double) -> Double {
+        max(readingEndsAt - now, 0) + input / prefillTokensPerSecond
+    }
+
+    /// By how many seconds the running requests would slow down one more answer.
+    func slowdownSeconds(output: Double) -> Double { output * tokenSeconds * (1 / speed(min(runningCount + 1, slots)) - 1) }
 
     private mutating func advance(to now: Double) {
         service += (now - serviceUpdatedAt) * speed(running.count)
@@ -60,16 +73,25 @@ struct InferenceSite {
     }
 
     /// Starts a request. The caller must have checked for a free slot.
-    mutating func start(_ request: Int, work: Double, now: Double) {
+    ///
+    /// - Returns: when its prompt is read, and `beginAnswer` is due.
+    mutating func start(_ request: Int, input: Double, now: Double) -> Double {
+        reading.append(request)
+        readingEndsAt = now + readingSeconds(input: input, now: now)
+        return readingEndsAt
+    }
+
+    mutating func beginAnswer(_ request: Int, output: Double, now: Double) {
         advance(to: now)
-        running.push(Running(request: request, end: service + work))
+        reading.removeAll { $0 == request }
+        running.push(Running(request: request, end: service + output * tokenSeconds))
     }
 
     mutating func enqueue(_ request: Int) { queue.append(request) }
 
     /// Dequeues the next request if a slot is free.
     mutating func dequeue() -> Int? {
-        guard running.count < slots, queueStart < queue.count else { return nil }
+        guard runningCount < slots, queueStart < queue.count else { return nil }
         let request = queue[queueStart]
         queueStart += 1
         if queueStart > 4096 {
@@ -95,7 +117,9 @@ struct InferenceSite {
     /// - Returns: the requests that were running or queued.
     mutating func stop() -> [Int] {
         isDown = true
-        var lost = Array(queue[queueStart...])
+        var lost = reading + queue[queueStart...]
+        reading = []
+        readingEndsAt = 0
         queue = []
         queueStart = 0
         while let next = running.pop() { lost.append(next.request) }
@@ -125,7 +149,12 @@ struct PrefixCache: Sendable {
 
     init(capacity: Double) { self.capacity = capacity }
 
-    /// Returns how many of a prompt's leading tokens are cached, and marks the entry as used.
+    /// How many of a prompt's leading tokens are cached.
+    func cachedTokens(_ conversation: Int, prefix: Double) -> Double {
+        min(entries.last { $0.conversation == conversation }?.tokens ?? 0, prefix)
+    }
+
+    /// Returns the same, and marks the entry as used.
     mutating func use(_ conversation: Int, prefix: Double) -> Double {
         guard let index = entries.lastIndex(where: { $0.conversation == conversation }) else { return 0 }
         let entry = entries.remove(at: index)

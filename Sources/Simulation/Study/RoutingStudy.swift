@@ -94,8 +94,10 @@ extension RoutingStudy {
     /// All policies except `best` send a request once and let it queue there. All except `home` retry a request that fails before its first byte,
     /// as often as `best` does.
     public enum Placement: String, Sendable, CaseIterable {
-        /// Sees all queues instantly and minimizes the expected wait plus round trip.
+        /// Sees all queues and caches instantly, and minimizes the sum that nodes estimate.
         case oracle
+        /// Sees all queues for slots instantly, and minimizes that wait plus the round trip. It knows nothing of prompts and caches.
+        case slotOracle
         /// The nodes' real policy: `Routing.Choice` and `Routing.AttemptPlan`, with admission control at the serving site.
         case best
         /// Sends fresh probes before each request and picks the least loaded site (Prequal, Wydrowski et al. 2024).
@@ -119,7 +121,7 @@ extension RoutingStudy {
         public var dependsOnViews: Bool {
             switch self {
             case .best, .loadInterpretation, .powerOfTwo, .leastLoaded: true
-            case .oracle, .probing, .random, .roundRobin, .home, .first: false
+            case .oracle, .slotOracle, .probing, .random, .roundRobin, .home, .first: false
             }
         }
     }
@@ -131,6 +133,9 @@ public enum StudyMeasure: String, Sendable, CaseIterable {
     case waitMean = "wait.mean"
     case waitMedian = "wait.p50"
     case waitP99 = "wait.p99"
+    /// Seconds until the first token, which also waits for prompts to be read.
+    case firstTokenMean = "firstToken.mean"
+    case firstTokenP99 = "firstToken.p99"
     /// Seconds until the response was complete.
     case completionMean = "completion.mean"
     case completionP99 = "completion.p99"
@@ -147,14 +152,14 @@ public enum StudyMeasure: String, Sendable, CaseIterable {
 
     var isPercentile: Bool {
         switch self {
-        case .waitMedian, .waitP99, .completionP99: true
+        case .waitMedian, .waitP99, .firstTokenP99, .completionP99: true
         default: false
         }
     }
 
     public var unit: String {
         switch self {
-        case .waitMean, .waitMedian, .waitP99, .completionMean, .completionP99: "s"
+        case .waitMean, .waitMedian, .waitP99, .firstTokenMean, .firstTokenP99, .completionMean, .completionP99: "s"
         case .refusals, .away, .cacheHits, .failures, .interrupted: ""
         }
     }
@@ -203,6 +208,8 @@ public struct StudyExpectation: Sendable, Equatable {
 public struct StudyOutcome: Sendable, Equatable {
     /// Seconds until each answered request started running, including round trips and refusals. Ascending.
     public var waits: [Double] = []
+    /// Seconds until each first token. Ascending.
+    public var firstTokens: [Double] = []
     /// Seconds until each response was complete. Ascending.
     public var completions: [Double] = []
     public var refusals = 0
@@ -226,6 +233,8 @@ public struct StudyOutcome: Sendable, Equatable {
         case .waitMean: mean(waits)
         case .waitMedian: value(waits, 0.5)
         case .waitP99: value(waits, 0.99)
+        case .firstTokenMean: mean(firstTokens)
+        case .firstTokenP99: value(firstTokens, 0.99)
         case .completionMean: mean(completions)
         case .completionP99: value(completions, 0.99)
         case .refusals: share(Double(refusals), of: Double(requests))
@@ -281,6 +290,7 @@ public struct StudyTable: Sendable, Equatable {
             // Pool the requests. A mean of per-seed percentiles would be dominated by a seed in which just over 1 % of requests queue.
             var all = StudyOutcome()
             all.waits = outcomes.flatMap(\.waits).sorted()
+            all.firstTokens = outcomes.flatMap(\.firstTokens).sorted()
             all.completions = outcomes.flatMap(\.completions).sorted()
             var figures: [StudyMeasure: Double] = [:]
             for measure in StudyMeasure.allCases {

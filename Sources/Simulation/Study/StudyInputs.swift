@@ -20,8 +20,8 @@ struct StudyInputs {
     private(set) var sites: [InferenceSite] = []
     /// One-way seconds between sites.
     private(set) var paths: [[Double]] = []
-    /// Mean seconds of work per request, by site.
-    private(set) var meanWorkSeconds: [Double] = []
+    /// The mean length of an answer.
+    private(set) var meanOutput = 0.0
     /// Requests a second that each site can serve.
     private(set) var capacities: [Double] = []
     private(set) var requests: [Request] = []
@@ -98,8 +98,8 @@ struct StudyInputs {
         }
         let input = lengths.reduce(0) { $0 + $1.input } / Double(total)
         let output = lengths.reduce(0) { $0 + $1.output } / Double(total)
-        meanWorkSeconds = sites.map { $0.work(input: input, output: output) }
-        capacities = zip(sites, meanWorkSeconds).map { $0.capacity(meanWork: $1) }
+        meanOutput = output
+        capacities = sites.map { $0.capacity(input: input, output: output) }
         // 2. Sample arrival times and entry sites. A site's demand is independent of its size.
         var weights = sites.indices.map { 1 / pow(Double($0 + 1), study.skew) }
         weights.shuffle(using: &random)

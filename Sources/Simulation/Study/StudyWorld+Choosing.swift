@@ -16,14 +16,18 @@ extension StudyWorld {
     /// Chooses with the nodes' real routing policy.
     private mutating func chooseAsNode(_ request: Int) {
         let entry = inputs.requests[request].entry
-        let loads = candidates[entry].loads
-        let needs = needs(of: request)
+        var loads = candidates[entry].loads
+        var needs = needs(of: request)
+        if let prompt = requestProgress[request].prompt {
+            choice.estimateWork(of: prompt, at: candidates[entry], pool: nil, for: &needs, &loads, now: routerTime(now))
+        }
         guard
             let step = requestProgress[request].attempts.next(
                 choice, candidates[entry], loads.span, for: needs, now: routerTime(now), random: &random)
         else { return fail(request) }
         let probed = choice.claimProbes(
-            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, now: routerTime(now))
+            beside: step, of: requestProgress[request].attempts, candidates[entry], for: needs, work: loads[step.index].work,
+            now: routerTime(now))
         for site in sites.indices where probed & 1 << UInt64(site) != 0 {
             schedule(.probe(site: site, entry: entry), at: now + inputs.paths[entry][site])
         }
@@ -44,7 +48,7 @@ extension StudyWorld {
         case .powerOfTwo: return leastLoadedSite([weightedRandom(failed), weightedRandom(failed)].compactMap { $0 }, entry)
         case .loadInterpretation: return loadInterpretationChoice(entry, failed)
         case .probing: return probingChoice(entry, failed)
-        case .oracle: return oracleChoice(request, entry, failed)
+        case .oracle, .slotOracle: return oracleChoice(request, entry, failed)
         }
     }
 
@@ -155,7 +159,7 @@ extension StudyWorld {
             let lasting = open.filter { outlasts(needs, entry, $0) }
             if !lasting.isEmpty { open = lasting }
         }
-        return open.min { cost(entry, $0) < cost(entry, $1) }
+        return open.map { (site: $0, cost: cost(of: inputs.requests[request], at: $0)) }.min { $0.cost < $1.cost }?.site
     }
 
     /// Whether a site's job outlasts the request's estimated duration. Even the oracle does not know the response length.
@@ -166,8 +170,15 @@ extension StudyWorld {
         }
     }
 
-    private func cost(_ entry: Int, _ site: Int) -> Double {
-        sites[site].expectedWait(meanWork: inputs.meanWorkSeconds[site], inTransit: inTransit[site]) + 2
-            * inputs.paths[entry][site]
+    /// The terms that nodes estimate, from the true state.
+    private func cost(of request: StudyInputs.Request, at index: Int) -> Double {
+        let site = sites[index]
+        let slotSeconds =
+            2 * inputs.paths[request.entry][index]
+            + site.expectedWait(capacity: inputs.capacities[index], inTransit: inTransit[index])
+        if placement == .slotOracle { return slotSeconds }
+        let uncached = request.input - site.cache.cachedTokens(request.conversation, prefix: request.prefix)
+        return slotSeconds + site.readingSeconds(input: tokensInTransit[index] + uncached, now: now)
+            + site.slowdownSeconds(output: inputs.meanOutput)
     }
 }

@@ -9,6 +9,12 @@ struct StudyWorld {
         /// Number of times the request was sent.
         var attempt = 0
         var startedAt = 0.0
+        var firstTokenAt = 0.0
+        var cachedTokens = 0.0
+        /// Set while the nodes' own policy places the request: its prompt, and its attempt as the entry node and the serving node track it.
+        var prompt: PromptPrefixes?
+        var atEntry: TrackedRequest?
+        var atSite: TrackedRequest?
         /// The first byte has reached the entry.
         var isAnswered = false
         var isFinished = false
@@ -28,8 +34,9 @@ struct StudyWorld {
     var random: SeededGenerator
     /// For each site, the serial number of its latest scheduled completion.
     var completionSerials: [Int]
-    /// Number of requests in transit to each site.
+    /// Number of requests in transit to each site, and their prompt tokens.
     var inTransit: [Int]
+    var tokensInTransit: [Double]
     var unfinishedCount: Int
     /// Each site's current weight for `roundRobin`.
     var roundRobinWeights: [Double]
@@ -38,8 +45,8 @@ struct StudyWorld {
     /// Each entry node's view of each site's load.
     var views: [[LiveLoad]] = []
     var candidates: [[Candidate]] = []
-    /// For each entry node, where prompts with the same prefix were served.
-    var affinities: [AffinityTable] = []
+    /// The nodes share one table, in which each sees only its own entries.
+    let prefixes: PrefixIndex
     let choice = Choice()
     var outcome = StudyOutcome()
 
@@ -52,6 +59,8 @@ struct StudyWorld {
         requestProgress = Array(repeating: RequestProgress(), count: inputs.requests.count)
         completionSerials = Array(repeating: 0, count: sites.count)
         inTransit = Array(repeating: 0, count: sites.count)
+        tokensInTransit = Array(repeating: 0, count: sites.count)
+        prefixes = PrefixIndex(secret: mix64(seed ^ 0x1de8))
         unfinishedCount = requestProgress.count
         roundRobinWeights = Array(repeating: 0, count: sites.count)
         statuses = Array(repeating: .running, count: sites.count)
@@ -64,7 +73,6 @@ struct StudyWorld {
         for entry in sites.indices {
             views.append(sites.map { _ in LiveLoad() })
             candidates.append([])
-            if placement == .best { affinities.append(AffinityTable(count: 4096)) }
             for site in sites.indices {
                 if site != entry { views[entry][site].setRoundTrip(seconds: 2 * inputs.paths[entry][site]) }
                 candidates[entry].append(candidate(site, for: entry))
@@ -113,6 +121,7 @@ struct StudyWorld {
             case .probeAnswer(let site, let entry, let load):
                 views[entry][site].probeAnswered(
                     slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
+                if let work = load.work { views[entry][site].work.apply(work, now: routerTime(now)) }
             case .death(let site): die(site)
             case .jobEnd(let site): endJob(site)
             case .jobStart(let site): startJob(site)
@@ -120,6 +129,7 @@ struct StudyWorld {
             }
         }
         outcome.waits.sort()
+        outcome.firstTokens.sort()
         outcome.completions.sort()
         return outcome
     }
@@ -128,76 +138,25 @@ struct StudyWorld {
     func routerTime(_ seconds: Double) -> UInt64 { 1_000_000_000 + UInt64(seconds * 1e9) }
 }
 
-/// A scheduled event in a routing study.
-struct StudyEvent: Comparable {
-    enum Kind {
-        case arrival
-        /// A request has reached a site.
-        case reach(site: Int, queues: Bool)
-        /// The site's refusal has reached the entry node, with the site's load at that time.
-        case refusal(site: Int, StudyLoad)
-        /// The first token is ready, and the response head leaves the site.
-        case firstToken(site: Int)
-        /// The response head has reached the entry node, with the site's load when it was sent.
-        case head(site: Int, StudyLoad)
-        /// A site's next running request completes, unless the completion was rescheduled since (`attempt`).
-        case completion(site: Int)
-        /// The end of a response has reached the entry node.
-        case end(site: Int)
-        /// The entry node detects that a site has failed the request.
-        case requestLost(site: Int, isUnreached: Bool)
-        /// A site reports its load.
-        case report(site: Int)
-        case loadReceived(site: Int, StudyLoad)
-        /// An entry node's load probe has reached a site, or its reply has reached the entry node.
-        case probe(site: Int, entry: Int)
-        case probeAnswer(site: Int, entry: Int, StudyLoad)
-        /// A site fails along with its node, or its job ends or starts.
-        case death(site: Int)
-        case jobEnd(site: Int)
-        case jobStart(site: Int)
-        /// A site's new status becomes known to all nodes.
-        case statusKnown(site: Int, StudySiteStatus)
-    }
-
-    var at: Double
-    var order: Int
-    var kind: Kind
-    var request: Int
-    /// The request attempt that the event belongs to. Events of earlier attempts are ignored.
-    var attempt: Int
-
-    static func < (a: StudyEvent, b: StudyEvent) -> Bool { a.at == b.at ? a.order < b.order : a.at < b.at }
-    static func == (a: StudyEvent, b: StudyEvent) -> Bool { a.order == b.order }
-}
-
-/// A site's reported load.
-struct StudyLoad {
-    var slots: Int
-    var running: Int
-    var waiting: Int
-    var at: Double
-}
-
-/// The state of a site's model as known to other sites.
-enum StudySiteStatus {
-    case running, draining, starting, dead
-}
-
 /// Event handling at a request's entry node.
 extension StudyWorld {
     mutating func arrive(_ request: Int) {
         if request + 1 < requestProgress.count {
             schedule(.arrival, at: inputs.requests[request + 1].arrivedAt, request: request + 1)
         }
+        if placement == .best { requestProgress[request].prompt = prompt(of: request) }
         choose(request)
     }
 
     /// Sends a request to a site, which may be the entry itself.
     mutating func send(_ request: Int, to site: Int, queues: Bool) {
         let entry = inputs.requests[request].entry
-        if site != entry { views[entry][site].recordStart(now: routerTime(now)) }
+        if site != entry {
+            views[entry][site].recordStart(now: routerTime(now))
+            requestProgress[request].atEntry = track(request, at: views[entry][site])
+        }
         inTransit[site] += 1
+        tokensInTransit[site] += inputs.requests[request].input
         requestProgress[request].attempt += 1
         schedule(.reach(site: site, queues: queues), at: now + inputs.paths[entry][site], request: request)
     }
@@ -210,6 +169,7 @@ extension StudyWorld {
 
     mutating func finish(_ request: Int) {
         requestProgress[request].isFinished = true
+        requestProgress[request].prompt = nil
         unfinishedCount -= 1
     }
 
@@ -219,6 +179,7 @@ extension StudyWorld {
         if inputs.requests[request].isCounted { outcome.refusals += 1 }
         if site != entry {
             applyAttachedLoad(entry, site, load)
+            requestProgress[request].atEntry.take()?.end(now: routerTime(now))
             views[entry][site].ended(reported: false)
             views[entry][site].refused(now: routerTime(now))
         }
@@ -230,7 +191,7 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let entry = inputs.requests[request].entry
         requestProgress[request].isAnswered = true
-        if placement == .best { affinities[entry].served(affinity(request), by: candidates[entry][site].tag) }
+        requestProgress[request].atEntry?.answerBegan(now: routerTime(now))
         guard site != entry else { return }
         applyAttachedLoad(entry, site, load)
         views[entry][site].succeeded(now: routerTime(now))
@@ -240,9 +201,13 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let details = inputs.requests[request]
         if site != details.entry { views[details.entry][site].ended(reported: requestProgress[request].isAnswered) }
+        let usage = usage(of: request)
+        requestProgress[request].atEntry.take()?.end(usage, now: routerTime(now))
         finish(request)
         guard details.isCounted else { return }
         outcome.waits.append(requestProgress[request].startedAt + inputs.paths[details.entry][site] - details.arrivedAt)
+        outcome.firstTokens.append(
+            requestProgress[request].firstTokenAt + inputs.paths[details.entry][site] - details.arrivedAt)
         outcome.completions.append(now - details.arrivedAt)
         if site != details.entry { outcome.awayFromHome += 1 }
     }
@@ -252,6 +217,7 @@ extension StudyWorld {
         guard !requestProgress[request].isFinished else { return }
         let entry = inputs.requests[request].entry
         if site != entry {
+            requestProgress[request].atEntry.take()?.end(now: routerTime(now))
             views[entry][site].ended(reported: requestProgress[request].isAnswered)
             views[entry][site].failed(now: routerTime(now))
         }
@@ -273,6 +239,7 @@ extension StudyWorld {
 
     mutating func loadReceived(_ site: Int, _ load: StudyLoad) {
         for entry in sites.indices where entry != site {
+            if let work = load.work { views[entry][site].work.apply(gossiped: work, now: routerTime(now)) }
             views[entry][site].update(
                 slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
         }
@@ -281,6 +248,7 @@ extension StudyWorld {
     /// Responses and refusals carry the site's load. Only the nodes' real policy uses it.
     private func applyAttachedLoad(_ entry: Int, _ site: Int, _ load: StudyLoad) {
         guard placement == .best else { return }
+        if let work = load.work { views[entry][site].work.apply(work, now: routerTime(now)) }
         views[entry][site].update(slots: load.slots, running: load.running, waiting: load.waiting, now: routerTime(load.at))
     }
 
@@ -289,7 +257,10 @@ extension StudyWorld {
         guard statuses[site] != .dead else { return }
         if status == .draining, sites[site].isDown { return }
         statuses[site] = status
-        for entry in sites.indices { candidates[entry][site] = candidate(site, for: entry) }
+        for entry in sites.indices {
+            candidates[entry][site] = candidate(site, for: entry)
+            if status == .starting { views[entry][site].work.forget() }
+        }
         publishJobEnd(of: site)
     }
 
@@ -307,17 +278,29 @@ extension StudyWorld {
         var needs = RequestNeeds(model: Self.model)
         needs.promptTokens = Int(inputs.requests[request].input)
         needs.answerTokens = Self.defaultOutputTokens
-        needs.affinity = affinity(request)
-        if needs.affinity != 0, placement == .best {
-            needs.servedBy = affinities[inputs.requests[request].entry].place(of: needs.affinity)
-        }
         return needs
     }
 
-    /// All turns of a conversation share a prefix.
-    private func affinity(_ request: Int) -> UInt64 {
-        let conversation = inputs.requests[request].conversation
-        return conversation < 0 ? 0 : mix64(UInt64(conversation) + 1) | 1 << 63
+    /// A stand-in for the prompt's text: a block for each 256 tokens. All turns of a conversation have the same, so nodes overestimate their hits.
+    private func prompt(of request: Int) -> PromptPrefixes {
+        let details = inputs.requests[request]
+        var builder = PromptPrefixes.Builder(for: prefixes)
+        for _ in 0..<(details.conversation < 0 ? 0 : Int(details.input / Self.blockTokens)) {
+            withUnsafeBytes(of: details.conversation) { builder.append($0) }
+        }
+        return PromptPrefixes(builder, tokens: Int(details.input))
+    }
+
+    private static let blockTokens = 256.0
+
+    private func track(_ request: Int, at load: LiveLoad) -> TrackedRequest? {
+        requestProgress[request].prompt.map { load.work.begin($0, isStream: true, now: routerTime(now)) }
+    }
+
+    private func usage(of request: Int) -> TrackedRequest.Usage {
+        TrackedRequest.Usage(
+            promptTokens: Int(inputs.requests[request].input), cachedTokens: Int(requestProgress[request].cachedTokens),
+            answerTokens: Int(inputs.requests[request].output))
     }
 
     /// The response length that nodes assume if a request sets no limit.
@@ -337,7 +320,10 @@ extension StudyWorld {
     // MARK: Event handling at a serving site
 
     func load(of site: Int) -> StudyLoad {
-        StudyLoad(slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount, at: now)
+        StudyLoad(
+            slots: sites[site].slots, running: sites[site].runningCount, waiting: sites[site].waitingCount,
+            work: placement == .best
+                ? WorkTracker.report(on: CollectionOfOne(views[site][site].work), now: routerTime(now)) : nil, at: now)
     }
 
     mutating func answerProbe(of entry: Int, at site: Int) {
@@ -348,6 +334,7 @@ extension StudyWorld {
     mutating func reach(_ request: Int, _ site: Int, queues: Bool) {
         let path = inputs.paths[inputs.requests[request].entry][site]
         inTransit[site] -= 1
+        tokensInTransit[site] -= inputs.requests[request].input
         if sites[site].isDown {
             lose(request, at: site, onArrival: true)
         } else if sites[site].hasRoom {
@@ -371,17 +358,20 @@ extension StudyWorld {
             outcome.inputTokens += details.input
             outcome.cachedTokens += cached
         }
-        let input = details.input - cached
-        sites[site].start(request, work: sites[site].work(input: input, output: details.output), now: now)
+        let readAt = sites[site].start(request, input: details.input - cached, now: now)
         requestProgress[request].startedAt = now
+        requestProgress[request].cachedTokens = cached
+        requestProgress[request].atSite = track(request, at: views[site][site])
         schedule(
-            .firstToken(site: site), at: now + input / sites[site].prefillTokensPerSecond, request: request,
-            attempt: requestProgress[request].attempt)
-        scheduleCompletion(site)
+            .firstToken(site: site), at: readAt, request: request, attempt: requestProgress[request].attempt)
     }
 
     mutating func sendHead(_ request: Int, at site: Int, attempt: Int) {
         guard attempt == requestProgress[request].attempt, !sites[site].isDown else { return }
+        sites[site].beginAnswer(request, output: inputs.requests[request].output, now: now)
+        scheduleCompletion(site)
+        requestProgress[request].firstTokenAt = now
+        requestProgress[request].atSite?.answerBegan(now: routerTime(now))
         let path = inputs.paths[inputs.requests[request].entry][site]
         schedule(.head(site: site, load(of: site)), at: now + path, request: request)
     }
@@ -399,6 +389,8 @@ extension StudyWorld {
         if details.conversation >= 0 {
             sites[site].cache.insert(details.conversation, tokens: details.input + details.output)
         }
+        let usage = usage(of: request)
+        requestProgress[request].atSite.take()?.end(usage, now: routerTime(now))
         schedule(.end(site: site), at: now + inputs.paths[details.entry][site], request: request)
         while let next = sites[site].dequeue() { start(next, site) }
         scheduleCompletion(site)
@@ -425,6 +417,7 @@ extension StudyWorld {
     private mutating func stop(_ site: Int) {
         for request in sites[site].stop() {
             requestProgress[request].attempt += 1
+            requestProgress[request].atSite.take()?.end(now: routerTime(now))
             lose(request, at: site)
         }
         completionSerials[site] += 1

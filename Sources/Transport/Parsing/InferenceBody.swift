@@ -38,6 +38,9 @@ public struct InferenceBody: Sendable {
     public internal(set) var cacheSalt: Range<Int>?
     /// The whole value of `prompt`, `messages` or `input`, whichever comes last.
     public internal(set) var prompt: Range<Int>?
+    /// The whole values of `tools`, and of `system` or `instructions`.
+    public internal(set) var tools: Range<Int>?
+    public internal(set) var instructions: Range<Int>?
     /// The offset where the first user message in `messages` or `input` ends; 0 if there is none.
     public internal(set) var firstTurnEnd = 0
     /// Where the generation parameters are.
@@ -143,6 +146,7 @@ extension InferenceBody {
             walker.watching = false
             if isPrompt(field, walker, key) {
                 promptBytes &+= walker.at &- start &- (walker.escapeBytes &- escapeBytes)
+                if field == nil { body.instructions = start..<walker.at }
             }
             let isParameter = field?.isParameter ?? isParameter(walker, key, bytes)
             if isParameter { body.parameters.add(key.lowerBound &- 1..<walker.at, extendsLast: followsParameter) }
@@ -284,7 +288,10 @@ extension InferenceBody {
             var after = walker
             after.at = value.lowerBound &+ 1
             after.skipSpace()
-            if kind == .array, walker.pointer[after.at] != 0x5D { hasTools = true }
+            if kind == .array, walker.pointer[after.at] != 0x5D {
+                hasTools = true
+                tools = value
+            }
         case .responseFormat, .text, .outputConfig:
             guard kind == .object else { return }
             var format = Format(walker: walker, bytes: bytes, isNested: field != .responseFormat)

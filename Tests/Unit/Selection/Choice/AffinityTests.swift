@@ -6,21 +6,6 @@ import Testing
 @Suite struct AffinityTests {
     private typealias Case = ChoiceCase
 
-    @Test func theTableRemembersTheLastNode() {
-        let table = AffinityTable(count: 4)
-        let key: UInt64 = 0x1234_5678_9abc_def0
-        #expect(table.place(of: key) == 0 && table.place(of: 0) == 0)
-        table.served(key, by: 77)
-        #expect(table.place(of: key) == 77)
-        table.served(key, by: 78)
-        #expect(table.place(of: key) == 78)
-        // Another key in the same cell does not match, and then replaces the entry.
-        let other = key ^ 1 << 60
-        #expect(table.place(of: other) == 0)
-        table.served(other, by: 79)
-        #expect(table.place(of: other) == 79 && table.place(of: key) == 0)
-    }
-
     @Test func aLongPromptGoesWhereItIsCachedAndAShortOneStaysHome() {
         let sites = [Case.site("home", local: true), Case.site("a", roundTrip: 0.02), Case.site("b", roundTrip: 0.001)]
         func pick(_ tokens: Int, _ servedBy: UInt32) -> Choice.Picked? {

@@ -8,6 +8,7 @@ struct Situation {
     private var random: SplitMix64
     var candidates: [Candidate] = []
     var needs = RequestNeeds(model: "m")
+    private var prompt: PromptPrefixes?
     var now: UInt64
     let choice: Choice
 
@@ -42,6 +43,17 @@ struct Situation {
         if random.next() % 3 == 0 {
             needs.policy = RoutingPolicy.allCases[Int(random.next() % UInt64(RoutingPolicy.allCases.count))]
             if needs.policy == .pinned { needs.order = Array(sites.shuffled(using: &random).prefix(4)) }
+        }
+        if seed % 2 == 1 { addWork() }
+    }
+
+    private mutating func addWork() {
+        let index = PrefixIndex(capacity: 1024, secret: random.next())
+        prompt = index.prompt("a|bc")
+        needs.followsCaches = random.next() % 2 == 0
+        for candidate in candidates where random.next() % 2 == 0 {
+            let earlier = index.prompt(random.next() % 2 == 0 ? "ab" : "uvwxyz")
+            _ = candidate.load.work.begin(earlier, isStream: true, now: now)
         }
     }
 
@@ -98,7 +110,7 @@ struct Situation {
             needs: needs,
             candidates: candidates, at: (random.next() % 2_000_000_000_000) * 1_000_000, now: now)
         var attemptPlan = AttemptPlan()
-        while let step = trail.next(&attemptPlan, choice, for: needs, now: now, random: &random) {
+        while let step = trail.next(&attemptPlan, choice, for: needs, prompt: prompt, now: now, random: &random) {
             trail.tries += 1
             trail.site = candidates[step.index].node.siteName
             trail.reason = step.reason

@@ -2,16 +2,30 @@ import Testing
 
 @testable import Simulation
 
+extension InferenceSite {
+    /// Starts a request without a prompt, whose answer alone takes `work` seconds.
+    fileprivate mutating func start(_ request: Int, work: Double, now: Double) {
+        beginAnswer(request, output: work / tokenSeconds, now: start(request, input: 0, now: now))
+    }
+}
+
 @Suite struct InferenceSiteTests {
-    @Test("a single request takes its prefill and generation time")
-    func alone() throws {
-        var site = site(slots: 4, slowdown: 0.5)
-        let work = site.work(input: 500, output: 100)
-        #expect(work == 1.5)
-        site.start(7, work: work, now: 10)
+    @Test("prompts are read one after another, and hold their slots meanwhile")
+    func reading() throws {
+        var site = site(slots: 2)
+        #expect(site.start(7, input: 500, now: 10) == 10.5)
+        #expect(site.start(8, input: 2000, now: 10) == 12.5)
+        #expect(!site.hasRoom && site.nextEnd == nil)
+        site.beginAnswer(7, output: 100, now: 10.5)
         #expect(try #require(site.nextEnd) == 11.5)
         #expect(site.finish(now: 11.5) == 7)
-        #expect(site.nextEnd == nil && site.runningCount == 0)
+        #expect(site.stop() == [8])
+    }
+
+    @Test("the capacity is bound by the slots, and by reading")
+    func capacity() {
+        #expect(site(slots: 1).capacity(input: 1000, output: 100) == 0.5)
+        #expect(abs(site(slots: 64).capacity(input: 1000, output: 100) - 1) < 1e-9)
     }
 
     @Test("concurrent requests share the speed")
@@ -55,12 +69,12 @@ import Testing
     @Test("estimates the queue wait")
     func expectedWait() {
         var site = site(slots: 2)
-        #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 0)
+        #expect(site.expectedWait(capacity: 0.5, inTransit: 1) == 0)
         // Two requests are served every 4 s, so with both slots in use the next waits 2 s.
         for request in 0..<2 { site.start(request, work: 4, now: 0) }
-        #expect(site.expectedWait(meanWork: 4, inTransit: 0) == 2)
+        #expect(site.expectedWait(capacity: 0.5, inTransit: 0) == 2)
         site.enqueue(2)
-        #expect(site.expectedWait(meanWork: 4, inTransit: 1) == 6)
+        #expect(site.expectedWait(capacity: 0.5, inTransit: 1) == 6)
     }
 
     @Test("a site that ends loses its requests and restarts empty")

@@ -32,11 +32,17 @@ import Testing
     @Test("no policy waits less than the oracle, except best, slightly", arguments: UInt64(1)...3)
     func oracle(seed: UInt64) {
         let study = RoutingStudy.small()
-        let oracle = study.run(.oracle, seed: seed)[.waitMean]
+        let oracle = study.run(.oracle, seed: seed)[.firstTokenMean]
         for placement in RoutingStudy.Placement.allCases where placement != .oracle {
             let minimum = placement == .best ? 0.85 * oracle : oracle
-            #expect(study.run(placement, seed: seed)[.waitMean] >= minimum, "\(placement)")
+            #expect(study.run(placement, seed: seed)[.firstTokenMean] >= minimum, "\(placement)")
         }
+    }
+
+    @Test("with long prompts, best answers far sooner than an oracle of slots", arguments: UInt64(1)...3)
+    func longPrompts(seed: UInt64) {
+        let study = RoutingStudy.small(.mooncake, load: 0.6)
+        #expect(study.run(.best, seed: seed)[.firstTokenMean] < 0.7 * study.run(.slotOracle, seed: seed)[.firstTokenMean])
     }
 
     @Test("stale views slow down least-loaded, but barely affect best, which learns from each response")

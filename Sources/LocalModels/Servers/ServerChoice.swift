@@ -1,0 +1,62 @@
+import Selection
+
+/// Chooses among the servers of a pool, by the estimate that also chooses among sites. It performs no I/O.
+struct ServerChoice {
+    /// A server that may take the request.
+    struct Option {
+        /// Its position in the pool.
+        let member: Int
+        let work: WorkTracker
+        let slots: Int
+        /// The requests that have one of its slots, or wait for one.
+        let taken: Int
+        /// The share of its capacity that is in use.
+        let occupancy: Double
+        /// Whether it has just failed a request.
+        let isAvoided: Bool
+
+        fileprivate var isFull: Bool { taken >= slots }
+        /// A server of a lower tier wins, whatever it costs.
+        fileprivate var tier: Int { (isAvoided ? 2 : 0) + (isFull ? 1 : 0) }
+    }
+
+    /// The cost of a full server over an empty one. It decides where nothing else is known.
+    private static let occupancySeconds = Choice.Settings().crowdedSeconds
+    /// The longest wait for a slot of one server while another has room.
+    private static let maxWaitSeconds = 10.0
+
+    let member: Int
+    /// Nil if the request has no prompt to compare.
+    let outlook: Outlook?
+    /// Set if the server is full, but has so much less to read that the request should wait for up to this time.
+    let waitSeconds: Double?
+
+    /// Returns nil if there is no option.
+    init?(among options: [Option], for request: ServerPool.Request, now: UInt64) {
+        let outlooks =
+            request.prompt.map { prompt in options.map { Optional($0.work.outlook(for: prompt, now: now)) } } ?? []
+        let estimator = request.prompt.map { WorkEstimator($0, answerTokens: request.answerTokens, among: outlooks) }
+        let estimates = outlooks.compactMap { $0.flatMap { estimator?.estimate($0) } }
+        func cost(_ index: Int) -> Double {
+            let occupancy = options[index].occupancy * Self.occupancySeconds
+            guard let estimator else { return occupancy }
+            return occupancy + estimates[index].costSeconds
+                - (index == estimator.familiar ? estimates[index].marginSeconds : 0)
+        }
+        guard let ready = options.indices.min(by: { (options[$0].tier, cost($0)) < (options[$1].tier, cost($1)) }) else {
+            return nil
+        }
+        var chosen = ready
+        var chosenCost = cost(ready)
+        for index in estimates.indices where request.mayWait && options[index].isFull && !options[index].isAvoided {
+            let position = options[index].taken + 1 - options[index].slots
+            let wait = estimates[index].serviceSeconds * Double(position) / Double(options[index].slots)
+            guard wait < estimates[ready].patienceSeconds, wait + cost(index) < chosenCost else { continue }
+            chosen = index
+            chosenCost = wait + cost(index)
+        }
+        member = options[chosen].member
+        outlook = outlooks.isEmpty ? nil : outlooks[chosen]
+        waitSeconds = chosen == ready ? nil : min(estimates[ready].patienceSeconds, Self.maxWaitSeconds)
+    }
+}

@@ -1,0 +1,86 @@
+import Dialects
+import Gossip
+import LocalModels
+import Selection
+import Transport
+
+/// Where a body has what its model reads, and what sets its cache apart.
+struct PromptLayout {
+    let scan: InferenceBody
+    let body: UnsafeRawBufferPointer
+
+    /// More of a key or salt is not hashed.
+    private static let maxKeyBytes = 1024
+    /// Claude Code's billing note stands within this many bytes from the start of its instructions.
+    private static let maxBillingBytes = 512
+
+    /// - Parameter sharers: who shares cached prompts with this request.
+    func prefixes(model: String, sharers: String, in index: PrefixIndex) -> PromptPrefixes {
+        var builder = PromptPrefixes.Builder(for: index, hasFiles: scan.hasImages || scan.hasAudio)
+        builder.separate(by: model)
+        builder.separate(by: sharers)
+        if let salt { builder.separate(by: salt) }
+        if let key { builder.setKey(key) }
+        if let tools = scan.tools { builder.append(bytes(tools)) }
+        if let instructions = scan.instructions { builder.append(bytes(withoutBillingNote(instructions))) }
+        if let prompt = scan.prompt {
+            let openingEnd = prompt.contains(scan.firstTurnEnd) ? scan.firstTurnEnd : prompt.upperBound
+            builder.append(bytes(prompt.lowerBound..<openingEnd))
+            if case let turns = bytes(openingEnd..<prompt.upperBound), turns.contains(UInt8(ascii: "{")) {
+                builder.endOpening()
+                builder.append(turns)
+            }
+        }
+        return PromptPrefixes(builder, tokens: scan.estimatedPromptTokens)
+    }
+
+    /// `RequestNeeds.affinity`. Unlike the prefixes, it is the same at every node.
+    func affinity(model: String, sharers: String) -> UInt64 {
+        guard let key else { return 0 }
+        return AffinityKey.hash(key, AffinityKey.hash(sharers, AffinityKey.hash(model, 0))) | 1
+    }
+
+    private var key: UnsafeRawBufferPointer? {
+        scan.promptCacheKey.flatMap { $0.isEmpty ? nil : bytes($0.prefix(Self.maxKeyBytes)) }
+    }
+
+    private var salt: UnsafeRawBufferPointer? {
+        scan.kind(of: .cacheSalt) == nil ? nil : scan.cacheSalt.map { bytes($0.prefix(Self.maxKeyBytes)) }
+    }
+
+    private func bytes(_ range: Range<Int>) -> UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: body[range]) }
+
+    /// The note differs between requests, and no model gets it. It ends with its line or its string.
+    private func withoutBillingNote(_ instructions: Range<Int>) -> Range<Int> {
+        let start = instructions.prefix(Self.maxBillingBytes)
+        let prefix = UnsafeRawBufferPointer(start: billingNotePrefix.utf8Start, count: billingNotePrefix.utf8CodeUnitCount)
+        guard bytes(start).contains(text: billingNotePrefix),
+            let note = start.first(where: { body[$0...].starts(with: prefix) }),
+            let end = body[note..<start.upperBound].firstIndex(where: {
+                $0 == UInt8(ascii: "\"") || $0 == UInt8(ascii: "\\")
+            })
+        else { return instructions }
+        return end..<instructions.upperBound
+    }
+}
+
+extension InferenceRequest {
+    /// Hashes the prompt, unless there is only one server that could run the request.
+    public func indexPrompt(_ scan: InferenceBody, at routes: ModelRoutes, _ state: MeshState) {
+        guard routes.hasChoice, route.generatesText else { return }
+        let layout = PromptLayout(scan: scan, body: receivedBytes)
+        let sharers = cacheSharers(in: routes.promptCache, user: inFlight.user ?? needs.user, at: state.me)
+        prompt = layout.prefixes(model: routes.id, sharers: sharers, in: state.prefixes)
+        needs.affinity = layout.affinity(model: routes.id, sharers: sharers)
+    }
+
+    /// Records that the request is sent to a place, until `InFlightRequest.endWork`.
+    ///
+    /// - Parameter isBuffered: whether the place may hold a stream back until it is complete.
+    func beginWork(at tracker: @autoclosure () -> WorkTracker, isBuffered: Bool = false) {
+        guard let prompt else { return }
+        let work = tracker().begin(prompt, isStream: isStream && !isBuffered, now: loop.now)
+        // A translation says that nothing was cached if its server has not said anything.
+        inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
+    }
+}

@@ -1,0 +1,140 @@
+import Base
+
+/// What one place's prefix cache is believed to hold: what was sent there, as far as the place has kept prefixes of that age before.
+///
+/// A cache forgets as it reads other text, so a prefix's age is the number of tokens that the place has read since its last use.
+struct CacheModel {
+    /// A stretch of a prompt that was sent to the place before.
+    struct Stretch {
+        var start = 0.0
+        var end = 0.0
+        var ageClass = 0
+        var tokens: Double { end - start }
+    }
+
+    /// How much of a prompt a place has seen.
+    struct Match {
+        var prefixCount = 0
+        /// A beginning that other requests have used since, such as an agent's instructions, and the rest.
+        var recent = Stretch()
+        var older = Stretch()
+        var expectedTokens = 0.0
+        /// `PrefixIndex.Entry.streak` of the longest prefix.
+        var streak = 0
+        /// If the place has had the request's conversation or its `prompt_cache_key`: how many prompts this node has sent anywhere since.
+        var promptsSinceLastTurn: UInt32?
+    }
+
+    /// A streak ends when this many requests in a row begin otherwise.
+    private static let streakGap: UInt16 = 4
+    /// A prefix with a longer streak is common to much of the place's work, and belongs to no one conversation.
+    static let commonStreak = 12
+    /// Weight of the newest report in a hit rate.
+    private static let learningRate: Float = 0.15
+    /// Servers cache whole blocks, and tokens are estimated. So a stretch teaches nothing unless it has this length and share of its prompt.
+    private static let minLessonTokens = 256.0
+    private static let minLessonShare = 0.25
+
+    /// Sets this place's entries in the index apart. Nil while it has none.
+    private var salt: UInt64?
+    private var tokensRead: UInt32 = 0
+    private var requests: UInt16 = 0
+    /// The share of prefixes that were still cached, by the number of bits of their age.
+    private var hitRates = InlineArray<33, Float>(repeating: 1)
+
+    func match(_ prompt: PromptPrefixes) -> Match {
+        guard let salt else { return Match() }
+        return prompt.index.table.withLock { table in
+            var match = textMatch(prompt, in: table, salt: salt)
+            if let key = prompt.key, let entry = table.find(key ^ salt) {
+                match.promptsSinceLastTurn = table.clock &- entry.usedAt
+            }
+            return match
+        }
+    }
+
+    private func textMatch(_ prompt: PromptPrefixes, in table: PrefixIndex.Table, salt: UInt64) -> Match {
+        func entry(_ count: Int) -> PrefixIndex.Entry? {
+            count == 0 ? nil : table.find(prompt.prefixes[count - 1].hash ^ salt)
+        }
+        let count = Self.largest(upTo: prompt.prefixes.count) { entry($0) != nil }
+        guard let longest = entry(count) else { return Match() }
+        let oldest = ageClass(of: longest)
+        let recentCount = Self.largest(upTo: count - 1) { entry($0).map(ageClass) ?? oldest < oldest }
+        var match = Match(prefixCount: count, streak: streak(of: longest))
+        match.recent = Stretch(end: prompt.tokens(inFirst: recentCount), ageClass: entry(recentCount).map(ageClass) ?? 0)
+        match.older = Stretch(start: match.recent.end, end: prompt.tokens(inFirst: count), ageClass: oldest)
+        match.expectedTokens = expectedTokens(of: match.recent) + expectedTokens(of: match.older)
+        if count >= prompt.openingCount ?? .max, match.streak <= Self.commonStreak, hitRates[oldest] > 0.5 {
+            match.promptsSinceLastTurn = table.clock &- longest.usedAt
+        }
+        return match
+    }
+
+    /// Records that a prompt is sent to the place.
+    mutating func insert(_ prompt: PromptPrefixes, uncachedTokens: Double) {
+        tokensRead &+= UInt32(truncatingIfNeeded: Int(uncachedTokens))
+        requests &+= 1
+        salt = prompt.index.table.withLock { table in
+            table.beginPrompt()
+            let salt = salt ?? AffinityKey.mix(UInt64(table.clock))
+            for prefix in prompt.prefixes {
+                table.use(prefix.hash ^ salt) { entry in
+                    entry.streak = UInt16(clamping: streak(of: entry) + 1)
+                    entry.tokensRead = tokensRead
+                    entry.requests = requests
+                }
+            }
+            if let key = prompt.key { table.use(key ^ salt) { _ in } }
+            return salt
+        }
+    }
+
+    /// Takes back what `insert` added for a prompt that the place did not read.
+    func remove(_ prompt: PromptPrefixes, beyond match: Match) {
+        guard let salt else { return }
+        prompt.index.table.withLock { table in
+            for prefix in prompt.prefixes[match.prefixCount...] where table.find(prefix.hash ^ salt)?.streak == 1 {
+                table.remove(prefix.hash ^ salt)
+            }
+            if let key = prompt.key, match.promptsSinceLastTurn == nil { table.remove(key ^ salt) }
+        }
+    }
+
+    /// Compares a prediction with what the server has reported.
+    mutating func learn(cachedTokens: Double, of prompt: PromptPrefixes, predicted match: Match) {
+        let minTokens = max(Self.minLessonTokens, prompt.tokens * Self.minLessonShare)
+        if match.recent.tokens >= minTokens { learn(cachedTokens: cachedTokens, about: match.recent) }
+        if match.older.tokens >= minTokens { learn(cachedTokens: cachedTokens, about: match.older) }
+    }
+
+    /// A hit also speaks for younger prefixes, and a miss against older ones.
+    private mutating func learn(cachedTokens: Double, about stretch: Stretch) {
+        let isHit = cachedTokens > (stretch.start + stretch.end) / 2
+        let rate = hitRates[stretch.ageClass] + ((isHit ? 1 : 0) - hitRates[stretch.ageClass]) * Self.learningRate
+        for younger in 0...stretch.ageClass { hitRates[younger] = max(hitRates[younger], rate) }
+        for older in stretch.ageClass..<hitRates.count { hitRates[older] = min(hitRates[older], rate) }
+    }
+
+    private func expectedTokens(of stretch: Stretch) -> Double { stretch.tokens * Double(hitRates[stretch.ageClass]) }
+
+    private func ageClass(of entry: PrefixIndex.Entry) -> Int {
+        UInt32.bitWidth - (tokensRead &- entry.tokensRead).leadingZeroBitCount
+    }
+
+    private func streak(of entry: PrefixIndex.Entry) -> Int {
+        requests &- entry.requests <= Self.streakGap ? Int(entry.streak) : 0
+    }
+
+    /// A binary search for the largest number in `0...limit` that passes a test. It assumes that 0 and all numbers up to the result pass.
+    @inline(__always)
+    private static func largest(upTo limit: Int, where passes: (Int) -> Bool) -> Int {
+        var low = 0
+        var high = limit
+        while low < high {
+            let middle = (low + high + 1) / 2
+            if passes(middle) { low = middle } else { high = middle - 1 }
+        }
+        return low
+    }
+}

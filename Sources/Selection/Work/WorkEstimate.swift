@@ -1,0 +1,125 @@
+/// What one prompt would meet at one place.
+public struct Outlook: Sendable {
+    var match = CacheModel.Match()
+    /// The prompt tokens that the server reads first.
+    var waitingTokens = 0.0
+    /// In tokens per second; nil until measured.
+    var readingSpeed: Double?
+    var writingSpeed: Double?
+    var isSpeedOutdated = false
+    var meanAnswerTokens = 0.0
+    /// The requests that the server runs, and the least time for which those of this node have run.
+    var running = 0.0
+    var youngestSeconds = 0.0
+    /// Nil unless the place is another node that reports its work.
+    var reportedServers: Int?
+}
+
+/// What a request costs at a place once it has a slot there. Sites and the servers of a pool are compared by it.
+public struct WorkEstimate: Sendable, Equatable, Codable {
+    /// The time to read the prompts that wait.
+    public var promptsSeconds = 0.0
+    /// The time to read this request's uncached tokens.
+    public var readingSeconds = 0.0
+    /// By how much the requests that run slow down the answer.
+    public var runningSeconds = 0.0
+    /// The part of `readingSeconds` for text that another place has cached, and what that part counts in the choice.
+    public var rereadingSeconds = 0.0
+    public var rereadingCostSeconds = 0.0
+    /// The time to write a typical answer.
+    public var answerSeconds = 0.0
+    /// How long the requests there hold their slots.
+    public var serviceSeconds = 0.0
+    public var cachedTokens = 0
+
+    /// The least gain for which a request leaves its place.
+    static let minMarginSeconds = 0.02
+    private static let marginShareOfAnswer = 0.05
+
+    /// What another place must gain to take a request from its home, or from the place of its conversation.
+    public var marginSeconds: Double { Self.minMarginSeconds + answerSeconds * Self.marginShareOfAnswer }
+
+    /// The time to read what no place has cached.
+    var newTextSeconds: Double { max(readingSeconds - rereadingSeconds, 0) }
+
+    /// The cost that an idle place with the best cache would not have.
+    var avoidableSeconds: Double { promptsSeconds + runningSeconds + rereadingCostSeconds }
+
+    public var costSeconds: Double { avoidableSeconds + newTextSeconds }
+
+    /// How long a wait for a slot elsewhere may be to be better than a free slot here.
+    public var patienceSeconds: Double { promptsSeconds + rereadingCostSeconds - marginSeconds }
+
+    var isInRange: Bool {
+        [
+            promptsSeconds, readingSeconds, runningSeconds, rereadingSeconds, rereadingCostSeconds, answerSeconds,
+            serviceSeconds,
+        ]
+        .allSatisfy { $0 >= 0 && $0 < 1e15 }
+    }
+}
+
+/// Estimates one request's work at each of its places. It is a pure function of their outlooks.
+public struct WorkEstimator {
+    /// This many running requests make a token take twice as long.
+    private static let runningForHalfSpeed = 128.0
+    /// A prompt and the answers that run hold each other up. Each answer beyond a few adds this share of the time for the prompt.
+    private static let interferencePerRequest = 0.15
+    private static let quietRunning = 3.0
+    /// Reading a text again also delays all later requests, and displaces other text from the cache. So its time counts several times.
+    private static let rereadingWeight = 4.0
+    /// Most answers are far shorter than their limit, so none counts as longer than this.
+    private static let typicalAnswerTokens = 200
+
+    private let promptTokens: Double
+    private let answerTokens: Double
+    /// The best of all places. One that is not measured counts as just as fast, so that it is tried.
+    private var readingSpeed: Double?
+    private var writingSpeed: Double?
+    private var bestMatch = CacheModel.Match()
+    /// The length of other answers, which a queued request waits for.
+    private var otherAnswerTokens = 0.0
+    /// The index of the place that had the conversation's last turn, or the last request with its `prompt_cache_key`.
+    public private(set) var familiar: Int?
+
+    /// - Parameter outlooks: nil for each place that cannot take the request.
+    public init(_ prompt: PromptPrefixes, answerTokens: Int, among outlooks: [Outlook?]) {
+        promptTokens = prompt.tokens
+        self.answerTokens = Double(min(max(answerTokens, 1), Self.typicalAnswerTokens))
+        var closest = (prefixCount: -1, recency: 0)
+        for case (let index, let outlook?) in outlooks.enumerated() {
+            if let speed = outlook.readingSpeed { readingSpeed = max(readingSpeed ?? 0, speed) }
+            if let speed = outlook.writingSpeed { writingSpeed = max(writingSpeed ?? 0, speed) }
+            if outlook.match.expectedTokens > bestMatch.expectedTokens { bestMatch = outlook.match }
+            otherAnswerTokens = max(otherAnswerTokens, outlook.meanAnswerTokens)
+            guard let since = outlook.match.promptsSinceLastTurn else { continue }
+            let closeness = (prefixCount: outlook.match.prefixCount, recency: -Int(since))
+            if closeness > closest {
+                closest = closeness
+                familiar = index
+            }
+        }
+    }
+
+    public func estimate(_ outlook: Outlook) -> WorkEstimate {
+        let reading = (outlook.isSpeedOutdated ? nil : outlook.readingSpeed) ?? readingSpeed ?? ServerSpeed.typicalReading
+        let writing = outlook.writingSpeed ?? writingSpeed
+        let cached = outlook.match.expectedTokens
+        var estimate = WorkEstimate(cachedTokens: Int(cached))
+        estimate.promptsSeconds = outlook.waitingTokens / reading
+        estimate.readingSeconds = max(promptTokens - cached, 0) / reading
+        estimate.rereadingSeconds = (bestMatch.expectedTokens - cached) / reading
+        estimate.rereadingCostSeconds = estimate.rereadingSeconds * Self.rereadingWeight / sharers
+        estimate.answerSeconds = answerTokens / (writing ?? ServerSpeed.typicalWriting)
+        let othersSeconds = estimate.answerSeconds * max(otherAnswerTokens / answerTokens, 1)
+        estimate.serviceSeconds = max(
+            estimate.promptsSeconds + estimate.newTextSeconds + othersSeconds, outlook.youngestSeconds)
+        let slowdown = writing == nil ? 0 : outlook.running / Self.runningForHalfSpeed
+        let interference = max(outlook.running - Self.quietRunning, 0) * Self.interferencePerRequest
+        estimate.runningSeconds = estimate.answerSeconds * slowdown + estimate.newTextSeconds * interference
+        return estimate
+    }
+
+    /// A beginning that most requests have, such as a table's instructions, is worth having at every place. Its cost is divided among them.
+    private var sharers: Double { Double(max(bestMatch.streak - CacheModel.commonStreak, 1)) }
+}

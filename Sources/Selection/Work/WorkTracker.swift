@@ -1,0 +1,217 @@
+import Base
+import Gossip
+
+/// What this node knows of the work at one place: its cache, the prompts that wait, and its speed. A place is a model at one of this node's
+/// servers, or at another node. All workers share it.
+public final class WorkTracker: Sendable {
+    fileprivate struct State {
+        var cache = CacheModel()
+        var queue = ReadingQueue()
+        var speed = ServerSpeed()
+        /// Nil unless the place is another node, and has reported its work.
+        var reported: ReportedWork?
+        /// This node's requests there, and when it sent the last, in monotonic nanoseconds.
+        var running = 0
+        var lastSentAt: UInt64?
+        var hasReportedCachedTokens = false
+
+        var readingSpeed: Double? { reported?.report.readingSpeed ?? speed.reading }
+
+        mutating func advance(to now: UInt64) {
+            let tokensPerSecond = readingSpeed ?? WorkTracker.slowReading
+            queue.advance(to: now, tokensPerSecond: tokensPerSecond)
+            reported?.advance(to: now, tokensPerSecond: tokensPerSecond)
+        }
+
+        func hasSent(within nanoseconds: UInt64, now: UInt64) -> Bool { lastSentAt.map { now < $0 &+ nanoseconds } ?? false }
+    }
+
+    /// Until its speed is measured, a place is trusted to read only this many tokens a second.
+    private static let slowReading = 500.0
+    /// A place that was not used for this long gets another chance to show its speed, in nanoseconds.
+    private static let speedLifetime: UInt64 = 300_000_000_000
+    /// A gossiped report may be this old when it arrives, in nanoseconds.
+    private static let gossipDelay: UInt64 = 10_000_000_000
+
+    fileprivate let state = Locked(State())
+
+    public init() {}
+
+    /// What a prompt would meet there now.
+    public func outlook(for prompt: PromptPrefixes, now: UInt64) -> Outlook {
+        state.withLock { state in
+            state.advance(to: now)
+            let match = state.cache.match(prompt)
+            return Outlook(
+                match: match,
+                waitingTokens: state.reported?.waitingTokens(cachedTokens: match.expectedTokens, now: now)
+                    ?? state.queue.tokens,
+                readingSpeed: state.readingSpeed, writingSpeed: state.reported?.report.writingSpeed ?? state.speed.writing,
+                isSpeedOutdated: state.lastSentAt != nil && !state.hasSent(within: Self.speedLifetime, now: now),
+                meanAnswerTokens: state.speed.meanAnswerTokens,
+                running: Double(state.running),
+                youngestSeconds: state.running > 0 ? Double(now - min(state.lastSentAt ?? now, now)) * 1e-9 : 0,
+                reportedServers: state.reported?.report.servers)
+        }
+    }
+
+    /// Records that a request is sent there. The caller must `end` the result.
+    ///
+    /// - Parameter isStream: whether its first token will arrive as soon as the prompt is read.
+    public func begin(_ prompt: PromptPrefixes, isStream: Bool, now: UInt64) -> TrackedRequest {
+        let start = state.withLock { state in
+            state.advance(to: now)
+            let match = state.cache.match(prompt)
+            let uncached = max(prompt.tokens - match.expectedTokens, 0)
+            let ahead = state.queue.tokens
+            state.cache.insert(prompt, uncachedTokens: uncached)
+            state.reported?.add(tokens: uncached)
+            state.running += 1
+            state.lastSentAt = now
+            let id = state.queue.append(tokens: uncached, isStream: isStream)
+            return TrackedRequest.Start(id: id, match: match, tokensAhead: ahead, at: now)
+        }
+        return TrackedRequest(prompt, at: self, start, isStream: isStream)
+    }
+
+    /// Call this when the place has stopped. Its successor starts with an empty cache, and may run on other hardware.
+    public func forget() {
+        state.withLock { state in
+            state.cache = CacheModel()
+            state.speed = ServerSpeed()
+            state.reported = nil
+            state.hasReportedCachedTokens = false
+        }
+    }
+
+    // MARK: Reports
+
+    /// Applies a report that came with a response.
+    public func apply(_ report: WorkReport, now: UInt64) {
+        state.withLock { $0.reported = ReportedWork(report, after: $0.reported, now: now) }
+    }
+
+    /// Applies a gossiped report, unless it may lack requests of this node.
+    public func apply(gossiped report: WorkReport, now: UInt64) {
+        state.withLock { state in
+            guard !state.hasSent(within: Self.gossipDelay, now: now) else { return }
+            state.reported = ReportedWork(report, after: state.reported, now: now)
+        }
+    }
+
+    /// The report on a model's servers; nil if there are none.
+    public static func report(on servers: some Collection<WorkTracker>, now: UInt64) -> WorkReport? {
+        guard !servers.isEmpty else { return nil }
+        var least = Double.infinity
+        var total = 0.0
+        var reading = Mean()
+        var writing = Mean()
+        for server in servers {
+            server.state.withLock { state in
+                state.advance(to: now)
+                least = min(least, state.queue.tokens)
+                total += state.queue.tokens
+                reading.add(state.speed.reading)
+                writing.add(state.speed.writing)
+            }
+        }
+        return WorkReport(
+            servers: servers.count, leastTokens: least, otherTokens: (total - least) / Double(max(servers.count - 1, 1)),
+            readingSpeed: reading.value, writingSpeed: writing.value)
+    }
+
+    /// The mean of the values that are known.
+    private struct Mean {
+        private var sum = 0.0
+        private var count = 0.0
+
+        var value: Double? { count > 0 ? sum / count : nil }
+
+        mutating func add(_ value: Double?) {
+            guard let value else { return }
+            sum += value
+            count += 1
+        }
+    }
+}
+
+/// One request at one place, from which its `WorkTracker` learns.
+public final class TrackedRequest {
+    fileprivate struct Start {
+        let id: Int
+        let match: CacheModel.Match
+        /// The prompt tokens that the place had to read first.
+        let tokensAhead: Double
+        /// In monotonic nanoseconds.
+        let at: UInt64
+    }
+
+    /// The counts in a response. Each is nil if it is missing.
+    public struct Usage {
+        let promptTokens: Int?
+        let cachedTokens: Int?
+        let answerTokens: Int?
+
+        public init(promptTokens: Int? = nil, cachedTokens: Int? = nil, answerTokens: Int? = nil) {
+            self.promptTokens = promptTokens
+            self.cachedTokens = cachedTokens
+            self.answerTokens = answerTokens
+        }
+    }
+
+    private let prompt: PromptPrefixes
+    private let tracker: WorkTracker
+    private let start: Start
+    private let isStream: Bool
+    private var answerBeganAt: UInt64?
+
+    fileprivate init(_ prompt: PromptPrefixes, at tracker: WorkTracker, _ start: Start, isStream: Bool) {
+        self.prompt = prompt
+        self.tracker = tracker
+        self.start = start
+        self.isStream = isStream
+    }
+
+    /// Records the first token of a stream, or the arrival of a whole answer. Further calls do nothing.
+    public func answerBegan(now: UInt64) {
+        guard answerBeganAt == nil else { return }
+        answerBeganAt = now
+        tracker.state.withLock { state in
+            state.advance(to: now)
+            state.queue.remove(start.id, wasRead: true)
+        }
+    }
+
+    /// Call this once.
+    public func end(_ usage: Usage = Usage(), now: UInt64) {
+        tracker.state.withLock { state in
+            state.running -= 1
+            guard let answerBeganAt else {
+                state.queue.remove(start.id, wasRead: false)
+                return state.cache.remove(prompt, beyond: start.match)
+            }
+            let read = start.tokensAhead + prompt.tokens - learnCachedTokens(from: usage, &state)
+            let written = Double(usage.answerTokens ?? 0)
+            let waited = Double(answerBeganAt - min(start.at, answerBeganAt)) * 1e-9
+            if isStream {
+                state.speed.addReading(tokens: read, seconds: waited)
+                state.speed.addWriting(tokens: written, seconds: Double(now - min(answerBeganAt, now)) * 1e-9)
+            } else if usage.answerTokens != nil {
+                let seconds = Double(now - min(start.at, now)) * 1e-9
+                state.speed.addWhole(promptTokens: read, answerTokens: written, seconds: seconds)
+            }
+        }
+    }
+
+    /// - Returns: the cached tokens as the server has reported them, or else as predicted.
+    private func learnCachedTokens(from usage: Usage, _ state: inout WorkTracker.State) -> Double {
+        if usage.cachedTokens ?? 0 > 0 { state.hasReportedCachedTokens = true }
+        // Some servers leave out a count of zero.
+        guard let cached = usage.cachedTokens ?? (state.hasReportedCachedTokens ? 0 : nil), let all = usage.promptTokens,
+            all > 0
+        else { return start.match.expectedTokens }
+        let tokens = prompt.tokens * min(Double(cached) / Double(all), 1)
+        state.cache.learn(cachedTokens: tokens, of: prompt, predicted: start.match)
+        return tokens
+    }
+}

@@ -1,0 +1,58 @@
+import Gossip
+
+/// A scheduled event in a routing study.
+struct StudyEvent: Comparable {
+    enum Kind {
+        case arrival
+        /// A request has reached a site.
+        case reach(site: Int, queues: Bool)
+        /// The site's refusal has reached the entry node, with the site's load at that time.
+        case refusal(site: Int, StudyLoad)
+        /// The first token is ready, and the response head leaves the site.
+        case firstToken(site: Int)
+        /// The response head has reached the entry node, with the site's load when it was sent.
+        case head(site: Int, StudyLoad)
+        /// A site's next running request completes, unless the completion was rescheduled since (`attempt`).
+        case completion(site: Int)
+        /// The end of a response has reached the entry node.
+        case end(site: Int)
+        /// The entry node detects that a site has failed the request.
+        case requestLost(site: Int, isUnreached: Bool)
+        /// A site reports its load.
+        case report(site: Int)
+        case loadReceived(site: Int, StudyLoad)
+        /// An entry node's load probe has reached a site, or its reply has reached the entry node.
+        case probe(site: Int, entry: Int)
+        case probeAnswer(site: Int, entry: Int, StudyLoad)
+        /// A site fails along with its node, or its job ends or starts.
+        case death(site: Int)
+        case jobEnd(site: Int)
+        case jobStart(site: Int)
+        /// A site's new status becomes known to all nodes.
+        case statusKnown(site: Int, StudySiteStatus)
+    }
+
+    var at: Double
+    var order: Int
+    var kind: Kind
+    var request: Int
+    /// The request attempt that the event belongs to. Events of earlier attempts are ignored.
+    var attempt: Int
+
+    static func < (a: StudyEvent, b: StudyEvent) -> Bool { a.at == b.at ? a.order < b.order : a.at < b.at }
+    static func == (a: StudyEvent, b: StudyEvent) -> Bool { a.order == b.order }
+}
+
+/// A site's reported load.
+struct StudyLoad {
+    var slots: Int
+    var running: Int
+    var waiting: Int
+    var work: WorkReport?
+    var at: Double
+}
+
+/// The state of a site's model as known to other sites.
+enum StudySiteStatus {
+    case running, draining, starting, dead
+}
