@@ -51,6 +51,7 @@ package struct UsageCapability: Capability {
     private func addMetrics(to page: inout MetricsPage) {
         recorder.metrics.addEntered(to: &page)
         recorder.metrics.addServed(meshState.localModels, to: &page)
+        meshState.view.addEstimateMetrics(to: &page)
         recorder.accounts.addMetrics(to: &page)
         reconciler.addMetrics(to: &page)
         recorder.traces?.addMetrics(to: &page)

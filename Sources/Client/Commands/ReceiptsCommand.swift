@@ -200,6 +200,8 @@ extension Decision {
                 step.excluded.indices.contains(index) ? step.excluded[index] ?? "" : "",
             ])
         }
-        return table.text
+        var parts = WaitTable()
+        for (place, wait) in zip(places, isInRange ? waits(number) : []) { parts.add(place.name, wait) }
+        return table.text + parts.text
     }
 }

@@ -40,6 +40,7 @@ struct RouteResponse: Decodable {
         var roundTripSeconds: Double?
         var failedSecondsAgo: Double?
         var expectedSeconds: Double?
+        var wait: ExpectedWait?
     }
     var model: String
     var chosen: String?

@@ -59,7 +59,7 @@ extension RouteResponse {
             table.add(
                 [
                     isChosen ? ">" : "", "\(candidate.site)/\(candidate.node ?? "-")",
-                    seconds < 1 ? "\(Int((seconds * 1000).rounded())) ms" : "\(hundredths(seconds)) s",
+                    WaitTable.duration(seconds),
                     Bar.text(seconds / longest, width: Self.barWidth, usesUnicode: usesUnicode),
                     isChosen ? reason ?? "" : "",
                 ], [1: isChosen ? .strong : nil, 3: isChosen ? .good : nil])
@@ -85,11 +85,13 @@ extension RouteResponse {
                 short(candidate.failedSecondsAgo, unit: " s ago"), candidate.excluded ?? "",
             ])
         }
+        var waits = WaitTable()
+        for candidate in candidates { waits.add("\(candidate.site)/\(candidate.node ?? "-")", candidate.wait) }
         return """
-            \(barChart(palette))
+            \(barChart(palette))\(waits.text)
             \(table.text(palette))\(scaling.map { "\n\(Quoting.cut($0, scalars: 2000))\n" } ?? "")
-            CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. A site with a free slot of its own
-            comes first; else the one that is expected to answer the soonest: round trip, and what a refusal would cost.
+            CHANCE: of a free slot, from the last reported load, what this node sent since, and their age. This node's own site comes first
+            unless another is clearly sooner. OWN PROMPT is for --tokens, none of them cached.
 
             """
     }

@@ -15,15 +15,30 @@ import { requestTable } from "./requests.js";
 import { findingList, findingsAbout, siteLink } from "./troubles.js";
 import { REASONS } from "./words.js";
 
-/** Routing candidates: the selected one first, then by score, then the excluded ones with the reason. */
+const WAIT_PARTS = {
+    distanceSeconds: "for the distance", slotSeconds: "for a slot", promptsSeconds: "for other prompts",
+    readingSeconds: "for its own prompt", runningSeconds: "for other answers", lateSeconds: "for recent delays",
+};
+const NOTICEABLE_SECONDS = 0.001;
+
+function expectedWait({ expectedSeconds, wait }) {
+    const parts = Object.entries(WAIT_PARTS).filter(([part]) => wait[part] >= NOTICEABLE_SECONDS)
+        .map(([part, words]) => `${duration(wait[part])} ${words}`);
+    return h("p", {}, (parts.length ? `Expected wait ${duration(expectedSeconds)}: ${parts.join(", ")}` : "No wait expected")
+        + (wait.cachedTokens > 0 ? `; about ${count(wait.cachedTokens)} tokens cached` : ""));
+}
+
+/** Routing candidates: the selected one first, then by expected wait, then the excluded ones with the reason. */
 export function candidates(all, chosen, chosenLabel = "goes here") {
     const isChosen = candidate => candidate.site === chosen?.site && (!chosen.node || candidate.node === chosen.node);
-    const sorted = [...all].sort((a, b) => isChosen(b) - isChosen(a) || (b.score ?? -1) - (a.score ?? -1));
+    const seconds = candidate => candidate.excluded ? Number.MAX_VALUE : candidate.expectedSeconds ?? 0;
+    const sorted = [...all].sort((a, b) => isChosen(b) - isChosen(a) || seconds(a) - seconds(b));
     return h("ol", { class: "candidates" }, sorted.map(candidate => h("li", {
         class: isChosen(candidate) ? "chosen" : candidate.excluded ? "out" : "", "data-key": `${candidate.site}/${candidate.node}`,
     },
     h("div", { class: "who" }, mark(isChosen(candidate) ? "good" : candidate.excluded ? "bad" : "idle"),
         link(siteLink(candidate.site), `${candidate.site}/${candidate.node}`), isChosen(candidate) && h("strong", {}, chosenLabel)),
+    candidate.wait && expectedWait(candidate),
     candidate.excluded
         ? h("p", {}, `Excluded: ${candidate.excluded}`)
         : h("p", {}, bar(candidate.score), `${Math.round((candidate.score ?? 0) * 100)} % chance of a free slot; `
@@ -74,6 +89,19 @@ const variants = places => table("Sites that offer the model", [
     { title: "Access", cell: place => place.highAssurance ? "users logged in at that site" : place.policy },
 ], places, { key: place => `${place.site}/${place.node}` });
 
+const tokenShare = field => ({ totals }) => totals.promptTokens ? `${Math.round(100 * totals[field] / totals.promptTokens)} %` : DASH;
+const meanWait = field => ({ totals }) => totals.streams ? duration(totals[field] / totals.streams) : DASH;
+
+const estimates = places => table("Estimates and outcomes since this node started", [
+    { title: "Site", cell: place => link(siteLink(place.site), `${place.site}/${place.node}`) },
+    { title: "Prompt tokens", isNumber: true, cell: place => count(place.totals.promptTokens) },
+    { title: "Expected cached", isNumber: true, cell: tokenShare("expectedCachedTokens") },
+    { title: "Reported cached", isNumber: true, cell: tokenShare("cachedTokens") },
+    { title: "Expected wait", isNumber: true, cell: meanWait("expectedWaitSeconds") },
+    { title: "Real wait", isNumber: true, cell: meanWait("realWaitSeconds") },
+    { title: "Mean error", isNumber: true, cell: meanWait("waitErrorSeconds") },
+], places, { key: place => `${place.site}/${place.node}` });
+
 export const model = {
     title: "Model",
     every: 5,
@@ -98,6 +126,7 @@ export const model = {
             data && section("Current routing", h("p", { class: "verdict" }, routeSummary(data.route)),
                 candidates(data.route.candidates, data.route.chosen && { site: data.route.chosen, node: data.route.node })),
             data && section("Sites", variants(data.catalog.models.find(entry => entry.id === name)?.sites ?? [])),
+            data?.route.history.length > 0 && section("Caches and waits", estimates(data.route.history)),
             data?.plan && jobSection(data.plan),
             data?.sharedJob && sharedJobSection(data.sharedJob, name),
             data && section("Recent requests", requestTable(data.receipts)),

@@ -2,7 +2,7 @@
 
 /** Why a site was chosen, as a part of a sentence. */
 export const REASONS = {
-    home: "this node's own site had a slot free",
+    home: "this node's own site had a slot free, and no other was clearly sooner",
     affinity: "it has processed this prompt's prefix before",
     spill: "it was expected to start soonest",
     only: "no other site could serve it",

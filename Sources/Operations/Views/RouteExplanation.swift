@@ -47,7 +47,8 @@ extension OperationsCapability {
             model: routes.id, chosen: step.map { candidates[$0.index].site }, node: step.map { candidates[$0.index].node },
             reason: step?.reason, queues: step?.queues,
             start: step == nil ? meshState.expectedStart(needs, routes).map { RouteExplanation.Start($0) } : nil,
-            scaling: node.demand.explainScaling(routes), candidates: candidates)
+            scaling: node.demand.explainScaling(routes), candidates: candidates,
+            history: routes.candidates.compactMap(RouteExplanation.History.init))
         guard let text = Receipt.json(explanation) else { throw APIError(unwritable: "the route") }
         await call.json(text)
     }
@@ -75,6 +76,21 @@ private struct RouteExplanation: Encodable {
     /// Where a server is being added, or why none is.
     var scaling: String
     var candidates: [Receipt.Seen]
+    var history: [History]
+
+    /// How the estimates for a candidate have turned out since this node started.
+    struct History: Encodable {
+        var site: String
+        var node: String
+        var totals: TrackRecord
+
+        init?(_ candidate: Candidate) {
+            guard let record = candidate.trackRecord else { return nil }
+            site = candidate.node.siteName
+            node = candidate.node.node
+            totals = record
+        }
+    }
 
     struct Start: Encodable {
         var site: String
@@ -91,7 +107,7 @@ private struct RouteExplanation: Encodable {
     }
 
     private enum CodingKeys: String, CodingKey {
-        case model, chosen, node, reason, queues, start, scaling, candidates
+        case model, chosen, node, reason, queues, start, scaling, candidates, history
     }
 
     func encode(to encoder: any Encoder) throws {
@@ -104,6 +120,7 @@ private struct RouteExplanation: Encodable {
         try fields.encode(start, forKey: .start)
         try fields.encode(scaling, forKey: .scaling)
         try fields.encode(candidates, forKey: .candidates)
+        try fields.encode(history, forKey: .history)
     }
 }
 
@@ -112,6 +129,11 @@ extension Schema {
         "model": .text, "chosen": .maybe(.text), "node": .maybe(.text), "reason": .maybe(.enumeration(RouteReason.self)),
         "queues": .maybe(.boolean),
         "start": .maybe(["site": .text, "node": .text, "underWay": .boolean, "etaSeconds": .optional(.number)]),
-        "scaling": .text, "candidates": [seen],
+        "scaling": .text, "candidates": [seen], "history": [["site": .text, "node": .text, "totals": trackRecord]],
+    ]
+
+    private static let trackRecord: Schema = [
+        "promptTokens": .integer, "expectedCachedTokens": .integer, "cachedTokens": .integer, "streams": .integer,
+        "expectedWaitSeconds": .number, "realWaitSeconds": .number, "waitErrorSeconds": .number,
     ]
 }
