@@ -101,7 +101,7 @@ class Handler(JSONHandler):
         else:
             usage = self.read_prompt(body, tokens)
             self.owner.decoder.generate(tokens)
-            self.answer(200, {**self.completion(WORD * tokens, "length", is_event=False), "usage": usage})
+            self.answer(200, {**self.completion(WORD * tokens, "stop", is_event=False), "usage": usage})
 
     def stream(self, body: dict, tokens: int) -> None:
         """Sends the head at once, as vLLM does. To save CPU time, all tokens but the first come in one event."""
@@ -109,7 +109,7 @@ class Handler(JSONHandler):
         usage = self.read_prompt(body, tokens)
         self.write_event(self.completion(WORD, None, is_event=True))
         self.owner.decoder.generate(tokens)
-        last = self.completion(WORD * (tokens - 1), "length", is_event=True)
+        last = self.completion(WORD * (tokens - 1), "stop", is_event=True)
         self.write_event(last)
         if (body.get("stream_options") or {}).get("include_usage"):
             usage = {name: value for name, value in usage.items() if value is not None}
