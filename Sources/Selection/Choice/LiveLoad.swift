@@ -37,6 +37,7 @@ public final class LiveLoad: Sendable {
     public func update(slots: Int, running: Int, waiting: Int, now: UInt64) {
         let before = reportReceivedAt.load(ordering: .relaxed)
         guard now >= before else { return }
+        shiftMeans(by: Double(Self.clamped(slots) - slotCount.load(ordering: .relaxed)))
         learn(
             free: Double(Self.clamped(slots) - Self.clamped(running) - Self.clamped(waiting)), since: before,
             now: now)
@@ -45,6 +46,15 @@ public final class LiveLoad: Sendable {
         waitingCount.store(Self.clamped(waiting), ordering: .relaxed)
         reportReceivedAt.store(now, ordering: .relaxed)
         sentSinceReport.store(0, ordering: .relaxed)
+    }
+
+    /// A change in the number of slots changes the free ones at once. Otherwise a pool that has grown would seem busy for a minute.
+    private func shiftMeans(by added: Double) {
+        guard added != 0 else { return }
+        let mean = Double(bitPattern: meanFreeBits.load(ordering: .relaxed))
+        let square = Double(bitPattern: meanSquareBits.load(ordering: .relaxed))
+        meanFreeBits.store((mean + added).bitPattern, ordering: .relaxed)
+        meanSquareBits.store((square + 2 * mean * added + added * added).bitPattern, ordering: .relaxed)
     }
 
     /// Updates the moving means, weighted by the time since the last report.

@@ -104,4 +104,9 @@ import Testing
         home.load.set(slots: 10, running: 10, waiting: 0)
         #expect(pick("abcdefgh|i")?.index == 1)
     }
+
+    @Test func aSiteThatHasGrownIsNotTakenForBusy() {
+        near.load.update(slots: 500, running: 0, waiting: 0, now: Case.at(1001))
+        #expect(near.load.sample().meanFree == 500 && near.load.sample().freeVariance == 0)
+    }
 }
