@@ -38,10 +38,10 @@ extension PromptPrefixes {
         static let maxBytes = 4 << 20
         private static let minBlockBytes = 1024
         /// A block is at least this fraction of the text before it, so that no prompt has more than some hundred prefixes.
-        private static let growthDivisor = 48
+        private static let growthDivisor = 32
         /// An embedded file has about this many times fewer tokens than a text of its size.
         private static let fileDivisor = 256
-        private static let usualPrefixCount = 60
+        private static let usualPrefixCount = 100
 
         fileprivate let index: PrefixIndex
         fileprivate var prefixes: [Prefix] = []
