@@ -36,6 +36,7 @@ FOREIGN = {
     "docs/first.md": ["--base-url https://NODE/resource_server/", "GET /v1/batches/{id}/result", "alcf-ai",
                       "alcf-ai agent configure", "alcf-proxy", "inference_base_url", "minerva"],
     "docs/usage.md": ["--enable-prompt-tokens-details"],
+    "docs/routing.md": ["--enable-prompt-tokens-details"],
     "docs/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
     "docs/globus.md": ["URL KEY_VARIABLE, URL"],
     "docs/internals/trust.md": ["certificate_revoked"],
