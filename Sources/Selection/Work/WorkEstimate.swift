@@ -77,6 +77,8 @@ public struct WorkEstimator {
     private var readingSpeed: Double?
     private var writingSpeed: Double?
     private var bestMatch = CacheModel.Match()
+    /// The recent requests that began with that match, at all places together.
+    private var streak = 0
     /// The length of other answers, which a queued request waits for.
     private var otherAnswerTokens = 0.0
     /// The index of the place that had the conversation's last turn, or the last request with its `prompt_cache_key`.
@@ -98,6 +100,9 @@ public struct WorkEstimator {
                 closest = closeness
                 familiar = index
             }
+        }
+        for case let outlook? in outlooks where outlook.match.prefixCount == bestMatch.prefixCount {
+            streak += outlook.match.streak
         }
     }
 
@@ -121,5 +126,5 @@ public struct WorkEstimator {
     }
 
     /// A beginning that most requests have, such as a table's instructions, is worth having at every place. Its cost is divided among them.
-    private var sharers: Double { Double(max(bestMatch.streak - CacheModel.commonStreak, 1)) }
+    private var sharers: Double { Double(max(streak - CacheModel.commonStreak, 1)) }
 }
