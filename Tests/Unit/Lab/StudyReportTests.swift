@@ -33,9 +33,9 @@ import Testing
             report.text == """
                 tests, seeds 1..5: 3 sites, 200 requests each, load 0.9
 
-                        wait s  x    p99  x     done s  x  p99  x  refused
-                oracle  2       1    3    1     20      1  30   1  0
-                best    3       1.5  5    1.67  20      1  30   1  0.333
+                        wait s  x    p99  x     token s  x  done s  x  p99  x  refused
+                oracle  2       1    3    1     0        1  20      1  30   1  0
+                best    3       1.5  5    1.67  0        1  20      1  30   1  0.333
 
                        expected                                     measured
                 BROKE  best, wait.mean: at most 1.4 times oracle's  1.5 x

@@ -28,14 +28,13 @@ import Testing
         #expect(outcome.cachedTokens <= outcome.inputTokens)
     }
 
-    /// The oracle optimizes each request, not the total. `best` spares a site's last slots, and may do slightly better.
-    @Test("no policy waits less than the oracle, except best, slightly", arguments: UInt64(1)...3)
+    /// The oracle optimizes each request, not the total. `best` spares a site's last slots, and holds each slot for less time.
+    @Test("only best waits less for a slot than the oracle of slots", arguments: UInt64(1)...3)
     func oracle(seed: UInt64) {
         let study = RoutingStudy.small()
-        let oracle = study.run(.oracle, seed: seed)[.firstTokenMean]
-        for placement in RoutingStudy.Placement.allCases where placement != .oracle {
-            let minimum = placement == .best ? 0.85 * oracle : oracle
-            #expect(study.run(placement, seed: seed)[.firstTokenMean] >= minimum, "\(placement)")
+        let oracle = study.run(.slotOracle, seed: seed)[.waitMean]
+        for placement in RoutingStudy.Placement.allCases where placement != .slotOracle {
+            #expect((study.run(placement, seed: seed)[.waitMean] < oracle) == (placement == .best), "\(placement)")
         }
     }
 
