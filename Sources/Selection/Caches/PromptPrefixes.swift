@@ -89,7 +89,7 @@ extension PromptPrefixes {
             size += weight(of: UnsafeRawBufferPointer(rebasing: text[start...]))
         }
 
-        /// Base64 is told from text by its lack of spaces.
+        /// Unlike text, base64 has no spaces.
         private func weight(of block: UnsafeRawBufferPointer) -> Int {
             let isFile = hasFiles && block.count >= Self.fileDivisor && !block.prefix(Self.fileDivisor).contains(0x20)
             return isFile ? block.count / Self.fileDivisor : block.count
