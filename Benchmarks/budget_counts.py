@@ -102,6 +102,16 @@ def count_turns_with_keys(program: pathlib.Path, folder: pathlib.Path) -> Result
         mesh.stop()
 
 
+def count_turns_with_choice(program: pathlib.Path, folder: pathlib.Path) -> Result:
+    folder.mkdir()
+    mesh = Mesh(program, folder, InferenceServer(), has_choice=True)
+    try:
+        mesh.start()
+        return count_turns(mesh, "chat", turn("chat", NEAR))
+    finally:
+        mesh.stop()
+
+
 def count_all(program: pathlib.Path) -> dict[str, Result]:
     """Results by the names that budgets.json has."""
     with tempfile.TemporaryDirectory(prefix="meshnode-bench-") as folder:
@@ -129,6 +139,7 @@ def count_all(program: pathlib.Path) -> dict[str, Result]:
         finally:
             mesh.stop()
         turns["turn.keys"] = count_turns_with_keys(program, pathlib.Path(folder) / "keys")
+        turns["turn.choice"] = count_turns_with_choice(program, pathlib.Path(folder) / "choice")
     return {
         "request.eventLoop": near.result(REQUESTS),
         "request.background": near_background.result(REQUESTS),

@@ -45,6 +45,7 @@ MEANINGS = {
     "turn.picture": "The turn in Anthropic's API, with a picture of 1 MB.",
     "turn.stored": "The turn in the Responses API, stored.",
     "turn.keys": "The chat turn with one of a thousand API keys, and a quota.",
+    "turn.choice": "The chat turn to a model with two sites and a pool, so that its prompt is hashed and looked up.",
 }
 UNITS = {"instructions": "instructions", "systemCalls": "system calls", "allocations": "allocations"}
 GROWTH, CALLS = 0.05, 0.5

@@ -272,12 +272,18 @@ class Rounds:
 class Mesh:
     """Two sites with a node each: the one that clients ask serves NEAR, the other one serves FAR."""
 
-    def __init__(self, program: pathlib.Path, folder: pathlib.Path, server: InferenceServer, **settings: object):
-        """:param settings: more fields of the topology"""
+    def __init__(self, program: pathlib.Path, folder: pathlib.Path, server: InferenceServer, has_choice: bool = False,
+                 **settings: object):
+        """:param has_choice: NEAR has a pool of two servers, and runs at the other site too
+        :param settings: more fields of the topology"""
         self.server = server
         self.log = folder / "log"
         ready, topology = folder / "ready.json", folder / "topology.json5"
         backend = {"kind": "openai", "url": self.server.url, "slots": 1024}
+        backends = {"alpha": {NEAR: backend}, "beta": {FAR: backend}}
+        if has_choice:
+            backends["alpha"][NEAR] = {"kind": "openai", "urls": [server.url, InferenceServer().url], "slots": 1024}
+            backends["beta"][NEAR] = backend
         topology.write_text(json.dumps({
             "federation": "bench", **settings,
             # Which requests are sampled differs from run to run. The ring is small so that the warm-up fills it.
@@ -285,8 +291,9 @@ class Mesh:
             "tokens": {"user": TOKEN, "viewer": f"{TOKEN}-viewer", "operator": f"{TOKEN}-operator"},
             "sites": [{
                 "site": site, "nodes": [{"node": "n1", "apiPort": free_port(), "meshPort": free_port()}],
-                "models": [{"id": model, "capabilities": ["chat", "tools", "images"], "backend": backend}],
-            } for site, model in (("alpha", NEAR), ("beta", FAR))]}))
+                "models": [{"id": model, "capabilities": ["chat", "tools", "images"], "backend": backend}
+                           for model, backend in models.items()],
+            } for site, models in backends.items()]}))
         # `up` makes certificates and configurations, with which the nodes are then run under valgrind.
         up = [program, "up", topology, "--state", folder / "state", "--ready-file", ready]
         with running(up, 0, self.log) as process:
