@@ -31,7 +31,10 @@ private let invalidStudies: [(String, String)] = [
     (study("request: 3"), "2: request: unknown key; did you mean `requests`"),
     (study("load: 1"), "2: load: the key is given twice"),
     (study("requests: 99"), "2: requests: found 99; allowed: an integer from 100 to 2000000"),
-    (study("placements: ['best', 'worst']"), "2: placements[1]: found \"worst\"; allowed: \"oracle\", \"best\""),
+    (
+        study("placements: ['best', 'worst']"),
+        "2: placements[1]: found \"worst\"; allowed: \"oracle\", \"slotOracle\", \"best\""
+    ),
     (study("placements: ['best', 'best']"), "2: placements[1]: found \"best\", which line 2 has already"),
     (study("deaths: { share: 0.5 }"), "2: deaths.atSeconds: is missing; allowed: a number of seconds"),
     (study("deaths: { share: 1, atSeconds: 3 }"), "2: deaths.share: found 1; allowed: a number from 0 to 0.9"),
