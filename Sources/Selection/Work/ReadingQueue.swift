@@ -4,6 +4,7 @@
 struct ReadingQueue {
     private struct Prompt {
         let id: Int
+        let isStream: Bool
         var tokensLeft: Double
         var awaitsFirstToken: Bool
     }
@@ -19,7 +20,7 @@ struct ReadingQueue {
     /// - Returns: the prompt's ID.
     mutating func append(tokens added: Double, isStream: Bool) -> Int {
         nextID += 1
-        prompts.append(Prompt(id: nextID, tokensLeft: added, awaitsFirstToken: isStream))
+        prompts.append(Prompt(id: nextID, isStream: isStream, tokensLeft: added, awaitsFirstToken: isStream))
         tokens += added
         return nextID
     }
@@ -39,6 +40,9 @@ struct ReadingQueue {
         }
         tokens = 0
     }
+
+    /// Whether an earlier stream has no first token yet.
+    func hasStream(before id: Int) -> Bool { prompts.first(where: \.isStream).map { $0.id < id } ?? false }
 
     /// - Parameter wasRead: false if the request has ended without an answer.
     mutating func remove(_ id: Int, wasRead: Bool) {

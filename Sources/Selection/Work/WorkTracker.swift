@@ -164,6 +164,8 @@ public final class TrackedRequest {
     private let start: Start
     private let isStream: Bool
     private var answerBeganAt: UInt64?
+    /// Some servers read prompts side by side. The wait of one that has overtaken another says nothing of their speed.
+    private var hasOvertaken = false
 
     fileprivate init(_ prompt: PromptPrefixes, at tracker: WorkTracker, _ start: Start, isStream: Bool) {
         self.prompt = prompt
@@ -178,6 +180,7 @@ public final class TrackedRequest {
         answerBeganAt = now
         tracker.state.withLock { state in
             state.advance(to: now)
+            hasOvertaken = state.queue.hasStream(before: start.id)
             state.queue.remove(start.id, wasRead: true)
         }
     }
@@ -194,9 +197,9 @@ public final class TrackedRequest {
             let written = Double(usage.answerTokens ?? 0)
             let waited = Double(answerBeganAt - min(start.at, answerBeganAt)) * 1e-9
             if isStream {
-                state.speed.addReading(tokens: read, seconds: waited)
+                if !hasOvertaken { state.speed.addReading(tokens: read, seconds: waited) }
                 state.speed.addWriting(tokens: written, seconds: Double(now - min(answerBeganAt, now)) * 1e-9)
-            } else if usage.answerTokens != nil {
+            } else if usage.answerTokens != nil, !hasOvertaken {
                 let seconds = Double(now - min(start.at, now)) * 1e-9
                 state.speed.addWhole(promptTokens: read, answerTokens: written, seconds: seconds)
             }

@@ -26,6 +26,12 @@ import Testing
         #expect([1011, 1020].map(waiting) == [2000, 0])
     }
 
+    @Test func overtakingALongPromptIsNoSignOfSpeed() {
+        _ = place.begin(index.prompt("abcdefgh"), isStream: true, now: ChoiceCase.at(900))
+        place.serve(index.prompt("x"), firstTokenSeconds: 0.1)
+        #expect(outlook(at: 903).readingSpeed == nil)
+    }
+
     @Test func aCancelledRequestLeavesNoWork() {
         place.begin(index.prompt("ab"), isStream: true, now: ChoiceCase.at(1000)).end(now: ChoiceCase.at(1000))
         #expect(waiting(at: 1000) == 0 && outlook(at: 1000).running == 0 && outlook(at: 1000).readingSpeed == nil)
