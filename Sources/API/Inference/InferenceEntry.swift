@@ -275,7 +275,7 @@ extension NodeAPI {
         if let dialect = parsed.draft.dialect { request.dialect = dialect }
         request.key = call.caller?.key?.id
         request.project = parsed.draft.project
-        request.indexPrompt(scan, at: routes, meshState)
+        meshState.indexPrompt(of: request, scan, at: routes)
         if scan.isFlexible || call.isBatchLine { request.priority = .batch }
         if let attempt = call.lineAttempt {
             request.mayWait = attempt.mayQueue

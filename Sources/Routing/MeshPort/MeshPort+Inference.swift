@@ -225,7 +225,7 @@ extension MeshPort {
         request.locate(scan)
         request.isStream = scan.stream
         request.needs.promptTokens = scan.estimatedPromptTokens
-        if let routes = state.view.routes[model.id] { request.indexPrompt(scan, at: routes, state) }
+        if let routes = state.view.routes[model.id] { state.indexPrompt(of: request, scan, at: routes) }
         // A continuation's prompt is not charged here, so check the body instead of trusting the peer's header alone.
         request.attempt.isContinuation = request.attempt.isContinuation && ResumePlan.isContinuation(bytes)
     }

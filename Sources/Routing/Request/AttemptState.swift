@@ -104,6 +104,16 @@ extension InferenceRequest {
             attempt.form.usageSplice = partialResponse.plan.countingSplice
         }
     }
+
+    /// Records that the request is sent to a place, until `InFlightRequest.endWork`.
+    ///
+    /// - Parameter isBuffered: whether the place may hold a stream back until it is complete.
+    func beginWork(at tracker: @autoclosure () -> WorkTracker, isBuffered: Bool = false) {
+        guard let prompt else { return }
+        let work = tracker().begin(prompt, isStream: isStream && !isBuffered, now: loop.now)
+        // A translation says that nothing was cached if its server has not said anything.
+        inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
+    }
 }
 
 /// How a request was changed for its server.

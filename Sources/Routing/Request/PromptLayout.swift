@@ -1,6 +1,4 @@
 import Dialects
-import Gossip
-import LocalModels
 import Selection
 import Transport
 
@@ -61,26 +59,5 @@ struct PromptLayout {
             })
         else { return instructions }
         return end..<instructions.upperBound
-    }
-}
-
-extension InferenceRequest {
-    /// Hashes the prompt, unless there is only one server that could run the request.
-    public func indexPrompt(_ scan: InferenceBody, at routes: ModelRoutes, _ state: MeshState) {
-        guard routes.hasChoice, route.generatesText else { return }
-        let layout = PromptLayout(scan: scan, body: receivedBytes)
-        let sharers = cacheSharers(in: routes.promptCache, user: inFlight.user ?? needs.user, at: state.me)
-        prompt = layout.prefixes(model: routes.id, sharers: sharers, in: state.prefixes)
-        needs.affinity = layout.affinity(model: routes.id, sharers: sharers)
-    }
-
-    /// Records that the request is sent to a place, until `InFlightRequest.endWork`.
-    ///
-    /// - Parameter isBuffered: whether the place may hold a stream back until it is complete.
-    func beginWork(at tracker: @autoclosure () -> WorkTracker, isBuffered: Bool = false) {
-        guard let prompt else { return }
-        let work = tracker().begin(prompt, isStream: isStream && !isBuffered, now: loop.now)
-        // A translation says that nothing was cached if its server has not said anything.
-        inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
     }
 }
