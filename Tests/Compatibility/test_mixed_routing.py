@@ -8,7 +8,8 @@ from testkit.rigs.caching_sites import CachingSites, text
 def test_a_released_node_relieves_a_busy_home_and_keeps_its_conversation(released, tmp_path):
     document = text("document", 4000)
     with CachingSites(tmp_path, {"a": 1, "b": 1}, programs={"b": released}) as sites:
-        with sites.busy("a"):
+        # A second held prompt would measure the first, and make home seem too fast to need a cache.
+        with sites.busy("a", prompts=[text("long", 100_000)]):
             assert sites.home.ask(document).headers["x-mesh-site"] == "b"
         assert sites.home.ask(document + "Why?").headers["x-mesh-site"] == "b"
         assert sites.home.ask().headers["x-mesh-site"] == "a"

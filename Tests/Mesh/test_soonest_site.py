@@ -28,7 +28,7 @@ def sites(tmp_path):
 
 
 def turn(path, task, number):
-    parts = [text(task, 2000), *["Done.", "Go on."] * number]
+    parts = [text(task, 5000), *["Done.", "Go on."] * number]
     messages = [{"role": ("user", "assistant")[index % 2], "content": part} for index, part in enumerate(parts)]
     return {"model": "m"} | {
         CHAT: {"messages": [{"role": "system", "content": INSTRUCTIONS}, *messages], "max_tokens": 1},
@@ -93,8 +93,8 @@ def test_another_users_text_changes_nothing(sites):
 
 
 def test_requests_with_one_key_stay_together_whatever_their_text(sites):
-    sites.home.ask(text(0, 4000), "m@b", prompt_cache_key="k").raise_for_status()
-    assert place(sites.home.ask(text(1, 4000), prompt_cache_key="k")) == ("b", "affinity")
+    sites.home.ask(text(0, 16_000), "m@b", prompt_cache_key="k").raise_for_status()
+    assert place(sites.home.ask(text(1, 16_000), prompt_cache_key="k")) == ("b", "affinity")
     assert place(sites.home.ask(text(2, 4000), prompt_cache_key="other")) == ("a", "home")
 
 
