@@ -51,7 +51,7 @@ def test_expected_cache_hits_follow_the_scope(tmp_path, scope, is_shared):
         backend = {"urls": [first.url, second.url]}
         with Pair(tmp_path, model={"promptCache": scope}, backend=backend, server=first) as pair:
             def expects_hit(headers=None):
-                answer = pair.serving.post(CHAT, json=question(CHAT), headers=headers)
+                answer = pair.serving.post(CHAT, json=question(CHAT, "A longer text. " * 20), headers=headers)
                 path = f"/mesh/receipts/{answer.headers['x-request-id']}"
                 receipt = wait_for("the receipt", lambda: pair.read(pair.serving, path), SECONDS)
                 return receipt["candidates"][0]["wait"]["cachedTokens"] > 0

@@ -29,6 +29,8 @@ struct CacheModel {
     private static let streakGap: UInt16 = 4
     /// A prefix with a longer streak is common to much of the place's work, and belongs to no one conversation.
     static let commonStreak = 12
+    /// One block of vLLM's cache. A shorter beginning saves nothing there, and too little elsewhere to prefer a place for it.
+    private static let minCachedTokens = 16.0
     /// Weight of the newest report in a hit rate.
     private static let learningRate: Float = 0.15
     /// Servers cache whole blocks, and tokens are estimated. So a stretch teaches nothing unless it has this length and share of its prompt.
@@ -64,7 +66,9 @@ struct CacheModel {
         var match = Match(prefixCount: count, streak: streak(of: longest))
         match.recent = Stretch(end: prompt.tokens(inFirst: recentCount), ageClass: entry(recentCount).map(ageClass) ?? 0)
         match.older = Stretch(start: match.recent.end, end: prompt.tokens(inFirst: count), ageClass: oldest)
-        match.expectedTokens = expectedTokens(of: match.recent) + expectedTokens(of: match.older)
+        if match.older.end >= Self.minCachedTokens {
+            match.expectedTokens = expectedTokens(of: match.recent) + expectedTokens(of: match.older)
+        }
         if count >= prompt.openingCount ?? .max, match.streak <= Self.commonStreak, hitRates[oldest] > 0.5 {
             match.promptsSinceLastTurn = table.clock &- longest.usedAt
         }

@@ -14,6 +14,14 @@ import Testing
         #expect(place.cachedTokens(of: index.prompt(letters)) == tokens)
     }
 
+    @Test(arguments: [(1, 0.0), (15, 0), (16, 16)]) func lessThanABlockIsNotCached(tokens: Int, cached: Double) {
+        var builder = PromptPrefixes.Builder(for: index)
+        Array("Hello.".utf8).withUnsafeBytes { builder.append($0) }
+        let prompt = PromptPrefixes(builder, tokens: tokens)
+        place.serve(prompt)
+        #expect(place.cachedTokens(of: prompt) == cached)
+    }
+
     @Test func ownersAndPlacesAreApart() {
         let other = WorkTracker()
         place.serve(index.prompt("abc", key: "k"))
