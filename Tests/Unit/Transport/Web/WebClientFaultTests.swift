@@ -14,6 +14,8 @@ import Testing
         #expect(await call(WebClient(), WebRequest(url: "http://no-such-host.invalid/")) == "unreachable/false")
     }
 
+    /// The server closes after one response, so each complete response has `Connection: close`. Without it, the POST
+    /// can reuse the connection just before it closes, and a POST is never retried.
     @Test(arguments: [
         ("", "broken/true"),
         ("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhello", "broken/true"),
@@ -21,8 +23,14 @@ import Testing
         ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n", "broken/true"),
         ("\u{1}\u{2}\u{3} garbage\r\n\r\n", "broken/true"),
         ("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nhello", "200 hello"),
-        ("HTTP/1.1 100 Continue\r\nX-A: 1\r\n\r\nHTTP/1.1 201 Made\r\nContent-Length: 2\r\n\r\nok", "201 ok"),
-        ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX-Trailer: 1\r\n\r\n", "200 ok"),
+        (
+            "HTTP/1.1 100 Continue\r\nX-A: 1\r\n\r\nHTTP/1.1 201 Made\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
+            "201 ok"
+        ),
+        (
+            "HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX-Trailer: 1\r\n\r\n",
+            "200 ok"
+        ),
         ("HTTP/1.1 200 OK\r\nContent-Length: 2000000\r\n\r\n" + String(repeating: "a", count: 70_000), "tooLarge/true"),
     ])
     func rawResponses(_ response: String, _ expected: String) async throws {
