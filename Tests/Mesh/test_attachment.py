@@ -79,6 +79,13 @@ def test_a_server_on_a_port_has_a_key_that_only_the_node_knows(sites):
         assert httpx.get(f"http://127.0.0.1:{port}/v1/models").status_code == 401
 
 
+def test_a_server_can_take_its_key_from_a_file_of_options(sites):
+    reading = r"""VLLM_API_KEY=$(sed -n 's/^api-key: "\(.*\)"$/\1/p' "$0" | grep .) && exec "$@" """
+    with running(write_script(sites), "sh", "-c", reading, "{keyConfig}", *SERVER, "{port}"):
+        sites.entry.await_state("running")
+        assert content(sites.entry.ask("Hi.")) == "server Hi."
+
+
 def test_a_server_that_already_runs_is_attached_and_left_running(sites):
     port = free_port()
     reuses = "import socketserver, runpy, sys; socketserver.TCPServer.allow_reuse_address = True; sys.argv.pop(0); " \

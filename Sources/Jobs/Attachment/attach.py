@@ -236,17 +236,21 @@ class Server:
         if len(command) == 2 and command[0] == "--port" and command[1].isdigit():
             self.address, self.key = ("127.0.0.1", int(command[1])), os.environ.get(KEY_VARIABLES[0])
             return
-        self.key = secrets.token_urlsafe(32)
+        self.key = secrets.token_hex(32)
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             port: int = probe.getsockname()[1]
-        values = {"{socket}": f"{folder}/server.sock", "{port}": str(port), "{keyFile}": f"{folder}/key"}
+        values = {"{socket}": f"{folder}/server.sock", "{port}": str(port), "{keyFile}": f"{folder}/key",
+                  "{keyConfig}": f"{folder}/key.yaml"}
         self.address = values["{socket}"] if any("{socket}" in word for word in command) else ("127.0.0.1", port)
         if not any("{socket}" in word or "{port}" in word for word in command):
             self.failure = "no command with {socket} or {port} was given, and no --port N"
             return
         with open(values["{keyFile}"], "w") as file:
             file.write(self.key)
+        # SGLang reads its key from no variable, and others could read it among the arguments.
+        with open(values["{keyConfig}"], "w") as file:
+            file.write(f'api-key: "{self.key}"\n')
         for placeholder, value in values.items():
             command = [word.replace(placeholder, value) for word in command]
         self.start(command, {**os.environ, **dict.fromkeys(KEY_VARIABLES, self.key)}, log)
