@@ -38,6 +38,10 @@ package struct ChatNormalizer {
 
     private var messages: [WireValue] = []
     private var last: OpenMessage?
+    /// Whether a message may stand between a call and its result.
+    private var hasPartedCalls = false
+    /// The calls of the latest turn that have no result yet.
+    private var openCalls = 0
     /// Instructions that follow an assistant message. They are merged into its tool results or the next user message.
     private var pendingInstructions: EncodedText = ""
 
@@ -45,6 +49,11 @@ package struct ChatNormalizer {
     package static func strict(_ messages: [WireValue]) -> [WireValue] { ordered(messages.map(withValidCalls)) }
 
     static func ordered(_ messages: [WireValue]) -> [WireValue] {
+        let normalizer = reading(messages)
+        return normalizer.hasPartedCalls ? reading(ToolTurns.joined(messages)).messages : normalizer.messages
+    }
+
+    private static func reading(_ messages: [WireValue]) -> ChatNormalizer {
         var normalizer = ChatNormalizer()
         normalizer.messages.reserveCapacity(messages.count)
         let leading = messages.prefix(while: isInstruction)
@@ -57,7 +66,7 @@ package struct ChatNormalizer {
         for message in messages.dropFirst(leading.count) { normalizer.add(message) }
         normalizer.flushInstructions()
         normalizer.append(nil)
-        return normalizer.messages
+        return normalizer
     }
 
     private static func isInstruction(_ message: WireValue) -> Bool {
@@ -79,12 +88,22 @@ package struct ChatNormalizer {
             } else {
                 pendingInstructions.appendParagraph(text)
             }
-        case "user": addUser(OpenMessage(message, role: role))
+        case "user":
+            noteTurn(calls: 0)
+            addUser(OpenMessage(message, role: role))
         case "assistant":
+            noteTurn(calls: message["tool_calls"]?.items?.count ?? 0)
             flushInstructions()
             addAssistant(message)
-        default: append(OpenMessage(message, role: role))
+        default:
+            openCalls -= 1
+            append(OpenMessage(message, role: role))
         }
+    }
+
+    private mutating func noteTurn(calls: Int) {
+        if openCalls > 0 { hasPartedCalls = true }
+        openCalls = calls
     }
 
     private mutating func addUser(_ message: OpenMessage) {
@@ -144,7 +163,7 @@ package struct ChatNormalizer {
 }
 
 /// The contents of several messages as one. Adjacent texts are joined, because some templates put no separator between the parts of a message.
-private struct MergedContent {
+struct MergedContent {
     /// The content, until a second one that is not empty is appended.
     private var single: WireValue?
     private var parts: [WireValue] = []
