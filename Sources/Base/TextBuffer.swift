@@ -34,6 +34,8 @@ public struct TextBuffer: ~Copyable {
         base.update(from: base + removed, count: count)
     }
 
+    public mutating func removeLast() { count = max(count - 1, 0) }
+
     public mutating func shrinkToFit() { resize(to: count) }
 
     @inline(never)

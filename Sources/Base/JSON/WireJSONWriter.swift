@@ -93,6 +93,14 @@ extension TextBuffer {
         writer.value(value)
         self = writer.buffer
     }
+
+    /// Appends what `WireJSON.copy` writes.
+    public mutating func append(copying value: WireValue) {
+        var writer = WireJSONWriter(style: .compact, ascii: false, buffer: consume self)
+        writer.copiesSlices = true
+        writer.value(value)
+        self = writer.buffer
+    }
 }
 
 /// Formats floats as Python's `repr` does: the shortest digits that round-trip, with an exponent below 1e-4 and from 1e16.

@@ -86,7 +86,7 @@ struct ResponseAssembler {
         let last = items[index].parts.count - 1
         items[index].parts[last].text += text
         // As text they take a fifth of the memory.
-        let logprobs = logprobs.map { WireJSON.buffer(of: $0).text }
+        let logprobs = logprobs.map { WireJSON.buffer(of: ResponseFrame.logprob($0)).text }
         items[index].parts[last].logprobs += logprobs.map(WireValue.literal)
         bytes += text.utf8.count * (part == .reasoning ? 4 : 1) + logprobs.reduce(0) { $0 + $1.utf8.count + 64 }
         switch part {
@@ -292,13 +292,13 @@ struct ResponseItem {
         let status = WireValue.string(status.rawValue)
         switch kind {
         case .reasoning:
-            let thought = parts.first?.text
-            return .members([
+            let item = WireValue.members([
                 "id": .string(id), "type": .string("reasoning"),
                 "summary": .list(options.wantsSummary ? parts.map { Self.summary($0.text) } : []), "content": content,
-                "encrypted_content": options.wantsToken ? thought.map { .string(Thought.token($0)) } ?? .null : .null,
                 "status": status,
             ])
+            guard options.wantsToken, let thought = parts.first?.text else { return item }
+            return item.with("encrypted_content", .string(Thought.token(thought)))
         case .message:
             return .members([
                 "id": .string(id), "type": .string("message"), "role": .string("assistant"), "status": status,

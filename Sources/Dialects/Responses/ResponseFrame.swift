@@ -15,7 +15,7 @@ struct ResponseFrame {
     private static let echoed = [
         "instructions", "max_output_tokens", "max_tool_calls", "model", "parallel_tool_calls", "prompt_cache_key",
         "prompt_cache_retention", "safety_identifier", "service_tier", "temperature", "tool_choice", "tools", "top_logprobs",
-        "top_p", "user", "metadata",
+        "top_p", "user", "metadata", "presence_penalty", "frequency_penalty",
     ]
 
     init(request: WireValue, name: String, createdAt: UInt64) {
@@ -25,12 +25,52 @@ struct ResponseFrame {
         ] {
             settings.append(WirePair(member, request[object]?[member] ?? .null))
         }
-        let texts = settings.filter { !$0.value.isNull }.map { ($0.name, WireJSON.copy(of: $0.value).text) }
+        let texts = settings.filter { !$0.value.isNull }.map {
+            (
+                $0.name,
+                $0.name == "tools" ? Self.completedJSON(ofTools: $0.value) : WireJSON.copy(of: Self.completed($0)).text
+            )
+        }
         self.request = .dictionary(texts.map { WirePair($0, .literal($1)) })
         bytes = texts.reduce(0) { $0 + $1.1.utf8.count }
         reasoning = ReasoningOptions(request)
         self.name = name
         self.createdAt = createdAt
+    }
+
+    /// A setting with the members that a request may leave out, and that the Open Responses specification requires in a response.
+    private static func completed(_ setting: WirePair) -> WireValue {
+        let value = setting.value
+        switch setting.name {
+        case "format" where value["type"]?.text == "json_schema":
+            return value.filling([
+                "name": .string(""), "description": .null, "schema": .members([:]), "strict": .bool(false),
+            ])
+        case "tool_choice" where value["type"]?.text == "allowed_tools": return value.filling(["mode": .string("auto")])
+        default: return value
+        }
+    }
+
+    private static let requiredFunctionMembers = ["description", "parameters", "strict"]
+
+    /// The same for the functions among the tools. Those are large, so their text is edited in place.
+    private static func completedJSON(ofTools tools: WireValue) -> String {
+        var text = TextBuffer()
+        text.append("[")
+        for (index, tool) in (tools.items ?? []).enumerated() {
+            if index > 0 { text.append(",") }
+            text.append(copying: tool)
+            guard tool["type"]?.text == "function" else { continue }
+            for name in requiredFunctionMembers where tool[name] == nil {
+                // In place of the closing brace.
+                text.removeLast()
+                text.append(",")
+                text.append(json: name)
+                text.append(":null}")
+            }
+        }
+        text.append("]")
+        return text.text
     }
 
     var id: String { "resp_\(name)" }
@@ -61,16 +101,26 @@ struct ResponseFrame {
             "reasoning": .members(["effort": requested("effort"), "summary": requested("summary")]),
             "safety_identifier": requested("safety_identifier"),
             "service_tier": requested("service_tier", .string("default")),
-            "store": .bool(false), "temperature": requested("temperature"),
-            "text": .members([
-                "format": requested("format", .members(["type": .string("text")])), "verbosity": requested("verbosity"),
-            ]),
+            "store": .bool(false), "temperature": requested("temperature", .integer(1)), "text": text,
+            "presence_penalty": requested("presence_penalty", .integer(0)),
+            "frequency_penalty": requested("frequency_penalty", .integer(0)),
             "tool_choice": requested("tool_choice", .string("auto")), "tools": requested("tools", .list([])),
-            "top_logprobs": requested("top_logprobs", .integer(0)), "top_p": requested("top_p"),
+            "top_logprobs": requested("top_logprobs", .integer(0)), "top_p": requested("top_p", .integer(1)),
             // Regardless of the request: a prompt that is too long is rejected, never truncated.
             "truncation": .string("disabled"), "usage": usage, "user": requested("user"),
             "metadata": requested("metadata", .members([:])),
         ])
+    }
+
+    private var text: WireValue {
+        let text = WireValue.members(["format": requested("format", .members(["type": .string("text")]))])
+        return request["verbosity"].map { text.with("verbosity", $0) } ?? text
+    }
+
+    /// A chat completion's probability of a token. Servers leave out lists that the Responses API requires.
+    static func logprob(_ chat: WireValue) -> WireValue {
+        func withBytes(_ entry: WireValue) -> WireValue { entry.filling(["bytes": .list([])]) }
+        return withBytes(chat).with("top_logprobs", .list((chat["top_logprobs"]?.items ?? []).map(withBytes)))
     }
 
     private func requested(_ name: String, _ otherwise: WireValue = .null) -> WireValue { request[name] ?? otherwise }
@@ -91,5 +141,12 @@ struct ResponseFrame {
             ]),
             "total_tokens": count(chat["total_tokens"] ?? .integer(Int64(total.partialValue))),
         ])
+    }
+}
+
+extension WireValue {
+    /// The object with these members in place of those that are missing or null.
+    fileprivate func filling(_ members: KeyValuePairs<String, WireValue>) -> WireValue {
+        members.reduce(self) { self[$1.key]?.isNull == false ? $0 : $0.with($1.key, $1.value) }
     }
 }
