@@ -222,6 +222,8 @@ public struct Variant: Codable, Sendable, Equatable {
     /// Nil unless it takes tasks.
     public var endpoints: TaskEndpoints?
     public var reasoning: ReasoningLevels?
+    /// Nil unless its server has answered a probe.
+    public var probe: ProbeResults?
 
     public static let maxSummaryBytes = 500
 
@@ -318,6 +320,7 @@ extension Variant {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
         case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints, reasoning
+        case probe
         case summary = "description"
     }
 
@@ -369,6 +372,7 @@ extension Variant {
             highAssurance: try container.decodeIfPresent(Bool.self, forKey: .highAssurance) ?? false,
             dataClasses: dataClasses, path: path)
         self.lacks = lacks
+        probe = try? container.decodeIfPresent(ProbeResults.self, forKey: .probe)
         endpoints = try container.decodeIfPresent(TaskEndpoints.self, forKey: .endpoints)
         reasoning = try container.decodeIfPresent(ReasoningLevels.self, forKey: .reasoning)
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
@@ -425,6 +429,7 @@ extension Variant {
         try container.encodeIfPresent(parent, forKey: .parent)
         try container.encodeIfPresent(endpoints, forKey: .endpoints)
         try container.encodeIfPresent(reasoning, forKey: .reasoning)
+        try container.encodeIfPresent(probe, forKey: .probe)
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
