@@ -92,7 +92,8 @@ let package = Package(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"]),
-        module("LocalModels", ["Dialects", "Planning", "Selection", "Trust"], optimized + unchecked),
+        module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
+        module("LocalModels", ["ServerProfiles", "Planning", "Trust"], optimized + unchecked),
         module("Routing", ["LocalModels"], optimized + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
@@ -139,13 +140,15 @@ let package = Package(
         .target(
             name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Unit/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
+        tests("Dialects", ["ServerProfiles"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
         .testTarget(
             name: "FuzzTests", dependencies: ["Batches", "Configuration", "TestSupport"], path: "Tests/Unit/Fuzz",
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
-            "Base", "Trust", "Gossip", "Storage", "Logins", "Dialects", "Routing", "Emulation", "Simulation", "Host", "API",
+            "Base", "Trust", "Gossip", "Storage", "Logins", "ServerProfiles", "Routing", "Emulation", "Simulation", "Host",
+            "API",
             "Configuration", "NodeCore", "Planning", "Selection", "LocalModels", "Jobs", "Findings", "ClientSetup",
             "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
             "MeshNode",

@@ -2,6 +2,7 @@ import Configuration
 import Gossip
 import Host
 import LocalModels
+import ServerProfiles
 import Transport
 
 /// The backends of a configuration's models. Models on the same server share its connections and health checks.

@@ -61,10 +61,10 @@ public enum Dialect: Sendable {
     }
 
     /// Converts a server's or another node's error to this dialect. A body already in this format is unchanged.
-    public func reshaped(_ body: [UInt8], status: Int) -> [UInt8] {
+    package func reshaped(_ body: [UInt8], status: Int, overflowPhrases: [StaticString]) -> [UInt8] {
         let root = try? WireJSON.parse(body)
-        var parsed = FirstError(status: status, body: body, otherwise: "the inference server answered \(status)")
-        if self != .first, ContextOverflow.isReported(status: status, body) {
+        var parsed = ErrorBody(status: status, body: body, otherwise: "the inference server answered \(status)")
+        if self != .first, ContextOverflow.isReported(status: status, body, serverPhrases: overflowPhrases) {
             let text = error(
                 status: 400, type: "invalid_request_error", code: ContextOverflow.code,
                 parameter: root?["error"]?["param"]?.text ?? parsed.parameter, message: parsed.message)
@@ -150,10 +150,11 @@ package struct BrokenStream {
     }
 }
 
-extension FirstError {
+extension ErrorBody {
     /// The code by which clients know the error.
-    var clientCode: String? {
-        ContextOverflow.isReported(status: status, Array(message.utf8)) ? ContextOverflow.code : code
+    func clientCode(overflowPhrases: [StaticString]) -> String? {
+        ContextOverflow.isReported(status: status, Array(message.utf8), serverPhrases: overflowPhrases)
+            ? ContextOverflow.code : code
     }
 }
 

@@ -5,6 +5,8 @@ package struct ServerTraits {
     package var contextTokens: Int?
     /// The fallbacks that the server needs.
     package var fallbacks: Fallbacks = []
+    /// The words in which it may report a prompt that is too long.
+    package var overflowPhrases: [StaticString] = []
 
     package init(prefix: PrefixStyle = .fields, contextTokens: Int? = nil, fallbacks: Fallbacks = []) {
         self.prefix = prefix
@@ -38,16 +40,4 @@ package enum PrefixStyle: String, Sendable, Equatable {
     case lastMessage
     /// The server does so if `continue_final_message` is set.
     case fields
-
-    /// The style for a declared or observed engine; nil if the engine is not known to support continuation.
-    ///
-    /// llama.cpp: `common_chat_params` treats a final assistant message as prefill (verified with the server used in the tests). vLLM and SGLang:
-    /// `continue_final_message` and `add_generation_prompt` in their chat completions.
-    package init?(engine: String?) {
-        switch engine?.lowercased() {
-        case "llama.cpp", "llamacpp": self = .lastMessage
-        case "vllm", "sglang", "simulated": self = .fields
-        default: return nil
-        }
-    }
 }

@@ -21,7 +21,7 @@ struct ThinkingRequest {
             if server.fallbacks.contains(.efforts) { effort = common.map(WireValue.string) }
         }
         let own = options?.pairs ?? []
-        if let isWanted, !own.contains(where: { ["enable_thinking", "thinking"].contains($0.name) }) {
+        if let isWanted, !own.contains(where: { ThinkingWish.templateSwitches.contains($0.name) }) {
             if !server.fallbacks.contains(.templateOptions) {
                 alternatives.insert(.templateOptions)
                 let switches = [WirePair("enable_thinking", .bool(isWanted)), WirePair("thinking", .bool(isWanted))]
@@ -58,17 +58,8 @@ package enum Thought {
     }
 
     /// The one name under which a server reads thoughts.
-    package enum Field {
+    package enum Field: Sendable {
         case reasoning, reasoningContent
-
-        /// Nil for an engine that is not known to read either.
-        package init?(engine: String?) {
-            switch engine?.lowercased() {
-            case "vllm", "ollama": self = .reasoning
-            case "llama.cpp", "llamacpp", "sglang": self = .reasoningContent
-            default: return nil
-            }
-        }
     }
 
     /// The edits that copy each thought of a chat completions body to the name that its server reads. Clients send back the name that they got,

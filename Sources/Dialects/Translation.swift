@@ -1,7 +1,7 @@
 import Base
 
 /// A request that can be translated to chat completions.
-package enum TranslatableRequest {
+package enum TranslatableRequest: UInt8, CaseIterable, Sendable {
     case message, tokenCount, response
 }
 

@@ -4,6 +4,7 @@ import LocalModels
 import NodeCore
 import Planning
 import Selection
+import ServerProfiles
 
 /// `JobDriver` acts at its own ticks, and reads the servers' states from the pool. So a poll decides nothing here.
 extension JobModel: ServerLifecycle {

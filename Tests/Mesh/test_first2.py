@@ -10,10 +10,11 @@ import openai
 import pytest
 
 from testkit.inference.chat_server import ChatServer
-from testkit.inference.server_stand_in import completion
+from testkit.inference.server_stand_in import StandIn, completion
 from testkit.inference.task_server import TaskServer
 from testkit.processes import free_port, wait_for
 from testkit.rigs.job_sites import SECONDS, Federation
+from testkit.rigs.lone_node import entry as stand_in_entry
 from testkit.rigs.lone_node import lone_node
 from testkit.rigs.nodes import TOKENS
 from testkit.stand_ins.first_gateway import TOO_LONG
@@ -122,7 +123,9 @@ class Gateway(JSONHandler):
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.path, body))
-        if self.server.is_cold:
+        if self.server.refusal:
+            self.server.refusal(self)
+        elif self.server.is_cold:
             self.fail(503, "service_unavailable", "No replica is ready.", startup_eta_sec=600, typical_startup_sec=900)
         elif body.get("max_tokens") == 8000:
             self.fail(400, "internal_error", json.dumps(TOO_LONG))
@@ -138,6 +141,7 @@ class Gateway(JSONHandler):
 def gateway():
     with ThreadingHTTPServer(("127.0.0.1", free_port()), Gateway) as server:
         server.daemon_threads, server.requests, server.is_cold = True, [], False
+        server.refusal = None
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         yield server
         server.shutdown()
@@ -188,6 +192,26 @@ def test_a_cold_start_at_the_gateway_is_shown_and_its_end_is_found(node, gateway
     gateway.is_cold = False
     node.await_state("running")
     assert node.ask().status_code == 200
+
+
+def test_maintenance_at_the_gateway_is_shown_with_its_notice(node, gateway):
+    info = {"startup_eta_sec": None, "typical_startup_sec": None, "maintenance_notices": {"sophia": "until Friday"}}
+    gateway.refusal = lambda handler: handler.fail(503, "service_unavailable", "It is unavailable.", **info)
+    assert "until Friday" in node.ask().text
+    assert "until Friday" in node.await_state("maintenance")["stateReason"]
+    info["typical_startup_sec"] = 900
+    assert 0 < node.await_state("starting")["etaSeconds"] <= 900
+
+
+def test_a_request_above_the_limit_of_the_sites_account_goes_to_another_site(gateway, tmp_path):
+    gateway.refusal = lambda handler: handler.fail(413, "too_large", "Too many.", reject_reason="request_too_large")
+    backend = behind(f"http://127.0.0.1:{gateway.server_address[1]}", tmp_path, upstreamModel="sam3")
+    with contextlib.closing(StandIn()) as server:
+        models = [{"id": "m", "backend": backend}], [stand_in_entry(server)], []
+        with Federation(tmp_path, None, *models, routing={"policy": "home"}) as sites:
+            wait_for("both run", lambda: {site["state"] for site in offers(sites.a, "m")} == {"running"}, SECONDS)
+            assert sites.a.ask().headers["x-mesh-site"] == "b" and len(gateway.requests) == 1
+            assert sites.a.ask(name="m@a").status_code == 413
 
 
 def test_a_node_can_stand_for_such_a_gateway(sites, tmp_path):

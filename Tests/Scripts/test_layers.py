@@ -41,6 +41,13 @@ def test_a_folder_of_routing_names_only_what_is_below_it(folder):
             assert not used & find(DECLARATION, ROUTING / other), f"{folder} uses {other}"
 
 
+@pytest.mark.parametrize("module", ["Routing", "Selection", "LocalModels", "Dialects", "Backends/Servers"])
+def test_only_profiles_name_a_kind_of_server(module):
+    kinds = r"(?i)vllm|sglang|llama|litellm|tensorrt|lm ?studio|first ?gateway"
+    for path in (SOURCES / module).rglob("*.swift"):
+        assert not re.findall(kinds, re.sub(r"//.*", "", path.read_text())), path
+
+
 def test_the_mesh_port_has_nothing_that_sends_to_other_nodes():
     assert not find(r"\b(?:Forwarder|PeerClient)\b", ROUTING / "MeshPort")
 

@@ -1,3 +1,4 @@
+import Base
 import CLinux
 import Dialects
 import Gossip
@@ -5,6 +6,7 @@ import Host
 import LocalModels
 import Routing
 import Selection
+import ServerProfiles
 import Transport
 
 extension NodeAPI {

@@ -1,16 +1,7 @@
 import Configuration
 import Glibc
-
-/// A model as its server lists it.
-struct ListedModel: Codable, Hashable, Sendable {
-    var id: String
-    /// The other names that the server accepts for it.
-    var aliases: [String] = []
-    /// The base model of a LoRA adapter.
-    var parent: String?
-
-    var names: [String] { [id] + aliases }
-}
+import ServerProfiles
+import Trust
 
 /// A node's model entries, with each `discover` entry followed by one entry for each model that it matches.
 struct DiscoveredModels {

@@ -1,5 +1,6 @@
 import Base
 import Host
+import ServerProfiles
 import Trust
 
 /// What the servers of `discover` entries list, by their URLs.

@@ -1,5 +1,6 @@
 import Gossip
 import LocalModels
+import ServerProfiles
 
 /// Derives the state of a model behind a Globus Compute endpoint; a pure function.
 ///

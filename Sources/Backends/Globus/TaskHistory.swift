@@ -1,5 +1,6 @@
 import Base
 import LocalModels
+import ServerProfiles
 
 /// An event that a task reveals about its endpoint.
 enum TaskEvent: Sendable, Equatable {

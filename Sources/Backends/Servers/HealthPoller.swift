@@ -3,6 +3,7 @@ import Gossip
 import LocalModels
 import Routing
 import Selection
+import ServerProfiles
 import Synchronization
 import Transport
 
@@ -75,51 +76,43 @@ final class HealthPoller: Sendable {
 
     private var isFinished: Bool { isStopped.load(ordering: .relaxed) || isRetired.load(ordering: .relaxed) && !hasRequests }
 
-    private func pollServer(_ context: WorkerContext, _ profile: ServerProfile) async -> ServerPoll.Report {
+    private func pollServer(_ context: WorkerContext, _ history: PollHistory) async -> ServerReading {
         if let credential = server.credential, credential.authorization == nil {
             await credential.prepare()
             if credential.authorization == nil {
-                return ServerPoll.Report(
+                return ServerReading(
                     unlistedState: .failed, reason: "the key of its server cannot be read: see the node's log")
             }
         }
-        let wanted = Set(models.map(\.upstreamModel))
-        guard let gateway = server.gateway else {
-            let beganAt = JobClock.now
-            let taskModels = Set(models.filter(\.variant.takesOnlyTasks).map(\.upstreamModel))
-            var report = await ServerPoll(
-                pool: context.pool, loop: context.loop, server: server, profile: profile,
-                wanted: wanted.subtracting(taskModels),
-                timeout: timeout, discovered: follower?.discovered, taskModels: taskModels
-            ).run()
-            // A poll without an answer says nothing about the server's make.
-            if report.isUp, !isFinished {
-                let contents = models.allSatisfy(\.mayTakeTurns) ? report.contents : nil
-                server.turns.apply(contents, beganAt: beganAt, to: &report.models)
-            }
-            return report
+        let connection = ServerConnection(to: server, on: context, timeout: timeout)
+        if let gateway = server.gateway {
+            return await GatewayPoll(gateway: gateway, connection: connection, models: models).run()
         }
-        guard case .one(let cluster) = gateway.version else {
-            return await FederatedPoll(
-                pool: context.pool, loop: context.loop, server: server, models: models, timeout: timeout
-            ).run()
+        let beganAt = JobClock.now
+        let taskModels = Set(models.filter(\.variant.takesOnlyTasks).map(\.upstreamModel))
+        let wanted = Set(models.map(\.upstreamModel)).subtracting(taskModels)
+        var poll = ServerPoll(connection, knowledge: server.knowledge, history: history, wanted: wanted)
+        poll.discovered = follower?.discovered
+        poll.taskModels = taskModels
+        var report = await poll.run()
+        // A poll without an answer says nothing about the server's make.
+        if report.isUp, !isFinished {
+            let memory = models.allSatisfy(\.mayTakeTurns) ? report.memory : nil
+            server.turns.apply(memory, beganAt: beganAt, to: &report.models)
         }
-        let poll = FirstPoll(
-            pool: context.pool, server: server, basePath: gateway.path, cluster: cluster, wanted: wanted,
-            deadline: context.loop.now &+ timeout)
-        return await poll.run()
+        return report
     }
 
     private func watch(_ context: WorkerContext) async {
         let alarm = Alarm(loop: context.loop)
-        var profile = ServerProfile()
+        var history = PollHistory()
         var isFirst = true
         var latePolls = 0
         var stoppedAt: UInt64?
         while !isFinished {
             let waiters = server.checks.takeRequests()
             if !waiters.isEmpty { await alarm.sleep(nanoseconds: Self.settlingTime) }
-            let report = await pollServer(context, profile)
+            let report = await pollServer(context, history)
             let isLate = report.error?.code == .timedOut
             let isAnswering = server.takeSignOfLife()
             latePolls = isLate && !isAnswering ? latePolls + 1 : 0
@@ -128,7 +121,7 @@ final class HealthPoller: Sendable {
                 if !report.isUp {
                     // Another server may take its place.
                     server.forget()
-                    profile = ServerProfile()
+                    history = PollHistory()
                 }
                 if !isFinished { follower?.onPoll(report.listed, context.loop.now) }
                 if apply(report, now: context.loop.now) || isFirst { changed() }
@@ -149,9 +142,10 @@ final class HealthPoller: Sendable {
     }
 
     /// - Returns: whether the catalog has changed.
-    private func apply(_ report: ServerPoll.Report, now: UInt64) -> Bool {
+    private func apply(_ report: ServerReading, now: UInt64) -> Bool {
         var hasChanged = false
         for model in models {
+            if report.newModels.contains(model.upstreamModel) { model.refused.forget() }
             let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
             if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
             if !isRetired.load(ordering: .relaxed) { model.runMaintenance() }

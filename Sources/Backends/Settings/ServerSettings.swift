@@ -2,6 +2,7 @@ import Configuration
 import Gossip
 import LocalModels
 import Planning
+import ServerProfiles
 
 /// The server behind a model.
 package enum BackendConfiguration: Equatable, Sendable {

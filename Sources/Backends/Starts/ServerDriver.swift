@@ -2,6 +2,7 @@ import Gossip
 import Host
 import LocalModels
 import Planning
+import ServerProfiles
 import Transport
 
 /// Starts and stops a server that no scheduler runs: by a command, a warm-up request or a load. It stores what the planner has decided, and

@@ -2,6 +2,7 @@ import Base
 import Gossip
 import LocalModels
 import Planning
+import ServerProfiles
 
 /// The planner of a model with one server that no scheduler reports on. Any thread may report an event. What follows from it is left for
 /// `ServerDriver`, which stores it before it acts.

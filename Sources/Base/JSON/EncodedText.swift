@@ -41,6 +41,16 @@ public struct EncodedText: Sendable, ExpressibleByStringLiteral {
         }
     }
 
+    /// Equal for equal texts within one process, however they are escaped.
+    public var contentHash: Int {
+        var hasher = Hasher()
+        withBytes { bytes in
+            guard bytes.count != count else { return hasher.combine(bytes: UnsafeRawBufferPointer(bytes)) }
+            Array(decoded.utf8).withUnsafeBytes { hasher.combine(bytes: $0) }
+        }
+        return hasher.finalize()
+    }
+
     public var decoded: String { withBytes { Self.decode($0, count: count) } }
 
     /// - Parameter count: the size of the result.

@@ -3,6 +3,7 @@ import Base
 import Dialects
 import Host
 import LocalModels
+import ServerProfiles
 import Transport
 
 /// A batch in Anthropic's format (platform.claude.com/docs/en/api/messages/batches), converted from OpenAI's format, which nodes exchange.

@@ -4,29 +4,20 @@ import Transport
 package enum ContextOverflow {
     package static let code = "context_length_exceeded"
 
-    /// Whether a server's error says so, in the words of any known server.
-    package static func isReported(status: Int, _ body: [UInt8]) -> Bool {
+    /// Whether an error says so, in the words of an API or of a server.
+    package static func isReported(status: Int, _ body: [UInt8], serverPhrases: [StaticString]) -> Bool {
         guard [400, 413, 422, 500].contains(status) else { return false }
         return body.withUnsafeBytes { body in
             // Pydantic quotes the request from here on, and a prompt may hold any words.
             let quotation = min(body.offset(of: "'input':") ?? body.count, body.offset(of: "\"input\":") ?? body.count)
-            return phrases.contains(where: UnsafeRawBufferPointer(rebasing: body[..<quotation]).contains(text:))
+            return (phrases + serverPhrases).contains(
+                where: UnsafeRawBufferPointer(rebasing: body[..<quotation]).contains(text:))
         }
     }
 
+    /// OpenAI's and Anthropic's.
     private static let phrases: [StaticString] = [
-        // OpenAI and FIRST's vLLM; vLLM and SGLang.
-        "context_length_exceeded", "maximum context length",
-        // vLLM, for prompts with images, for responses, and where a text is scored.
-        "maximum model length", "the max_model_len", "than max_model_len",
-        // SGLang.
-        "model's context length", "the maximum allowed length", "embedding input budget", "the KV memory budget",
-        // llama.cpp, and its servers of embeddings, whose batch has to hold a whole text.
-        "exceed_context_size", "available context size", "too large to process", "Context size has been exceeded",
-        // TGI.
-        "`inputs` tokens + `max_new_tokens` must be <=", "`inputs` must have less than",
-        // Ollama; LiteLLM; Anthropic's and OpenAI's own words.
-        "exceeds the context length", "ContextWindowExceededError", "prompt is too long", "exceeds the context window",
+        "context_length_exceeded", "maximum context length", "exceeds the context window", "prompt is too long",
     ]
 
     /// A server's or a node's message, introduced by the words that the dialect's clients look for.

@@ -14,6 +14,7 @@ struct ChatBody {
     private(set) var repeatedText = ""
     /// Estimated tokens in the prompt.
     private(set) var promptTokens = 0
+    private(set) var callIDs = CallIDs()
 
     /// Fields that do not affect the response, or only how Anthropic runs, checks and bills it. Some contain data about the client's machine,
     /// which must not be forwarded. `UnsupportedFields` has rejected the values of `thread` and `resumption` that do affect it.
@@ -32,6 +33,7 @@ struct ChatBody {
         for (index, message) in messages.enumerated() {
             try turns.add(message, "messages.\(index)", precedesUser: index < lastUserIndex)
         }
+        callIDs = turns.callIDs
         if turns.hasResultImages { alternatives.insert(.images) }
         set("messages", .list(ChatNormalizer.ordered(turns.list)))
         if turns.endsWithAssistant {

@@ -14,6 +14,7 @@ struct ChatTurns {
     private(set) var endsWithAssistant = false
     private(set) var loadedTools = LoadedTools()
     private(set) var hasResultImages = false
+    private(set) var callIDs = CallIDs()
     /// The effort that the latest system message has set.
     private(set) var effort: WireValue?
     /// The ids of tool calls that have a result with the status `running`, and so may get more results.
@@ -176,7 +177,9 @@ struct ChatTurns {
                 switch block["type"]?.text {
                 // The chat template decides how much of the reasoning the model sees.
                 case "thinking": reasoning += Thought.text(token: block["signature"]) ?? block["thinking"]?.text ?? ""
-                case "tool_use": calls.append(Self.call(block))
+                case "tool_use":
+                    calls.append(Self.call(block))
+                    callIDs.add(block["id"])
                 case "text", "document", "search_result", "compaction", nil:
                     applyToolChanges(of: block)
                     try messageContent.add(block: block, "\(path()).\(index)")

@@ -65,7 +65,7 @@ final class MessageRewriter: ResponseRewriter {
 
 extension WireValue {
     /// The reasoning in a chat completion's message or delta; nil if it is empty.
-    var reasoning: String? {
+    package var reasoning: String? {
         nonEmptyText("reasoning_content") ?? nonEmptyText("reasoning")
     }
 
@@ -91,6 +91,9 @@ struct MessageHead {
     var hidesThinking = false
     /// Whether the client has asked for 0 tokens.
     var hidesOutput = false
+    var turn = TurnContext()
+
+    func isAtLimit(_ usage: MessageUsage) -> Bool { turn.isAtLimit(input: usage.input + usage.cached, output: usage.output) }
 
     /// Strips `repeatedText` from the first text of a response, because clients append the response to it themselves.
     func withoutRepetition(_ text: String) -> String {

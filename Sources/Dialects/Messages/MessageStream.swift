@@ -92,9 +92,9 @@ struct MessageStream {
 
     private mutating func take(chunk: WireValue?) {
         guard let chunk, chunk.isObject else {
-            return fail(FirstError(status: 502, message: "the server sent an event that is not a JSON object"))
+            return fail(ErrorBody(status: 502, message: "the server sent an event that is not a JSON object"))
         }
-        if let error = FirstError(event: chunk) { return fail(error) }
+        if let error = ErrorBody(event: chunk) { return fail(error) }
         if let reported = MessageUsage(chunk["usage"]) { usage = reported }
         begin(of: chunk)
         guard let choice = chunk["choices"]?.items?.first(where: { $0["index"]?.integer ?? 0 == 0 }) else { return }
@@ -146,7 +146,7 @@ struct MessageStream {
             guard let name else {
                 if text.allSatisfy(\.isWhitespace) { return }
                 // Events cannot reopen a finished call, and passing on partial arguments would be worse.
-                return fail(FirstError(status: 502, message: "the server sent a part of a tool call that has no beginning"))
+                return fail(ErrorBody(status: 502, message: "the server sent a part of a tool call that has no beginning"))
             }
             begin(.tool(number: number, id: id ?? "toolu_\(head.id.dropFirst(4))_\(calls)", name: name))
             calls += 1
@@ -181,7 +181,7 @@ struct MessageStream {
     private mutating func buffer(bytes: Int) {
         bufferedBytes += bytes
         guard bufferedBytes > maxBufferedBytes, !hasEnded else { return }
-        fail(FirstError(status: 502, message: "tool calls are larger than \(maxBufferedBytes) bytes"))
+        fail(ErrorBody(status: 502, message: "tool calls are larger than \(maxBufferedBytes) bytes"))
     }
 
     private func isHidden(_ kind: Kind) -> Bool { kind == .thinking && head.hidesThinking }
@@ -241,7 +241,7 @@ struct MessageStream {
     private mutating func end() {
         hasEnded = true
         guard let last else { return }
-        if MessageStop.isAborted(last) { return fail(FirstError(status: 502, message: "the server aborted its response")) }
+        if MessageStop.isAborted(last) { return fail(ErrorBody(status: 502, message: "the server aborted its response")) }
         // Clients read the first block, so emit one even if it is empty.
         if blocks.isEmpty, !head.hidesOutput { begin(.text) }
         while open < blocks.count { endOpenBlock() }
@@ -258,10 +258,11 @@ struct MessageStream {
         write("message_stop", [:])
     }
 
-    private mutating func fail(_ error: FirstError) {
+    private mutating func fail(_ error: ErrorBody) {
         defer { (hasEnded, hasFailed) = (true, true) }
         let body = Dialect.anthropic.error(
-            status: error.status, type: "", code: error.clientCode, parameter: nil, message: error.message)
+            status: error.status, type: "", code: error.clientCode(overflowPhrases: head.turn.overflowPhrases),
+            parameter: nil, message: error.message)
         output += Array("event: error\ndata: \(body)\n\n".utf8)
     }
 

@@ -12,13 +12,15 @@ enum MessagesTranslation {
         // A limit of 0 only fills the cache. Servers refuse it or take it for none, so they are asked for one token.
         let hidesOutput = root["max_tokens"]?.integer == 0
         if hidesOutput { body.set("max_tokens", .integer(1)) }
+        let chat = body.value
         let head = MessageHead(
             id: "msg_" + (requestID.hasPrefix("req_") ? requestID.dropFirst(4) : requestID[...]),
             model: root["model"]?.text ?? "", stopSequences: (root["stop_sequences"]?.items ?? []).compactMap(\.text),
             promptTokens: body.promptTokens, repeatedText: body.repeatedText,
-            hidesThinking: root["thinking"]?["display"]?.text == "omitted", hidesOutput: hidesOutput)
+            hidesThinking: root["thinking"]?["display"]?.text == "omitted", hidesOutput: hidesOutput,
+            turn: TurnContext(server, chat: chat, callIDs: body.callIDs))
         let alternatives = hidesOutput ? body.alternatives.subtracting(.tokenLimit) : body.alternatives
-        return Translation(chat: body.value, rewriter: MessageRewriter(head), alternatives: alternatives)
+        return Translation(chat: chat, rewriter: MessageRewriter(head), alternatives: alternatives)
     }
 
     /// Translates `POST /v1/messages/count_tokens`. Servers report a prompt's token count with their response, so this requests one token.

@@ -11,6 +11,7 @@ struct ResponseFrame {
     let name: String
     /// Seconds since 1970.
     let createdAt: UInt64
+    var turn = TurnContext()
 
     private static let echoed = [
         "instructions", "max_output_tokens", "max_tool_calls", "model", "parallel_tool_calls", "prompt_cache_key",

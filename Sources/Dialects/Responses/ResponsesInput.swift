@@ -9,6 +9,7 @@ struct ResponsesInput {
     /// Images from tool results. Chat tool results are text only, so these follow in a user message.
     private var pendingImages: [WireValue] = []
     private(set) var hasResultImages = false
+    private(set) var callIDs = CallIDs()
     private(set) var toolChanges: [ToolChange] = []
     /// The latest effort and text format that any `configuration_update` has set.
     private(set) var effort: WireValue?
@@ -131,6 +132,7 @@ struct ResponsesInput {
         ])
         if list.last?.role != "assistant" || reasoning != nil { addAssistantMessage(nil) }
         list[list.count - 1].calls.append(call)
+        callIDs.add(id)
     }
 
     private mutating func takeOutput(_ item: WireValue, of tool: BuiltInTool, at path: @autoclosure () -> String) {

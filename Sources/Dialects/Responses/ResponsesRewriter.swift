@@ -69,10 +69,11 @@ final class ResponsesRewriter: ResponseRewriter {
             _ = streamAssembler.fail("the server sent an event that is not JSON")
             return
         }
-        guard let error = FirstError(event: chunk) else { return streamAssembler.take(chunk) }
+        guard let error = ErrorBody(event: chunk) else { return streamAssembler.take(chunk) }
         hasEnded = true
+        let code = error.clientCode(overflowPhrases: frame.turn.overflowPhrases)
         _ = streamAssembler.fail(
-            Dialect.responses.worded(error.message, code: error.clientCode), code: BrokenStream.code(error.clientCode),
+            Dialect.responses.worded(error.message, code: code), code: BrokenStream.code(code),
             reason: StreamErrorCode.of(status: error.status))
     }
 

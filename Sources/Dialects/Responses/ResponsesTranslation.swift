@@ -7,8 +7,9 @@ enum ResponsesTranslation {
         _ root: WireValue, requestID: String, _ server: ServerTraits = ServerTraits()
     ) throws(TranslationError) -> Translation {
         let request = try ResponsesRequest(root, server)
-        let frame = ResponseFrame(
+        var frame = ResponseFrame(
             request: root, name: String(requestID.dropFirst(4)), createdAt: mesh_realtime_ns() / 1_000_000_000)
+        frame.turn = TurnContext(server, chat: request.chat, callIDs: request.callIDs)
         return Translation(
             chat: request.chat, rewriter: ResponsesRewriter(frame, tools: request.tools),
             alternatives: request.alternatives)
@@ -31,6 +32,7 @@ struct ResponsesRequest {
     private(set) var alternatives: Fallbacks = []
     /// Tools by the names that the model sees.
     private(set) var tools: [String: ClientTool] = [:]
+    private(set) var callIDs = CallIDs()
 
     init(_ root: WireValue, _ server: ServerTraits) throws(TranslationError) {
         self.root = root
@@ -57,6 +59,7 @@ struct ResponsesRequest {
     private mutating func translate() throws(TranslationError) {
         put("model", root["model"])
         let input = try ResponsesInput(root, acceptsImages: server.acceptsImages)
+        callIDs = input.callIDs
         if input.hasResultImages { alternatives.insert(.images) }
         put("messages", .list(input.messages))
         put("max_tokens", root["max_output_tokens"])

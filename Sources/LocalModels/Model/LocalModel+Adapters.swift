@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Gossip
+import ServerProfiles
 
 /// The LoRA adapters of a model that are offered without an entry of their own.
 struct AdapterSet {

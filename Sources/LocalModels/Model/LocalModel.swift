@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import Selection
+import ServerProfiles
 
 /// What runs a model.
 package enum Backend: Sendable {
@@ -43,6 +44,8 @@ public final class LocalModel: Sendable {
     private let installedLifecycle = Locked<(any ServerLifecycle)?>(nil)
     public let refused = LearnedRefusals()
     private let lastObservation = Locked<Observation?>(nil)
+    /// The `Observation.edition` that the variant describes.
+    private let edition = Locked<String?>(nil)
     private let installedHooks = Locked<ModelHooks?>(nil)
 
     /// The node's services for a model.
@@ -135,6 +138,10 @@ public final class LocalModel: Sendable {
             walltimeEnds: Self.walltimeEnd(in: observed.walltimeRemainingSeconds),
             tokensPerSecond: gate.speed.tokensPerSecond)
         let offer = lifecycle?.offer
+        let isReplaced = edition.withLock { known in
+            defer { known = observed.edition ?? known }
+            return observed.edition != nil && observed.edition != known
+        }
         return current.withLock { current in
             let variant = current.variant
             // Read under this lock, because `declare` may run concurrently.
@@ -164,7 +171,7 @@ public final class LocalModel: Sendable {
                 if let function = backend.function { next.direct?.function = function } else { next.direct = nil }
             }
             // Keep what a server reported earlier while it is down.
-            if observed.state != .running {
+            if observed.state != .running, !isReplaced {
                 if next.contextTokens.value == nil { next.contextTokens = variant.contextTokens }
                 if next.capabilities.value == nil {
                     next.capabilities = variant.capabilities
@@ -240,7 +247,7 @@ public final class LocalModel: Sendable {
     }
 
     /// Marks the model as running right after its server loaded it, so that waiting requests need not wait for the next poll.
-    package func didLoad(_ properties: ServerProperties?) {
+    package func didLoad(_ properties: LoadedModel?) {
         amend {
             $0.state = .running
             $0.reason = nil
@@ -281,10 +288,7 @@ public final class LocalModel: Sendable {
 
     /// Remembers that a server has rejected a request for lack of a capability.
     public func didFindLacking(_ capability: Capabilities, at server: InferenceServer) {
-        if var abilities = server.abilities(of: upstreamModel) {
-            abilities.record(capability, false)
-            server.learn(abilities, of: upstreamModel)
-        }
+        server.knowledge.amendFacts(of: upstreamModel) { $0.abilities?.record(capability, false) }
         amend(at: server) { $0.abilities.record(capability, false) }
     }
 

@@ -1,18 +1,19 @@
 import Base
+import ServerProfiles
 import Synchronization
 import Transport
 
-/// An inference server that this node reaches directly: vLLM, llama.cpp, SGLang, the simulated one. Shared by its models.
+/// An inference server that this node reaches directly. Shared by its models.
 public final class InferenceServer: Sendable {
     public let upstream: Upstream
     /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
     public let basePath: String
     /// The credential sent to the server; nil without a key.
     package let credential: Credential?
-    /// Set where the server is a FIRST gateway.
-    package let gateway: FirstGateway?
-    public var isGateway: Bool { if case .some = gateway { true } else { false } }
-    package let nativeRoutes = NativeRoutes()
+    /// Set where the server is a gateway.
+    package let gateway: (any GatewayProfile)?
+    public let isGateway: Bool
+    package let knowledge = ServerKnowledge()
     package let limit = ServerLimit()
     package let checks = HealthChecks()
     package let turns = ServerTurns()
@@ -22,21 +23,19 @@ public final class InferenceServer: Sendable {
     private let tokenCount = Locked<Double?>(nil)
     private let isEndExpected = Atomic<Bool>(false)
     private let isGone = Atomic<Bool>(false)
-    private let isKnownAsOllama = Atomic<Bool>(false)
     private let hasResponded = Atomic<Bool>(false)
-    private let learned = Locked<[String: Abilities]>([:])
-    private let hasSlept = Atomic<Bool>(false)
     private let log: @Sendable (String) -> Void
 
     /// - Parameter log: Receives operator messages about the server, on every occurrence.
-    public init(
-        upstream: Upstream, basePath: String, credential: Credential? = nil, gateway: FirstGateway? = nil,
+    package init(
+        upstream: Upstream, basePath: String, credential: Credential? = nil, gateway: (any GatewayProfile)? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         self.upstream = upstream
         self.basePath = basePath
         self.credential = credential
         self.gateway = gateway
+        isGateway = gateway != nil
         self.log = log
     }
 
@@ -44,17 +43,6 @@ public final class InferenceServer: Sendable {
     package var authorization: String? { credential?.authorization }
 
     package func report(_ message: String) { log(message) }
-
-    /// The detected capabilities for a model; nil if it has not been probed since the server came up.
-    package func abilities(of model: String) -> Abilities? { learned.withLock { $0[model] } }
-
-    package func learn(_ abilities: Abilities, of model: String) { learned.withLock { $0[model] = abilities } }
-
-    /// Whether the server is Ollama, which shortens a prompt that is too long and ignores some output limits.
-    package var isOllama: Bool {
-        get { isKnownAsOllama.load(ordering: .relaxed) }
-        set { isKnownAsOllama.store(newValue, ordering: .relaxed) }
-    }
 
     /// Records that the server has begun a response to a user's request.
     public func didRespond() { hasResponded.store(true, ordering: .relaxed) }
@@ -95,17 +83,7 @@ public final class InferenceServer: Sendable {
 
     /// Clears what was learned when the server goes down, because a different one may replace it.
     package func forget() {
-        nativeRoutes.forget()
+        knowledge.forget()
         limit.forget()
-        learned.withLock { $0.removeAll() }
-    }
-
-    /// Whether llama.cpp has ever been seen to unload its weights when idle. Its metrics are then not polled, because that would wake it or keep
-    /// it awake.
-    ///
-    /// - Parameter isSleeping: Whether it is sleeping now.
-    package func setSleeping(_ isSleeping: Bool) -> Bool {
-        if isSleeping { hasSlept.store(true, ordering: .relaxed) }
-        return hasSlept.load(ordering: .relaxed)
     }
 }

@@ -3,6 +3,7 @@ import CLinux
 import Gossip
 import Planning
 import Selection
+import ServerProfiles
 import Transport
 
 /// What a pool needs to know of the jobs that its servers come from.

@@ -1,5 +1,6 @@
 import Gossip
 import Planning
+import ServerProfiles
 
 /// The one owner of the life of a model's servers. `Jobs` implements it for a scheduler's jobs, and `Backends` for all other starts.
 ///

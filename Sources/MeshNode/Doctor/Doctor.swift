@@ -11,6 +11,7 @@ import Host
 import LocalModels
 import NodeCore
 import Selection
+import ServerProfiles
 import Storage
 import Transport
 import Trust
@@ -229,8 +230,8 @@ extension Doctor {
             let probe = Blocking.run {
                 await worker.run { context in
                     await server.probe(
-                        context.pool, takesOnlyTasks: takesOnlyTasks,
-                        deadline: mesh_monotonic_ns() &+ Self.probeTimeoutSeconds * 1_000_000_000)
+                        for: expected, takesOnlyTasks: takesOnlyTasks, on: context,
+                        timeout: Self.probeTimeoutSeconds * 1_000_000_000)
                 }
             }
             if case .unreachable = probe, !models.isEmpty, models.allSatisfy({ configuration.startsByCommand($0.id) }) {

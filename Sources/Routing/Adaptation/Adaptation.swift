@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Gossip
 import LocalModels
+import ServerProfiles
 import Transport
 
 extension InferenceRequest {
@@ -115,9 +116,29 @@ extension InferenceRequest {
         return true
     }
 
+    /// Gives the body the form that its server's profile demands.
+    func edit(for model: LocalModel, at server: InferenceServer) async throws(RoutingFailure) {
+        guard let rules = server.knowledge.profile?.requestGuard, attempt.form.route.generatesText,
+            attempt.form.splices.isEmpty,
+            rules.editedFields.contains(where: bodyBytes.contains(text:))
+        else { return }
+        let abilities = server.knowledge.facts(of: model.upstreamModel)?.abilities ?? Abilities()
+        try await rewriteBody { rules.edited($0, abilities: abilities) }
+    }
+
+    /// For a model that cannot think, at a server that has not said so beforehand.
+    ///
+    /// - Returns: false if the body has no effort.
+    private func removeEffort() async throws(RoutingFailure) -> Bool {
+        guard attempt.form.splices.isEmpty else { return false }
+        return try await rewriteBody { root in
+            ThinkingWish.effortFields.contains { root[$0] != nil } ? root.without(ThinkingWish.effortFields) : nil
+        }
+    }
+
     /// Gives earlier thoughts in a chat the name that this server reads.
     private func copyThoughts(for model: LocalModel) async throws(RoutingFailure) {
-        guard hasThoughts, attempt.form.splices.isEmpty, let field = Thought.Field(engine: model.variant.engine.value) else {
+        guard hasThoughts, attempt.form.splices.isEmpty, let field = model.variant.requestRules.thoughtField else {
             return
         }
         let (bytes, memory) = (bodyBytes, inFlight.client.memory)
@@ -169,8 +190,9 @@ extension InferenceRequest {
         guard attempt.form.route == .chat else { return false }
         let alternatives = attempt.adaptation?.alternatives ?? []
         let text = String(decoding: refusal.prefix(Self.maxRefusalBytes), as: UTF8.self).lowercased()
+        if ErrorWords.all.noThinking.contains(where: text.contains) { return try await removeEffort() }
         let kind: Fallbacks
-        if Self.imageRefusals.contains(where: text.contains), hasImages {
+        if ErrorWords.all.noImages.contains(where: text.contains), hasImages {
             kind = .images
         } else if alternatives.contains(.templateOptions), text.contains("chat_template") {
             kind = .templateOptions
@@ -190,19 +212,14 @@ extension InferenceRequest {
         adaptation.tried.insert(kind)
         adaptation.trial.insert(kind)
         try await translate(for: model)
+        if let server = inFlight.server { try await edit(for: model, at: server) }
         return true
     }
 
     /// How much of an error is searched for its cause. The rest quotes the request.
     private static let maxRefusalBytes = 8192
 
-    /// Error texts with which llama.cpp, vLLM and SGLang report a text-only model.
-    private static let imageRefusals = [
-        "image input is not supported", "not a multimodal model", "at most 0 image", "does not support image",
-        "does not support multimodal", "multimodal inputs are not supported", "images are not supported",
-    ]
-
-    /// Error texts with which vLLM, SGLang and TGI report that prompt and response together are too long.
+    /// Error texts with which servers report that prompt and response together are too long.
     private static let limitRefusals = ["max_tokens", "max_completion_tokens", "max_new_tokens", "maximum context length"]
 
     private func replaceBody(_ body: ScannedBody) {

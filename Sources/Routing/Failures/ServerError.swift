@@ -1,5 +1,6 @@
 import Dialects
 import LocalModels
+import ServerProfiles
 import Transport
 
 /// An error that an inference server returned instead of a response, directly or through another node.
@@ -14,6 +15,8 @@ package struct ServerError {
         case lacksModel
         /// The server was started without a parser for tool calls. Another site's may have one.
         case lacksTools
+        /// The request exceeds a limit of the server, of a proxy before it, or of the site's account there.
+        case tooLargeForSite
         /// The server is healthy, but its queue is full or it is not ready yet. Another site may have room.
         case busy
         case broken
@@ -47,15 +50,16 @@ package struct ServerError {
     }
 
     package var cause: Cause {
-        if isEndpointFault { return .broken }
+        let words = ErrorWords.all
+        if isEndpointFault || words.failureStatuses.contains(status) { return .broken }
         switch status {
-        // With a full queue, vLLM and SGLang return 503 and TGI returns 429.
         case 429, 503: return .busy
-        case 400 where Self.isAboutToolParser(message): return .lacksTools
-        case 400 where Self.isAboutModel(message), 404 where Self.isAboutModel(message): return .lacksModel
+        case 400 where words.lacksToolParser(message), 500 where words.lacksToolParser(message): return .lacksTools
+        case 400 where words.lacksModel(message), 404 where words.lacksModel(message): return .lacksModel
         case _ where ContextOverflow.isReported(status: status, body): return .promptTooLong
+        case 413: return .tooLargeForSite
         case ..<500, 501: return .badRequest
-        case 500 where contains(anyOf: Self.requestPhrases): return .badRequest
+        case 500 where contains(anyOf: words.badRequest): return .badRequest
         default: return .broken
         }
     }
@@ -69,29 +73,10 @@ package struct ServerError {
         contentType = "application/json"
     }
 
-    private var message: String { FirstError(status: status, body: body, otherwise: "").message }
+    private var message: String { ErrorBody(status: status, body: body, otherwise: "").message }
 
     private func contains(anyOf phrases: [StaticString]) -> Bool {
         body.withUnsafeBytes { phrases.contains(where: $0.contains(text:)) }
-    }
-
-    /// Phrases in llama.cpp's 500 responses to images or audio for a text-only model, and to tools or messages that it cannot parse.
-    private static let requestPhrases: [StaticString] = ["input is not supported", "Failed to parse "]
-
-    // What a server lacks is remembered for all users. Other errors quote the request, so these two match a message from its start.
-
-    /// The words of vLLM, and of llama.cpp.
-    private static func isAboutToolParser(_ message: String) -> Bool {
-        message.hasPrefix("\"auto\" tool choice requires --enable-auto-tool-choice")
-            || message.hasPrefix("tool_choice=") && message.hasSuffix("requires --tool-call-parser to be set")
-            || message.hasPrefix("tools param requires --jinja")
-    }
-
-    /// The words of vLLM and SGLang, of Ollama and llama.cpp's router, and of LiteLLM.
-    private static func isAboutModel(_ message: String) -> Bool {
-        message.hasPrefix("The model ") && message.contains(" does not exist")
-            || (message.hasPrefix("model '") || message.hasPrefix("model \"")) && message.contains(" not found")
-            || message.drop { $0 != " " }.hasPrefix(" Invalid model name passed in model=")
     }
 }
 
@@ -103,11 +88,11 @@ extension RoutingFailure {
         var response = (status: error.status, contentType: error.contentType, body: error.body)
         switch cause {
         case .promptTooLong:
-            // llama.cpp may return 500 here, and TGI 422.
+            // Some servers say so with 500 or 422.
             response.status = 400
             self.init(.contextTooShort, status: response.status, "the prompt is too long for the variant at site \(site)")
         case .badRequest where error.status >= 500:
-            let message = FirstError(
+            let message = ErrorBody(
                 status: error.status, body: error.body, otherwise: "the server at site \(site) cannot do this"
             ).message
             self.init(.unsupported, status: 400, message)
@@ -118,13 +103,18 @@ extension RoutingFailure {
         case .badRequest: self.init(.unsupported, status: error.status, general)
         case .lacksModel, .lacksTools:
             let lacks = cause == .lacksModel ? "does not have the model" : "has no parser for tool calls"
-            self.init(.unsupported, status: error.status, "the server at site \(site) \(lacks)")
+            if response.status >= 500 { response.status = 400 }
+            self.init(.unsupported, status: response.status, "the server at site \(site) \(lacks)")
+            self.isSpecificToSite = true
+        case .tooLargeForSite:
+            self.init(.unsupported, status: error.status, "the request is too large for site \(site)")
             self.isSpecificToSite = true
         case .busy, .broken:
-            let parsed = FirstError(status: error.status, body: error.body, otherwise: general)
+            if ErrorWords.all.failureStatuses.contains(error.status) { response.status = 502 }
+            let parsed = ErrorBody(status: error.status, body: error.body, otherwise: general)
             let isFromNode = parsed.code == Kind.overloaded.rawValue || parsed.code == Kind.noneRunning.rawValue
             self.init(
-                cause == .busy ? .overloaded : .unreachable, status: error.status,
+                cause == .busy ? .overloaded : .unreachable, status: response.status,
                 isFromNode ? String(parsed.message.prefix(300)) : general, retryAfterSeconds: error.retryAfterSeconds)
             if error.isEndpointFault { self.isServerDown = true }
         }

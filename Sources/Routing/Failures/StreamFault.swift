@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import LocalModels
+import ServerProfiles
 import Transport
 
 /// Why a stream broke after it started.
@@ -189,8 +190,8 @@ public struct ResponseRules: Sendable, Equatable {
     /// The rules for servers that end their streams properly.
     public static let openAI = ResponseRules()
 
-    /// A FIRST gateway ends a stream as if it were complete after 5 s without a chunk, and reports all stream errors as events.
-    public static let first: ResponseRules = {
+    /// A gateway may end a stream as if it were complete after a silence, and report stream errors as events.
+    public static let gateway: ResponseRules = {
         var rules = ResponseRules()
         rules.needsFinishReason = true
         rules.hasErrorEvents = true
@@ -199,5 +200,5 @@ public struct ResponseRules: Sendable, Equatable {
 }
 
 extension InferenceServer {
-    var rules: ResponseRules { isGateway ? .first : .openAI }
+    var rules: ResponseRules { isGateway ? .gateway : .openAI }
 }

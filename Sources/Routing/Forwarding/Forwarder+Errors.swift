@@ -2,6 +2,7 @@ import Dialects
 import Gossip
 import LocalModels
 import Selection
+import ServerProfiles
 import Transport
 
 /// Failed connections and error responses of servers and peers: which are passed on, and which lead to another attempt.
@@ -115,38 +116,42 @@ extension Forwarder {
         if status == 401, let credential = server.credential {
             let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
-            if !server.isGateway {
+            guard let gateway = server.gateway else {
                 let message = "the server of site \(state.me.site) refuses the site's own key"
-                server.report("\(message): \(FirstError(status: 401, body: body).message.prefix(300))")
+                server.report("\(message): \(ErrorBody(status: 401, body: body).message.prefix(300))")
                 return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
             }
-            return await handleGatewayError(FirstError(status: status, body: body), nil, server, request, fields: fields)
+            return await handleGatewayError(
+                ErrorBody(status: status, body: body), of: gateway, nil, server, request, fields: fields)
         }
-        guard server.isGateway else { return .relay }
+        guard let gateway = server.gateway else { return .relay }
         let seconds = connection.head.first(.retryAfter).flatMap {
             Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
         }
         let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
         if let refusal = CertificateRefusal(status: status, body: body) {
-            let message = "the FIRST gateway of site \(state.me.site) \(refusal.description)"
+            let message = "the \(gateway.name) of site \(state.me.site) \(refusal.description)"
             return .ended(.failed(RoutingFailure(.unreachable, status: 502, message)))
         }
-        return await handleGatewayError(FirstError(status: status, body: body), seconds, server, request, fields: fields)
+        return await handleGatewayError(
+            ErrorBody(status: status, body: body), of: gateway, seconds, server, request, fields: fields)
     }
 
     private func handleGatewayError(
-        _ error: FirstError, _ retryAfterSeconds: Int?, _ server: InferenceServer, _ request: InferenceRequest,
+        _ error: ErrorBody, of gateway: any GatewayProfile, _ retryAfterSeconds: Int?, _ server: InferenceServer,
+        _ request: InferenceRequest,
         fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
         let now = request.loop.now
         if let model = request.attempt.model,
-            let start = server.gatewayStarts.record(
-                error, retryAfterSeconds: retryAfterSeconds, of: model.upstreamModel, now: now)
+            let absence = gateway.absence(in: error)
         {
+            let start = server.gatewayStarts.record(
+                absence, retryAfterSeconds: retryAfterSeconds, of: model.upstreamModel, now: now)
             model.didFindStarting(start.observation(now: now))
-            return .ended(.failed(.stale("the FIRST gateway of site \(state.me.site) is starting \(model.id)")))
+            return .ended(.failed(.stale("\(model.id) does not run at site \(state.me.site): \(absence.reason)")))
         }
-        let action = GatewayErrorAction(error, retryAfterSeconds: retryAfterSeconds, site: state.me.site)
+        let action = GatewayErrorAction(error, of: gateway, retryAfterSeconds: retryAfterSeconds, site: state.me.site)
         return .ended(await action.perform(server, request, site: state.me.site, fields: fields))
     }
 
@@ -166,7 +171,7 @@ extension Forwarder {
                 model.didFindMissing(at: server)
                 return .stale("the server at site \(site) no longer has \(model.id)")
             case .lacksTools: if let server { model.didFindLacking(.tools, at: server) }
-            case .busy: break
+            case .busy, .tooLargeForSite: break
             case .promptTooLong, .badRequest, .broken:
                 do throws(RoutingFailure) {
                     if try await request.adapt(after: error, by: model) { return .adapted }
@@ -201,7 +206,8 @@ extension GatewayErrorAction {
             {
                 return .failed(.adapted)
             }
-            return await request.respond(status: status, body: Array(body.utf8), site: site, fields: fields)
+            return await request.refuse(
+                with: ServerError(status: status, body: Array(body.utf8)), site: site, fields: fields)
         }
     }
 }

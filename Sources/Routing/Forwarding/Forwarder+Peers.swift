@@ -58,7 +58,7 @@ extension Forwarder {
         let seconds =
             connection.head.first(.retryAfter) == nil
             ? nil : connection.retryAfterSeconds(maximum: QuotaRefusal.maxRetrySeconds)
-        let upstreamError = FirstError(
+        let upstreamError = ErrorBody(
             status: 429, body: await drain(connection),
             otherwise: "a quota of site \(site) would be exceeded by this request")
         let kind: RoutingFailure.Kind =

@@ -2,6 +2,7 @@ import Base
 import Dialects
 import LocalModels
 import Selection
+import ServerProfiles
 import Transport
 
 /// What a relay does when a response fails: until the client has got something another site may be tried, afterwards it gets an error event.
@@ -110,8 +111,10 @@ extension Relay {
         retract()
         await adoptHistory(of: fault)
         guard let status = fault.status else { return failed(TransportError(.endOfStream, fault.message)) }
-        if let server, server.isGateway, let error = (try? WireJSON.parse(fault.body)).flatMap({ FirstError(event: $0) }) {
-            return await GatewayErrorAction(error, retryAfterSeconds: nil, site: site)
+        if let server, let gateway = server.gateway,
+            let error = (try? WireJSON.parse(fault.body)).flatMap({ ErrorBody(event: $0) })
+        {
+            return await GatewayErrorAction(error, of: gateway, retryAfterSeconds: nil, site: site)
                 .perform(server, request, site: site, fields: decorate)
         }
         if let failure = await forwarder.failure(
@@ -216,6 +219,14 @@ extension Relay {
 }
 
 extension InferenceRequest {
+    /// Gives the client a server's rejection, unless it is of a prompt for which another candidate may have room.
+    func refuse(with error: ServerError, site: String, fields: (any ResponseSink) -> Void) async -> Attempt {
+        if attempt.canRetryWithLongerContext, error.cause == .promptTooLong {
+            return .failed(RoutingFailure(error, .promptTooLong, site: site))
+        }
+        return await respond(status: error.status, body: error.body, site: site, fields: fields)
+    }
+
     /// Gives the client a server's final error: as its response or, if it has the head of a stream already, as the last event.
     func respond(status: Int, body: [UInt8], site: String, fields: (any ResponseSink) -> Void) async -> Attempt {
         if isAbandoned { return .clientGone }

@@ -53,7 +53,7 @@ enum RequestWriter {
         _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding
     ) -> Remainder {
         let (body, name, changes) = (request.bodyBytes, request.attempt.form.modelRange, request.attempt.form.changes)
-        let model = destination.model
+        let model = request.attempt.requestName ?? destination.model
         let difference = request.attempt.transfer?.difference?.bytes.bytes
         let length = difference?.count ?? changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
         copyFields(
@@ -91,7 +91,9 @@ enum RequestWriter {
         if let difference = request.attempt.transfer?.difference {
             return try await send(difference.bytes.bytes, with: [], to: connection)
         }
-        try await send(request.bodyBytes, with: request.attempt.form.allChanges(model: destination.model), to: connection)
+        try await send(
+            request.bodyBytes,
+            with: request.attempt.form.allChanges(model: request.attempt.requestName ?? destination.model), to: connection)
     }
 
     private static func send(

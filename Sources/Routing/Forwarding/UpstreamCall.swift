@@ -1,6 +1,7 @@
 import Gossip
 import LocalModels
 import Selection
+import ServerProfiles
 import Transport
 
 /// One attempt's call to a server or peer. Its state lasts across retries on new connections.
@@ -13,7 +14,10 @@ struct UpstreamCall: ~Copyable {
 
         var server: InferenceServer? { if case .server(let server, _) = self { server } else { nil } }
         /// The model's name for clients, if the receiver knows it by another.
-        var publicName: String? { if case .server(_, let model) = self { model.publicName } else { nil } }
+        var publicName: String? {
+            guard case .server(let server, let model) = self else { return nil }
+            return server.knowledge.requestName(of: model.upstreamModel) == nil ? model.publicName : model.id
+        }
         var queues: Bool { if case .peer(_, let queues) = self { queues } else { false } }
 
         var acknowledgment: Acknowledgment {
@@ -60,6 +64,6 @@ struct UpstreamCall: ~Copyable {
 }
 
 extension InferenceServer {
-    /// A FIRST gateway belongs to another facility.
+    /// A gateway belongs to another facility.
     var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
 }

@@ -53,6 +53,7 @@ extension LocalRunner {
                     continue
                 }
                 request.inFlight.setServer(server, of: pool)
+                request.attempt.requestName = nil
                 request.attempt.poolWork = assignment.work
                 let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
                 request.attempt.hasOtherServer = mayMove && assignment.hasOther

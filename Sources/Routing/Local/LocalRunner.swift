@@ -2,6 +2,7 @@ import Gossip
 import LocalModels
 import Planning
 import Selection
+import ServerProfiles
 import Transport
 
 /// Runs a request at one of this node's own models: takes a slot, adapts the request, and calls a server or submits a task.
@@ -212,7 +213,9 @@ public final class LocalRunner: Sendable {
         request.attempt.sentAt = request.loop.now
         request.attempt.hasTimedOut = false
         var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
-        if server.isOllama, let refusal = await prepareForOllama(request, model, at: server, fields: fields) {
+        if server.knowledge.preparesRequests,
+            let refusal = await request.prepare(for: model, at: server, state, fields: fields)
+        {
             return refusal
         }
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)

@@ -1,6 +1,7 @@
 import Dialects
 import LocalModels
 import Selection
+import ServerProfiles
 import Transport
 
 /// A request as it is sent upstream. It differs from the client's if it is translated for a server, or continues a response.
@@ -46,7 +47,7 @@ struct AttemptState {
     var canRetryWithLongerContext = false
     /// Whether the attempt continues text that another site generated.
     var isContinuation = false
-    /// Whether the server moves its fingerprint to the usage event if there is one, as vLLM does.
+    /// Whether the server moves its fingerprint to the usage event if there is one.
     var movesFingerprint = false
     /// Nil if the attempt is not hedged.
     var hedge: Hedge?
@@ -69,6 +70,8 @@ struct AttemptState {
     // MARK: At a model of this node
 
     var model: LocalModel?
+    /// The name that the current server needs in place of the one that it lists.
+    var requestName: String?
     /// The tracker of the server, if it is one of a pool.
     var poolWork: WorkTracker?
     /// Whether another server of its pool is available if this one hangs.
@@ -99,8 +102,9 @@ extension InferenceRequest {
     func beginAttempt(at candidate: Candidate) {
         attempt = AttemptState(form: form, attemptsLeftBefore: history.attemptsLeft)
         guard isStream else { return }
-        attempt.movesFingerprint = candidate.engineFamily == .vLLM
-        if let partialResponse, candidate.engineFamily != .other {
+        let rules = candidate.variant.requestRules
+        attempt.movesFingerprint = rules.movesFingerprint
+        if let partialResponse, rules.countsInEveryChunk {
             attempt.form.usageSplice = partialResponse.plan.countingSplice
         }
     }

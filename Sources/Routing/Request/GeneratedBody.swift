@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Transport
 
 /// A request body that this node generated to replace the client's. Its bytes have a stable address, because sends may suspend.

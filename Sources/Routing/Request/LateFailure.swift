@@ -1,6 +1,7 @@
 import Base
 import Dialects
 import Selection
+import ServerProfiles
 import Transport
 
 /// An error that occurs after the head of a stream was sent. Its status and body become the stream's last event.
@@ -17,7 +18,7 @@ struct LateFailure: Equatable {
 
     /// A backend's error response, which is final for the request.
     init(status: Int, body: [UInt8], site: String) {
-        let upstreamError = FirstError(
+        let upstreamError = ErrorBody(
             status: status, body: body, otherwise: "the server at site \(site) answered \(status)")
         self.status = status
         self.site = site
@@ -27,7 +28,7 @@ struct LateFailure: Equatable {
         message = Self.message(upstreamError)
     }
 
-    private static func message(_ upstreamError: FirstError) -> String { String(upstreamError.message.prefix(2000)) }
+    private static func message(_ upstreamError: ErrorBody) -> String { String(upstreamError.message.prefix(2000)) }
 
     /// - Parameter site: the site that was tried last, if any.
     init(_ failure: RoutingFailure, site: String?) {
@@ -36,7 +37,7 @@ struct LateFailure: Equatable {
         message = failure.message
         if let response = failure.upstreamResponse {
             status = response.status
-            message = Self.message(FirstError(status: status, body: response.body, otherwise: failure.message))
+            message = Self.message(ErrorBody(status: status, body: response.body, otherwise: failure.message))
         }
         self.site = failure.site ?? site
         retryAfterSeconds = failure.retryAfterSeconds

@@ -4,6 +4,7 @@ import Gossip
 import LocalModels
 import Planning
 import Selection
+import ServerProfiles
 import Transport
 
 extension Router {

@@ -77,19 +77,6 @@ public final class Candidate: Sendable {
 
     /// Whether the model is starting, or a request could start it.
     public var isComing: Bool { state.isStartPending || state != .disconnected && variant.start != nil }
-
-    /// The servers whose streams have extras that a node uses.
-    public enum EngineFamily {
-        case vLLM, sglang, other
-    }
-
-    public var engineFamily: EngineFamily {
-        switch variant.engine.value?.lowercased() {
-        case "vllm": .vLLM
-        case "sglang": .sglang
-        default: .other
-        }
-    }
 }
 
 /// Why a candidate cannot serve a request. `description` is the text for users.

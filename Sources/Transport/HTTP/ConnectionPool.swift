@@ -156,6 +156,11 @@ public final class ConnectionPool {
 public struct BufferedHTTPResponse: Sendable {
     public let status: Int
     public let body: [UInt8]
+
+    public init(status: Int, body: [UInt8]) {
+        self.status = status
+        self.body = body
+    }
 }
 
 extension ConnectionPool {

@@ -1,5 +1,6 @@
 import Gossip
 import LocalModels
+import ServerProfiles
 import Testing
 
 @testable import Backends

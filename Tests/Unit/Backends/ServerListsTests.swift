@@ -1,3 +1,4 @@
+import ServerProfiles
 import Testing
 
 @testable import Backends

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Planning
+import ServerProfiles
 import Testing
 
 @testable import Backends

@@ -1,4 +1,5 @@
 import Base
+import ServerProfiles
 import Testing
 
 @testable import Dialects

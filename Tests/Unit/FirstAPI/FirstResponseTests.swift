@@ -2,6 +2,7 @@ import Base
 import Dialects
 import Globus
 import Routing
+import ServerProfiles
 import Testing
 import Transport
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 
 from testkit.processes import free_port
-from testkit.stand_ins.servers import JSONHandler, LoopbackServer
+from testkit.stand_ins.servers import JSONHandler, LoopbackServer, is_probe
 
 NAME = "/weights/8b"
 CONTEXT_TOKENS = 2048
@@ -53,6 +53,11 @@ class StandIn(LoopbackServer):
         self.script: Callable[[Handler, dict], None] | None = None
         #: The bodies of the requests for which it would have generated.
         self.generated: list[dict] = []
+        #: The questions of the node's probes, and what answers them. By default they are refused.
+        self.probes: list[dict] = []
+        self.answer_probe: Callable[[Handler, dict], None] = lambda handler, _: handler.refuse(400, "not probed")
+        #: What Ollama says of each model.
+        self.shown: dict = {"capabilities": ["completion", "tools"]}
         self.polls = 0
         #: How many of the next polls get no answer.
         self.late_polls = 0
@@ -71,6 +76,11 @@ class StandIn(LoopbackServer):
     def close(self) -> None:
         self.released.set()
         self.stop_listening()
+
+    def names(self, card: dict) -> list[str]:
+        if self.make == "sglang" and "parent" in card:
+            return [card["id"], f"{card['parent']}:{card['id']}"]
+        return [card["id"], card["id"].removesuffix(":latest")]
 
     def location(self, name: str) -> dict:
         return {"remote_host": "https://cloud.invalid:443"} if name.removesuffix(":latest") in self.remote else {}
@@ -151,7 +161,7 @@ class Handler(JSONHandler):
             return self.answer(500, {"error": "failed"})
         if owner.make == "ollama" and self.path == "/api/show":
             location = owner.location(json.loads(raw)["model"])
-            return self.answer(200, {"capabilities": ["completion", "tools"], **location})
+            return self.answer(200, {**owner.shown, **location})
         if owner.make == "ollama" and self.path == "/api/generate":
             owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
             return self.answer(200, {"done_reason": "load"})
@@ -163,7 +173,10 @@ class Handler(JSONHandler):
         if owner.key and self.headers["Authorization"] != f"Bearer {owner.key}":
             return self.answer(401, {"error": "Unauthorized"})
         body = json.loads(raw)
-        if not any(body["model"] in (card["id"], card["id"].removesuffix(":latest")) for card in owner.cards):
+        if is_probe(raw):
+            owner.probes.append(body)
+            return owner.answer_probe(self, body)
+        if not any(body["model"] in owner.names(card) for card in owner.cards):
             return self.refuse(404, f"The model `{body['model']}` does not exist.")
         if body.get("tools") and not owner.has_parser:
             return self.refuse(400, NO_PARSER)

@@ -14,6 +14,11 @@ def encode_event(data: dict | str) -> bytes:
     return f"data: {data if isinstance(data, str) else json.dumps(data)}\n\n".encode()
 
 
+def is_probe(body: bytes) -> bool:
+    """Whether a node asks this to check its server, and not for a user."""
+    return b'"user":"meshnode-probe"' in body[:200]
+
+
 class JSONHandler(BaseHTTPRequestHandler):
     """Answers with JSON, bytes or a stream, on connections that are kept."""
 

@@ -4,9 +4,12 @@ import FoundationEssentials
 import Testing
 
 @testable import Routing
+@testable import ServerProfiles
 
 private func action(_ status: Int, _ body: String, retryAfterSeconds: Int? = nil) -> GatewayErrorAction {
-    GatewayErrorAction(FirstError(status: status, body: Array(body.utf8)), retryAfterSeconds: retryAfterSeconds, site: "s")
+    GatewayErrorAction(
+        ErrorBody(status: status, body: Array(body.utf8)), of: FirstGateway(path: "", version: .two(deployment: nil)),
+        retryAfterSeconds: retryAfterSeconds, site: "s")
 }
 
 private func wrapped(_ status: Int, _ text: String) -> String {
@@ -87,7 +90,7 @@ private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
             ),
             (400, #"{"error":{"code":"unsupported_endpoint","message":"no embeddings","info":{}}}"#, "no embeddings", nil),
             (400, #"{"detail":"bad session"}"#, "bad session", nil),
-            (413, "<html>", "the FIRST gateway answered 413", nil),
+            (415, "<html>", "the server answered 415", nil),
         ] as [(Int, String, String, String?)])
     func requestFaults(status: Int, body: String, message: String, parameter: String?) throws {
         let (found, error) = try #require(response(action(status, body)))
@@ -109,7 +112,7 @@ private func response(_ action: GatewayErrorAction) -> (Int, WireValue)? {
             (429, #"{"error":"Rate limit exceeded","message":"x","retry_after":"1 second"}"#, 429, 1, false),
             (503, #"{"error":{"code":"cluster_under_maintenance","message":"x"}}"#, 503, 5, false),
             (500, #"{"error":{"code":"internal_error","message":"x","error_id":"0"}}"#, 500, nil, false),
-            (302, "", 502, nil, false),
+            (302, "", 502, nil, false), (413, "<html>", 413, nil, false),
         ] as [(Int, String, Int, Int?, Bool)])
     func siteFaults(status: Int, body: String, expectedStatus: Int, seconds: Int?, notifiesOperators: Bool) {
         guard case .failure(let failure, let operatorMessage) = action(status, body) else {

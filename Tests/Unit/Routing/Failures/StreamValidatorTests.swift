@@ -4,7 +4,7 @@ import Testing
 
 /// The valid part of a stream, and its fault.
 private func validate(_ text: String, piece: Int = .max) -> (valid: String, fault: StreamFault?) {
-    guard let validator = StreamValidator(.first) else { return ("", nil) }
+    guard let validator = StreamValidator(.gateway) else { return ("", nil) }
     var valid = ""
     // Whole events at a time, as the relay gives them.
     var events = text.components(after: "\n\n")

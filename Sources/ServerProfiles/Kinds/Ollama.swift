@@ -1,0 +1,199 @@
+import Base
+import Dialects
+import Selection
+import Transport
+
+struct Ollama: ServerProfile {
+    let name: String? = "Ollama"
+    let checkedVersions: [CheckedVersion] = [.run("0.24.0"), .read("0.33.0")]
+    let requestRules = RequestRules(thoughtField: .reasoning)
+    var requestGuard: (any RequestGuard)? { self }
+    var loader: (any ModelLoading)? { self }
+
+    let probing: ProbeRules? = ProbeRules(
+        template: "TEMPLATE, SYSTEM and PARAMETER stop in the Modelfile", tools: "TEMPLATE and PARSER in the Modelfile",
+        reasoning: "TEMPLATE and PARSER in the Modelfile", schema: "the version")
+
+    let errors = ErrorWords(
+        promptTooLong: ["exceeds the context length"], noThinking: ["does not support thinking"],
+        lacksModel: { ($0.hasPrefix("model '") || $0.hasPrefix("model \"")) && $0.contains(" not found") })
+
+    /// It lists a model with this tag, and accepts its name without.
+    private static let defaultTag = ":latest"
+    /// It runs one request of a model at a time unless it is set up for more, and does not say which. With few slots, requests wait at the node,
+    /// where users take fair turns.
+    private static let slots = 4
+
+    func recognizes(_ server: any ServerClient) async throws(TransportError) -> Bool {
+        try await server.json("/api/version")?["version"]?.text != nil
+    }
+
+    func interpret(_ card: inout ModelCard) {
+        card.aliases = card.id.hasSuffix(Self.defaultTag) ? [String(card.id.dropLast(Self.defaultTag.count))] : []
+        card.setEdition(by: [card.members["created"]])
+    }
+
+    func describe(_ cards: [ModelCard], _ poll: ServerPoll, in report: inout ServerReading) async throws(TransportError) {
+        let tags = Self.byName(try await poll.server.json("/api/tags")) ?? [:]
+        let version = try await poll.server.json("/api/version")?["version"]?.text
+        let loaded = Self.byName(try await poll.server.json("/api/ps"))
+        for card in cards {
+            let mayBeOffered = poll.discovered != nil || !poll.wanted.isDisjoint(with: card.names)
+            let location = mayBeOffered ? try await location(of: card.id, tag: tags[card.id], at: poll.server) : .unknown
+            let digest = tags[card.id]?["digest"]?.text
+            // A replaced model stays in memory until the next request.
+            let running = loaded?[card.id].flatMap { digest == nil || $0["digest"]?.text ?? digest == digest ? $0 : nil }
+            report.amend(card.names) {
+                $0.engineVersion = version
+                $0.location = location
+                $0.edition? += digest ?? ""
+                $0.isInMemory = running != nil
+                // It chooses a model's context when it loads it, unless the model sets one.
+                $0.contextTokens = running?["context_length"]?.positiveInteger
+            }
+        }
+        guard let loaded else { return }
+        let ownCards = cards.filter { report.models[$0.id]?.location != .remote }
+        report.memory = ServerMemory(loaded: Set(loaded.keys), sharedSlots: Self.slots, names: poll.ownNames(in: ownCards))
+    }
+
+    private static func byName(_ list: WireValue?) -> [String: WireValue]? {
+        guard let models = list?["models"]?.items else { return nil }
+        let pairs = models.compactMap { model in model["name"]?.text.map { ($0, model) } }
+        return Dictionary(pairs) { first, second in first["remote_host"]?.text?.isEmpty == false ? first : second }
+    }
+
+    private func location(of model: String, tag: WireValue?, at server: any ServerClient) async throws(TransportError)
+        -> ModelLocation
+    {
+        if Self.hasCloudTag(model) { return .remote }
+        guard let tag else { return try await location(of: model, at: server) }
+        return Self.location(remoteHost: tag["remote_host"]?.text)
+    }
+
+    private static func location(remoteHost: String?) -> ModelLocation { remoteHost?.isEmpty == false ? .remote : .atServer }
+
+    /// Whether a name makes it pass requests on to its makers' service, whatever model it has under that name.
+    private static func hasCloudTag(_ model: String) -> Bool {
+        guard let colon = model.lastIndex(of: ":") else { return false }
+        let tag = model[colon...].lowercased()
+        return tag == ":cloud" || tag.hasSuffix("-cloud") && !tag.contains("/")
+    }
+
+    func abilities(of model: String, _ poll: ServerPoll) async throws(TransportError) -> Abilities? {
+        guard let shown = try await poll.server.sendUnlessClosed(ServerRequest("/api/show", model: model))?.json else {
+            return nil
+        }
+        poll.knowledge.amendFacts(of: model) { $0.contextTokens = $0.contextTokens ?? Self.ownContextTokens(shown) }
+        var detected = Abilities()
+        guard let names = shown["capabilities"]?.items?.compactMap(\.text) else { return detected }
+        detected.record([.chat, .completions], names.contains("completion"))
+        if names.contains("completion") { detected.record([.structuredOutput, .logprobs], true) }
+        detected.record(.embeddings, names.contains("embedding"))
+        detected.record(.tools, names.contains("tools"))
+        detected.record(.images, names.contains("vision"))
+        detected.record(.reasoning, names.contains("thinking"))
+        return detected
+    }
+
+    /// The context that a model sets for itself, among the lines of its parameters.
+    private static func ownContextTokens(_ shown: WireValue) -> Int? {
+        let lines = (shown["parameters"]?.text ?? "").split(separator: "\n").map { $0.split(separator: " ") }
+        return lines.first { $0.first == "num_ctx" }?.last.flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
+    }
+}
+
+extension Ollama: ModelLoading {
+    /// It loads a model for a request without input. One that only embeds refuses the first route.
+    ///
+    /// If its runner dies early in a load, it loads nothing else until this request is cancelled.
+    func load(_ model: String, at server: any ServerClient, hungNanoseconds: UInt64) async throws(TransportError)
+        -> LoadOutcome
+    {
+        var response = try await server.send(ServerRequest("/api/generate", model: model, timeout: hungNanoseconds))
+        if response.status == 400 {
+            response = try await server.send(ServerRequest("/api/embed", model: model, timeout: hungNanoseconds))
+        }
+        // A proxy before it may lack these routes. The first request then loads the model.
+        return response.status < 500 ? .loaded(nil) : .refused(response)
+    }
+
+    func unloadRequest(for model: String) -> ServerRequest? { nil }
+}
+
+extension Ollama: RequestGuard {
+    func location(of model: String, at server: any ServerClient) async throws(TransportError) -> ModelLocation {
+        guard let shown = try await server.sendUnlessClosed(ServerRequest("/api/show", model: model)), shown.status == 200
+        else { return .unknown }
+        return await offLoop(.scanning(shown.body.count)) {
+            shown.body.withUnsafeBytes { bytes in
+                JSONMembers(bytes, ["remote_host"]).map { Self.location(remoteHost: $0.text("remote_host")) } ?? .unknown
+            }
+        }
+    }
+
+    /// It takes a limit of 0 for none.
+    var minOutputTokens: Int { 1 }
+
+    var editedFields: [StaticString] { ["\"max_completion_tokens\"", "effort\"", "\"chat_template_kwargs\""] }
+
+    /// It ignores `max_completion_tokens` and a template's options, and refuses an effort for a model that cannot think.
+    func edited(_ request: WireValue, abilities: Abilities) -> WireValue? {
+        var edited: WireValue?
+        if let limit = request["max_completion_tokens"], limit.positiveInteger != nil, limit != request["max_tokens"] {
+            edited = request.with("max_tokens", limit)
+        }
+        let wish = ThinkingWish(request)
+        if abilities.lacks.contains(.reasoning) {
+            if wish.effort != nil { edited = (edited ?? request).without(ThinkingWish.effortFields) }
+        } else if wish.isOn == false, wish.effort == nil {
+            edited = (edited ?? request).with("reasoning_effort", .string("none"))
+        }
+        return edited
+    }
+
+    /// Its OpenAI routes shorten a prompt that is too long, but its own can be told to refuse instead. It keeps what it has read, so the real
+    /// request does not read the prompt again.
+    func lengthCheck(of request: WireValue, path: String, model: String) -> ServerRequest? {
+        let common = WireValue.members([
+            "model": .string(model), "truncate": .bool(false), "stream": .bool(false),
+            "options": .members(["num_predict": .integer(1)]),
+        ])
+        switch path {
+        case "/v1/chat/completions":
+            let messages = WireValue.list((request["messages"]?.items ?? []).map(Self.message))
+            return ServerRequest(
+                "/api/chat", body: common.with("messages", messages).with("tools", request["tools"] ?? .null).json)
+        case "/v1/completions":
+            let body = common.with("prompt", request["prompt"] ?? .null).with("suffix", request["suffix"] ?? .null)
+            return ServerRequest("/api/generate", body: body.json)
+        case "/v1/embeddings": return ServerRequest("/api/embed", body: common.with("input", request["input"] ?? .null).json)
+        default: return nil
+        }
+    }
+
+    func isTooLong(_ response: BufferedHTTPResponse) -> Bool {
+        response.status == 400 && (try? WireJSON.parse(response.body))?["error"]?.text?.contains("context length") == true
+    }
+
+    private static func message(_ message: WireValue) -> WireValue {
+        let parts = message["content"]?.items ?? []
+        let images = parts.compactMap { part -> WireValue? in
+            let url = part["image_url"]?["url"]?.text ?? part["image_url"]?.text
+            return url?.split(separator: ";base64,", maxSplits: 1).dropFirst().first.map { .string(String($0)) }
+        }
+        let calls = (message["tool_calls"]?.items ?? []).map { call -> WireValue in
+            let function = call["function"]
+            return .members([
+                "function": .members([
+                    "name": function?["name"] ?? .null, "arguments": ToolArguments.object(function?["arguments"]),
+                ])
+            ])
+        }
+        return .members([
+            "role": message["role"] ?? .null,
+            "content": .string(message["content"]?.text ?? parts.compactMap { $0["text"]?.text }.joined(separator: "\n\n")),
+            "thinking": message["reasoning"] ?? .null, "images": .list(images), "tool_calls": .list(calls),
+        ])
+    }
+}

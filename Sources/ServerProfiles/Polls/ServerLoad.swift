@@ -1,0 +1,75 @@
+import Gossip
+
+/// Where a kind of server reports its load. Of each list of metrics, the first that the server has counts.
+package struct LoadGauges: Sendable {
+    /// Nil if it reports none.
+    var path: String?
+    var running: [String] = []
+    var waiting: [String] = []
+    /// Counters that grow with each generated token.
+    var tokens: [String] = []
+    /// Gauges that are 0 while it sleeps. It then passes its health check, and queues requests for good.
+    var awake: [String] = []
+    /// Metrics that it has only with a tool parser.
+    var toolParser: [String] = []
+    /// Labels whose series repeat or divide another, each with the one value that counts.
+    var countedLabels: [String: String] = [:]
+}
+
+/// Running and queued requests at a server, including those that bypassed this node; nil if not reported.
+package struct ServerLoad: Equatable {
+    package var running: Int?
+    package var waiting: Int?
+    var isAsleep = false
+    var hasToolParser = false
+    /// Grows with each token that the server generates.
+    package var tokenCount: Double?
+
+    init() {}
+
+    mutating func removeOneRequest() {
+        if running ?? 0 > 0 { running? -= 1 } else if waiting ?? 0 > 0 { waiting? -= 1 }
+    }
+
+    /// - Parameter metrics: in Prometheus' text format.
+    init(_ metrics: [UInt8], _ names: LoadGauges) {
+        let all = [names.running, names.waiting, names.tokens, names.awake, names.toolParser].joined()
+        let gauges = PrometheusGauges(metrics, names: Set(all), countedLabels: names.countedLabels)
+        tokenCount = names.tokens.lazy.compactMap(gauges.counter).first
+        isAsleep = names.awake.contains { gauges[$0] == 0 }
+        hasToolParser = names.toolParser.contains { gauges[$0] != nil }
+        running = names.running.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
+        waiting = names.waiting.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
+    }
+}
+
+/// Selected gauges from Prometheus' text format, each summed over its labels. Series that repeat or divide another are skipped.
+struct PrometheusGauges {
+    private var sums: [String: Double] = [:]
+
+    init(_ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:]) {
+        let labels = countedLabels.map { Label(opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
+        for line in text.split(separator: UInt8(ascii: "\n")) where line.first != UInt8(ascii: "#") {
+            let end = line.firstIndex { $0 == UInt8(ascii: "{") || $0 == UInt8(ascii: " ") } ?? line.endIndex
+            let name = String(decoding: line[..<end], as: UTF8.self)
+            guard names.contains(name), !labels.contains(where: { $0.differs(in: line) }),
+                let space = line.lastIndex(of: UInt8(ascii: " ")),
+                let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
+            else { continue }
+            sums[name, default: 0] += value
+        }
+    }
+
+    private struct Label {
+        let opening: [UInt8]
+        let value: [UInt8]
+
+        func differs(in line: ArraySlice<UInt8>) -> Bool {
+            line.firstRange(of: opening).map { !line[$0.upperBound...].starts(with: value) } ?? false
+        }
+    }
+
+    func counter(_ name: String) -> Double? { sums[name] }
+
+    subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
+}

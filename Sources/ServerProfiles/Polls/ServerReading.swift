@@ -1,0 +1,54 @@
+import Gossip
+import Transport
+
+/// What one poll has found out about a server and its models, by the server's names for them.
+package struct ServerReading {
+    package var models: [String: Observation] = [:]
+    /// The state of models that the server does not list, and why.
+    var unlistedState: ModelState
+    var reason: String?
+    /// Why the server did not answer.
+    package var error: TransportError?
+    package var load = ServerLoad()
+    /// The load of each model that has its own server behind this one.
+    var loads: [String: ServerLoad] = [:]
+    /// Set if the server loads its models by itself.
+    package var memory: ServerMemory?
+    /// The server's list of models; nil if it gave none.
+    package var listed: [ListedModel]?
+    /// The models that have appeared or were replaced since the last poll.
+    package var newModels: Set<String> = []
+
+    package init(unlistedState: ModelState, reason: String? = nil, error: TransportError? = nil) {
+        self.unlistedState = unlistedState
+        self.reason = reason
+        self.error = error
+    }
+
+    package func load(of model: String) -> ServerLoad { loads[model] ?? load }
+
+    package func observation(of model: String) -> Observation {
+        models[model] ?? Observation(state: unlistedState, reason: reason)
+    }
+
+    /// Whether the server lists any model.
+    package var isUp: Bool { !models.isEmpty }
+
+    /// Whether new connections are refused or closed at once.
+    package var hasStoppedListening: Bool { error?.code == .connectionLost || error?.code == .endOfStream }
+
+    /// Takes a probe's request out of the loads, so that it does not count as use of a model.
+    package mutating func discountProbe() {
+        load.removeOneRequest()
+        for name in loads.keys { loads[name]?.removeOneRequest() }
+    }
+
+    /// Changes the observations under these names, or all.
+    mutating func amend(_ names: [String]? = nil, _ change: (inout Observation) -> Void) {
+        for name in names ?? Array(models.keys) {
+            guard var observation = models[name] else { continue }
+            change(&observation)
+            models[name] = observation
+        }
+    }
+}
