@@ -28,7 +28,11 @@ package struct ActiveConfiguration: Sendable {
         backends = try ModelBackends(configuration, site: site, proxy: proxy, log: log, keeping: running)
     }
 
-    var discoveredIDs: Set<String> { Set(configuration.models.map(\.id)).subtracting(declared.models.map(\.id)) }
+    /// The names that the discovered models have at their servers.
+    var discoveredNames: Set<String> {
+        let declaredIDs = Set(declared.models.map(\.id))
+        return Set(configuration.models.filter { !declaredIDs.contains($0.id) }.map { $0.backend.upstreamModel ?? $0.id })
+    }
 
     /// Returns the running model that can be reused for `model`, or nil if a new one must be created.
     func model(like model: ModelConfiguration) -> LocalModel? {

@@ -292,7 +292,7 @@ package final class BackendsCapability: Capability {
     private func follower(of server: InferenceServer, in active: ActiveConfiguration) -> HealthPoller.Follower? {
         let urls = active.backends.followedURLs(of: server)
         guard !urls.isEmpty else { return nil }
-        return HealthPoller.Follower(urls: urls, discovered: active.discoveredIDs) { [lists] listed, now in
+        return HealthPoller.Follower(urls: urls, discovered: active.discoveredNames) { [lists] listed, now in
             for url in urls { lists.onPoll(of: url, listed: listed, now: now) }
             if lists.hasChanged { Signals.requestRefresh() }
         }

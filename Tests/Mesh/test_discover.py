@@ -41,6 +41,20 @@ def node(tmp_path):
         yield node
 
 
+def test_a_name_that_is_not_valid_here_is_offered_under_one_that_is(node):
+    names = ["small@q8_0", "My Model", "big@q4", "big:q4", "模型", "模形"]
+    lists(node.server, *names)
+    node.configure(models=[following(node.server)]).check_returncode()
+    wait_for("all are offered", lambda: len(offered(node)) == len(names), SECONDS)
+    reached = {}
+    for name in offered(node):
+        node.await_state("running", name)
+        node.chat(USER, name).raise_for_status()
+        reached[name] = node.server.generated[-1]["model"]
+    assert sorted(reached.values()) == sorted(names)
+    assert [reached[name] for name in ("small:q8_0", "My-Model", "big:q4")] == ["small@q8_0", "My Model", "big:q4"]
+
+
 def test_models_come_and_go(node):
     lists(node.server, "a", "b")
     assert node.configure(models=[following(node.server)]).returncode == 0
@@ -77,7 +91,7 @@ def test_a_stream_goes_on_while_the_list_changes(node):
 
 
 def test_patterns_rules_and_entries_of_their_own(node):
-    node.server.cards = [{"id": name} for name in ("llama-1", "llama-secret", "qwen", "other", "llama with space")]
+    node.server.cards = [{"id": name} for name in ("llama-1", "llama-secret", "qwen", "other", 'llama "quoted"')]
     node.server.cards.append({"id": "llama-tuned", "parent": "llama-secret"})
     secret = {
         "id": "hidden",

@@ -13,6 +13,8 @@ struct DiscoveredModels {
     private var taken: Set<String>
     /// Those among them that the file spells out. Their adapters are left to those entries' rules.
     private let declared: Set<String>
+    /// All names that the servers list. A name that the node makes gives way to them.
+    private let listedNames: Set<String>
     private var room: Int
 
     /// - Parameter lists: the models of each server, by its URL.
@@ -20,6 +22,7 @@ struct DiscoveredModels {
         let plain = configured.filter { $0.discover == nil }
         declared = Set(plain.flatMap { [$0.id, $0.backend.upstreamModel ?? $0.id] + $0.aliases })
         taken = declared
+        listedNames = Set(lists.values.joined().flatMap(\.names))
         room = NodeConfiguration.maxModels - plain.count
         for entry in configured {
             entries.append(entry)
@@ -32,7 +35,7 @@ struct DiscoveredModels {
     private mutating func add(_ listed: ListedModel, like entry: ModelConfiguration) {
         guard taken.isDisjoint(with: listed.names), listed.parent.map(declared.contains) != true else { return }
         taken.formUnion(listed.names)
-        guard Self.isValid(listed.id) else {
+        guard let id = Self.isValid(listed.id) ? listed.id : makeName(for: listed.id) else {
             return leftOut["its name is not a valid model name", default: []].append(listed.id)
         }
         guard room > 0 else {
@@ -40,10 +43,28 @@ struct DiscoveredModels {
             return leftOut[reason, default: []].append(listed.id)
         }
         room -= 1
-        var model = entry.entry(for: listed.id)
+        taken.insert(id)
+        var model = entry.entry(for: id)
+        if id != listed.id, case .openAI(var server) = model.backend {
+            server.upstreamModel = listed.id
+            model.backend = .openAI(server)
+        }
         model.aliases = Array(listed.aliases.filter(Self.isValid).prefix(ModelConfiguration.maxAliases))
         entries.append(model)
     }
+
+    /// A valid name for a model: `small@q8_0` becomes `small:q8_0`, and `My Model` becomes `My-Model`. If that is taken, or letters are lost,
+    /// a digest follows. Nil for a name that is too long, or would need escapes in a request.
+    private func makeName(for listed: String) -> String? {
+        guard !listed.utf8.contains(where: { $0 < 0x20 || "\"\\".utf8.contains($0) }) else { return nil }
+        var name = listed.replacing("@", with: ":").map { Names.isModel(String($0)) ? String($0) : "-" }.joined()
+        if taken.contains(name) || listedNames.contains(name) || !listed.allSatisfy(\.isASCII) {
+            name += "-" + Digest.hex(Digest.sha256(Array(listed.utf8))).prefix(Self.digestDigits)
+        }
+        return !listed.isEmpty && Self.isValid(name) && !taken.contains(name) ? name : nil
+    }
+
+    private static let digestDigits = 6
 
     private static func isValid(_ name: String) -> Bool { Names.isModel(name) && (1...256).contains(name.utf8.count) }
 }
