@@ -40,10 +40,12 @@ final class MessageRewriter: ResponseRewriter {
         if let text = message.contentText.map(head.withoutRepetition) ?? (calls.isEmpty && content.isEmpty ? "" : nil) {
             content.append(.members(["type": .string("text"), "text": .string(text)]))
         }
+        var callIDs = head.turn.callIDs
         for (index, call) in calls.enumerated() {
             content.append(
                 .members([
-                    "type": .string("tool_use"), "id": .string(call["id"]?.text ?? "toolu_\(head.id.dropFirst(4))_\(index)"),
+                    "type": .string("tool_use"),
+                    "id": .string(callIDs.claim(call["id"]?.text) ?? "toolu_\(head.id.dropFirst(4))_\(index)"),
                     "name": call["function"]?["name"] ?? .string(""),
                     "input": ToolArguments.object(call["function"]?["arguments"]),
                 ]))

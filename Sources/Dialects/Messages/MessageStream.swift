@@ -26,7 +26,7 @@ struct MessageStream {
     /// The memory of a block apart from its text.
     private static let blockBytes = 256
 
-    private let head: MessageHead
+    private var head: MessageHead
     /// Maximum bytes buffered for unfinished blocks.
     private let maxBufferedBytes: Int
     private var reader = ChunkReader()
@@ -148,7 +148,8 @@ struct MessageStream {
                 // Events cannot reopen a finished call, and passing on partial arguments would be worse.
                 return fail(ErrorBody(status: 502, message: "the server sent a part of a tool call that has no beginning"))
             }
-            begin(.tool(number: number, id: id ?? "toolu_\(head.id.dropFirst(4))_\(calls)", name: name))
+            let uniqueID = head.turn.callIDs.claim(id) ?? "toolu_\(head.id.dropFirst(4))_\(calls)"
+            begin(.tool(number: number, id: uniqueID, name: name))
             calls += 1
             position = blocks.count - 1
             lastCall = position

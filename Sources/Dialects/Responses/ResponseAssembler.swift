@@ -4,7 +4,7 @@ import Base
 struct ResponseAssembler {
     private static let itemBytes = 256
 
-    let frame: ResponseFrame
+    private(set) var frame: ResponseFrame
     /// Tools by the names that the model sees.
     private let tools: [String: ClientTool]
     var events: ResponseEvents
@@ -141,15 +141,16 @@ struct ResponseAssembler {
 
     /// Whether this starts a new call. Some servers give all calls the same index, so a name with a different id also starts one.
     private func isNew(_ call: WireValue, after index: Int) -> Bool {
-        guard case .call(let known, _) = items[index].kind, let id = call["id"]?.text, !id.isEmpty else { return false }
-        return id != known && call["function"]?["name"]?.text?.isEmpty == false
+        guard let id = call["id"]?.text, !id.isEmpty else { return false }
+        return id != items[index].serversCallID && call["function"]?["name"]?.text?.isEmpty == false
     }
 
     private mutating func openCall(_ call: WireValue, number: Int) -> Int {
         if let current { close(current, .completed) }
         let name = call["function"]?["name"]?.text ?? ""
-        let index = open(
-            .call(id: call["id"]?.text ?? "call_\(frame.name)\(items.count)", tools[name] ?? ClientTool(name: name)))
+        let id = frame.turn.callIDs.claim(call["id"]?.text) ?? "call_\(frame.name)\(items.count)"
+        let index = open(.call(id: id, tools[name] ?? ClientTool(name: name)))
+        items[index].serversCallID = call["id"]?.text
         calls[number] = index
         return index
     }
@@ -276,6 +277,8 @@ struct ResponseItem {
     var parts: [Part] = []
     /// The arguments of a call.
     var arguments = ""
+    /// The ID that the server gave a call. The client gets another if the conversation already has it.
+    var serversCallID: String?
     var status = ResponseFrame.Status.inProgress
 
     /// Adds the members that identify this item and its open part.
