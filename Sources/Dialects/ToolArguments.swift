@@ -33,6 +33,12 @@ struct ArgumentsProgress {
     /// Whether the text so far ends with the brace that closes its object.
     private(set) var isComplete = false
 
+    static func isComplete(_ arguments: String) -> Bool {
+        var progress = ArgumentsProgress()
+        progress.take(arguments)
+        return progress.isComplete
+    }
+
     mutating func take(_ piece: String) {
         for byte in piece.utf8 where !WireJSON.isSpace(byte) {
             isComplete = false

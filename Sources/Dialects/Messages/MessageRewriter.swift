@@ -50,7 +50,9 @@ final class MessageRewriter: ResponseRewriter {
                     "input": ToolArguments.object(call["function"]?["arguments"]),
                 ]))
         }
-        let stop = MessageStop(choice, callsTools: !calls.isEmpty, stopSequences: head.stopSequences)
+        let lastArguments = calls.last?["function"]?["arguments"]?.text
+        let isCut = head.isAtLimit(usage) && lastArguments.map(ArgumentsProgress.isComplete) == false
+        let stop = isCut ? .atLimit : MessageStop(choice, callsTools: !calls.isEmpty, stopSequences: head.stopSequences)
         return head.message(content, stop: stop, usage: usage, of: chat).json
     }
 

@@ -246,7 +246,10 @@ struct MessageStream {
         // Clients read the first block, so emit one even if it is empty.
         if blocks.isEmpty, !head.hidesOutput { begin(.text) }
         while open < blocks.count { endOpenBlock() }
-        let stop = head.hidesOutput ? .atLimit : MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
+        let isCut = blocks.last?.isComplete == false && usage.map(head.isAtLimit) == true
+        let stop =
+            head.hidesOutput || isCut
+            ? .atLimit : MessageStop(last, callsTools: calls > 0, stopSequences: head.stopSequences)
         if head.hidesOutput { usage?.output = 0 }
         write(
             "message_delta",

@@ -214,7 +214,7 @@ struct ResponseAssembler {
             switch finishReason {
             case "length": "max_output_tokens"
             case "content_filter": "content_filter"
-            default: nil
+            default: isCallCut ? "max_output_tokens" : nil
             }
         let status: ResponseFrame.Status = reason == nil ? .completed : .incomplete
         // Only the last item was cut off by the limit.
@@ -226,6 +226,15 @@ struct ResponseAssembler {
             endedAt: reason == nil ? now : nil)
         events.add("response.\(status.rawValue)", ["response": response])
         return response
+    }
+
+    /// Whether the limit has ended the response within the arguments of a call.
+    private var isCallCut: Bool {
+        guard let last = items.last, case .call = last.kind, let output = usage["output_tokens"]?.integer else {
+            return false
+        }
+        return frame.turn.isAtLimit(input: usage["input_tokens"]?.integer ?? 0, output: output)
+            && !ArgumentsProgress.isComplete(last.arguments)
     }
 
     /// The response marked as failed, with its partial output.
