@@ -4,10 +4,12 @@ import contextlib
 import itertools
 import threading
 
+import openai
 import pytest
 
 from testkit.clients.local_proxy import connected
 from testkit.clients.user import User
+from testkit.contracts.open_responses import check_events
 from testkit.inference.server_stand_in import MISTAKE, USAGE, chunk
 from testkit.processes import wait_for
 from testkit.rigs.pair import CHAT, DIALECTS, MESSAGES, RESPONSES, SECONDS, TOKENS, Pair, events_of, question
@@ -137,3 +139,36 @@ def test_a_large_event_passes_connect_and_is_made_once(pair, clients, path):
     with pair.scripted(lambda handler, _: handler.events([chunk(text), *END])):
         answer = clients["connect"].post(path, json=question(path, stream=True))
     assert text in answer.text and LAST[path] in answer.text and len(pair.server.generated) == before + 1
+
+
+@pytest.mark.parametrize("way", ["entry", "serving"])
+def test_the_silences_of_a_response_have_events_that_change_nothing(pair, clients, way):
+    heard = threading.Semaphore(0)
+    empty_call = call(0, name="f", arguments="")
+
+    def events():
+        for event in (chunk("One"), empty_call, call(0, arguments="{}")):
+            heard.acquire(timeout=SECONDS)
+            yield event
+        yield from (chunk("", "tool_calls"), *END[1:])
+
+    awaited = ["response.in_progress", "response.output_text.delta", "response.function_call_arguments.delta"]
+    seen = []
+    client = openai.OpenAI(base_url=str(clients[way].base_url.join("/v1")), api_key=TOKENS["user"])
+    with pair.scripted(lambda handler, _: handler.events(events())), client.responses.stream(
+        model="m", input="Hi.", temperature=0.5
+    ) as stream:
+        for event in stream:
+            seen.append(event.to_dict(mode="json", warnings=False))
+            if [event.type] == awaited[:1] and not getattr(event, "delta", ""):
+                awaited.pop(0)
+                heard.release()
+        final = stream.get_final_response()
+    assert not awaited and final.output_text == "One" and final.output[1].arguments == "{}"
+    assert [event["type"] for event in seen].count("response.created") == 1
+    responses = [event["response"] for event in seen if "response" in event]
+    assert {(response["id"], response["temperature"]) for response in responses} == {(final.id, 0.5)}
+    # The SDK has made floats of these.
+    for response in responses:
+        response.update({name: int(response[name] or 0) for name in ("created_at", "completed_at")})
+    check_events(seen)

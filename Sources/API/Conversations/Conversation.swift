@@ -60,6 +60,8 @@ extension NodeAPI {
         let save = id.flatMap { id in input.flatMap { makeSaver(id, call, $0, label) } }
         draft.rewriters.append(
             ResponseRecorder(id: id.map { "\($0)" }, previous: body.previous, save: save ?? { _ in false }))
+        draft.heartbeat = ResponseHeartbeat(
+            id: id.map { "\($0)" } ?? "resp_\(call.requestID.dropFirst(4))", isStored: isStored, previous: body.previous)
         return input
     }
 

@@ -269,6 +269,7 @@ extension NodeAPI {
         if recorder.isTracing { request.trace = call.trace }
         if parsed.draft.body != nil || !parsed.draft.rewriters.isEmpty {
             request.replace(body: parsed.draft.body, rewriters: parsed.draft.rewriters)
+            if scan.stream { request.heartbeat = parsed.draft.heartbeat }
         }
         request.locate(scan)
         if let outlined = parsed.facts.outlined { request.outlinedBody = outlined }
@@ -397,6 +398,8 @@ package struct InferenceDraft {
     var previousModel: String?
     /// Set if the request is to run in the background.
     var background: BackgroundLine?
+    /// Set for a response. The members of a group share it.
+    var heartbeat: ResponseHeartbeat?
     /// Transformations applied to the response.
     package var rewriters: [any ResponseRewriter] = []
     /// The dialect of the response, including server errors; nil for that of the call's route.

@@ -169,7 +169,9 @@ extension Relay {
         await adoptHistory(of: fault)
         let broken = StreamBreak(fault, site: site)
         guard fault.endsStreamIn.contains(dialect) else { return await interrupt(stream, broken) }
-        let attempt = await finish(after: stream.faultEvent)
+        let renumbered = stream.faultEvent.flatMap { request.heartbeat?.pass($0) }
+        if let renumbered, (try? await request.sink.write(array: renumbered)) == nil { return .clientGone }
+        let attempt = await finish(after: renumbered == nil ? stream.faultEvent : nil)
         request.inFlight.scratch.removeAll()
         if case .clientGone = attempt { return attempt }
         return .interrupted(broken)
@@ -187,7 +189,7 @@ extension Relay {
             if let held = stream.usageFilter?.takeHeldEvent() { try await request.sink.write(array: held) }
             let sent = BrokenStream(
                 requestID: request.requestID, model: request.needs.model, events: stream.observer.responseEvents)
-            try await request.sink.writeInterruption(broken, tokens: stream.observer.tokens, dialect, of: sent)
+            try await request.writeInterruption(broken, tokens: stream.observer.tokens, of: sent)
         } catch { return .clientGone }
         return .interrupted(broken)
     }
@@ -241,27 +243,24 @@ extension InferenceRequest {
         if !sink.isHeadCommitted { sink.beginStreamEarly(fields: fields) }
         lateStatus = status
         do throws(TransportError) {
-            try await sink.sendError(LateFailure(status: status, body: body, site: site), to: self)
+            try await sendError(LateFailure(status: status, body: body, site: site))
         } catch { return .clientGone }
         return .answered
     }
 
     /// OpenAI reports a prompt that is too long for a streamed response as an event, and Codex compacts its history only after that.
     var reportsOverflowInStream: Bool { isStream && dialect == .responses && inFlight.peer == nil }
-}
 
-extension ResponseSink {
     /// Ends a broken stream as the API contract specifies: a typed error event and no `[DONE]`.
     ///
     /// - Parameter tokens: the number of tokens that the client has received.
     func writeInterruption(
-        _ broken: StreamBreak, tokens: Int, _ dialect: Dialect, of stream: BrokenStream = BrokenStream()
+        _ broken: StreamBreak, tokens: Int, of stream: BrokenStream = BrokenStream()
     ) async throws(TransportError) {
         let error =
             #""message":"\#(jsonEscaped(broken.sentence(in: dialect)))","type":"mesh_stream_interrupted","param":null,"#
             + #""code":"\#(jsonEscaped(broken.code))","site":"\#(jsonEscaped(broken.site))","tokensDelivered":\#(tokens)"#
             + (broken.history.map { #","history":"\#($0.text)""# } ?? "")
-        try await write(dialect.lastEvent(error, of: stream))
-        try await finishResponse()
+        try await finishStream(with: Array(dialect.lastEvent(error, of: stream).utf8))
     }
 }

@@ -238,7 +238,9 @@ struct Relay<Source: ResponseSource>: ~Copyable {
     /// Writes the events that were cut last.
     @inline(__always)
     private func write(_ stream: EventCutter) async throws(TransportError) {
-        if let filtered = stream.usageFilter?.filter(stream.events, haveText: stream.haveText) {
+        if let filtered = stream.usageFilter?.filter(stream.events, haveText: stream.haveText)
+            ?? request.heartbeat?.pass(stream.events)
+        {
             if !filtered.isEmpty { try await request.sink.write(array: filtered) }
         } else if !stream.events.isEmpty {
             try await request.sink.write(stream.events)

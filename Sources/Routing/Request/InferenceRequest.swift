@@ -71,6 +71,8 @@ public final class InferenceRequest {
     var partialResponse: PartialResponse?
     /// Nil unless this is the entry node of a stream of events.
     var earlyHead: EarlyHead?
+    /// Nil unless this is the entry node of a streamed response. All events must pass it.
+    package var heartbeat: ResponseHeartbeat?
     /// Nil unless another node has sent the request, and wants its body kept.
     var received: ReceivedTransfer?
     /// The status of an error that the client got as an event.

@@ -16,6 +16,12 @@ struct LateFailure: Equatable {
     /// Seconds until the model is expected to run, or nil if unknown or not applicable.
     var etaSeconds: Double?
 
+    init(status: Int, code: String, message: String) {
+        self.status = status
+        self.code = code
+        self.message = message
+    }
+
     /// A backend's error response, which is final for the request.
     init(status: Int, body: [UInt8], site: String) {
         let upstreamError = ErrorBody(
@@ -69,12 +75,20 @@ extension ResponseSink {
         endFields(.streamed)
         respondsWithEvents = true
     }
+}
+
+extension InferenceRequest {
+    /// Ends the stream that this request has opened, when the entry node itself rejects it for the next member of its group.
+    package func endStream(status: Int, code: String?, message: String, retryAfterSeconds: Int?) async {
+        var failure = LateFailure(status: status, code: code ?? StreamErrorCode.refused, message: message)
+        failure.retryAfterSeconds = retryAfterSeconds
+        try? await sendError(failure)
+    }
 
     /// Ends a stream that has no data with an error event and no `[DONE]`.
-    func sendError(_ failure: LateFailure, to request: InferenceRequest) async throws(TransportError) {
-        try await write(
-            failure.event(request.dialect, of: BrokenStream(requestID: request.requestID, model: request.needs.model)))
-        try await finishResponse()
+    func sendError(_ failure: LateFailure) async throws(TransportError) {
+        let event = failure.event(dialect, of: BrokenStream(requestID: requestID, model: needs.model))
+        try await finishStream(with: Array(event.utf8))
     }
 }
 

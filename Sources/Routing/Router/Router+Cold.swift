@@ -120,7 +120,7 @@ extension Router {
             }
             if loop.now >= nextKeepAliveAt {
                 nextKeepAliveAt = loop.now &+ state.timeouts.streamKeepAlive
-                guard await sendWaitingComment(for: model, at: site, seconds, request.sink, fields) else {
+                guard await sendWaitingComment(for: model, at: site, seconds, request, fields) else {
                     return .clientGone
                 }
             }
@@ -146,15 +146,15 @@ extension Router {
     ///
     /// - Returns: false if the client has disconnected.
     private func sendWaitingComment(
-        for model: String, at site: String, _ seconds: Double?, _ sink: any ResponseSink,
+        for model: String, at site: String, _ seconds: Double?, _ request: InferenceRequest,
         _ fields: (any ResponseSink, ResponseOrigin?) -> Void
     ) async -> Bool {
         var text = "waiting for \(model) to start at site \(site)"
         // Omit the estimate if the start is overdue or has none.
         if let seconds, seconds > 0 { text += ", expected in \(Int(seconds.rounded(.up))) s" }
         do throws(TransportError) {
-            if !sink.isHeadCommitted { sink.beginStreamEarly { fields($0, nil) } }
-            try await sink.write(EventComment.of([text]))
+            if !request.sink.isHeadCommitted { request.sink.beginStreamEarly { fields($0, nil) } }
+            try await request.sink.write(array: Array(EventComment.of([text]).utf8) + (request.beat() ?? []))
             return true
         } catch { return false }
     }

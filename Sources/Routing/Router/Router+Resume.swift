@@ -124,7 +124,7 @@ extension Router {
         _ broken: StreamBreak, _ partial: PartialResponse, _ request: InferenceRequest, _ progress: inout RequestProgress
     ) async -> RoutingFailure? {
         do throws(TransportError) {
-            try await request.sink.writeInterruption(broken, tokens: partial.tokensDelivered, .openAI)
+            try await request.writeInterruption(broken, tokens: partial.tokensDelivered)
         } catch { return .clientGone }
         recordInterruption(broken, &progress)
         return nil

@@ -40,6 +40,7 @@ public final class Router: Sendable {
         // A stream of speech may be plain audio.
         guard request.route != .speech else { return }
         request.earlyHead = EarlyHead(request, interval: state.timeouts.streamKeepAlive, fields: fields)
+        if request.heartbeat != nil { request.startHeartbeat() }
     }
 
     /// Runs a request at the best candidate and responds to the client.
@@ -56,6 +57,7 @@ public final class Router: Sendable {
         var progress = begin(request, at: routes)
         defer {
             request.earlyHead = nil
+            if request.heartbeat != nil { request.stopHeartbeat() }
             request.inFlight.end()
         }
         let ticket = routes.isScaled ? demand.begin(request, routes) : nil
@@ -78,7 +80,7 @@ public final class Router: Sendable {
     @inline(never)
     private func sendAsEvent(_ failure: RoutingFailure, at site: String?, _ request: InferenceRequest) async {
         do throws(TransportError) {
-            try await request.sink.sendError(LateFailure(failure, site: site), to: request)
+            try await request.sendError(LateFailure(failure, site: site))
         } catch {}
     }
 

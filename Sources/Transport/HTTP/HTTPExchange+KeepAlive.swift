@@ -8,6 +8,7 @@ final class KeepAliveTimer: TimerNode {
     /// Whether the client is a node, and whether it has yet to hear that its request has arrived.
     var isForNode = false
     var owesAcknowledgment = false
+    var makeEvent: (() -> [UInt8]?)?
 
     override func expired() { exchange?.sendKeepAlive() }
 }
@@ -26,6 +27,13 @@ extension HTTPExchange {
         timer.interval = interval
         (timer.isForNode, timer.owesAcknowledgment) = (isForNode, isForNode)
         worker.loop.arm(timer, at: lastSentAt &+ (isForNode ? min(interval, Acknowledgment.nanoseconds / 4) : interval))
+    }
+
+    /// Adds an event to each keep-alive of a stream, where `makeEvent` returns one. Set nil before the next request.
+    public func setKeepAliveEvents(_ makeEvent: (() -> [UInt8]?)?) {
+        let timer = keepAliveTimer ?? KeepAliveTimer()
+        keepAliveTimer = timer
+        timer.makeEvent = makeEvent
     }
 
     func stopKeepAlives() {
@@ -60,6 +68,11 @@ extension HTTPExchange {
         // An open head may be in the output buffer, but none of it has been sent.
         guard responseState == .body else { return stream.sendNow(Self.processing) }
         guard respondsWithEvents, (try? stream.flushNow()) == true else { return true }
+        if let event = keepAliveTimer?.makeEvent?() {
+            // What is not sent now stays in the buffer.
+            _ = (Array(":\n\n".utf8) + event).withUnsafeBytes(writeNow)
+            return true
+        }
         return stream.sendNow(isChunked ? "3\r\n:\n\n\r\n" : ":\n\n")
     }
 
