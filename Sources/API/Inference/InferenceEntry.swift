@@ -240,6 +240,7 @@ extension NodeAPI {
         }
         needs.promptTokens = scan.estimatedPromptTokens
         needs.bodyBytes = bytes.count
+        if !routes.unreliable.isEmpty { parsed.avoidUnreliableSites(of: routes, in: &needs, call, meshState) }
         return needs
     }
 

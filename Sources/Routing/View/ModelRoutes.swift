@@ -30,6 +30,8 @@ public final class ModelRoutes: Sendable {
     let isScaled: Bool
     /// The narrowest of its variants.
     let promptCache: PromptCacheScope
+    /// What works badly at any site, by its probe.
+    package let unreliable: Capabilities
     /// The local model's pool, if it has one.
     private let pool: ServerPool?
 
@@ -41,6 +43,7 @@ public final class ModelRoutes: Sendable {
         self.candidates = candidates
         self.targets = targets
         self.directs = directs
+        unreliable = Capabilities(candidates.map(\.variant.unreliableCapabilities))
         longestContext = candidates.lazy.map(\.maxContextTokens).max() ?? 0
         embeddingVariant = VariantKey.ofEmbeddings(among: candidates)
         let parent = candidates.first?.variant.parent

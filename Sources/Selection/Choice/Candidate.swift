@@ -8,7 +8,7 @@ public final class Candidate: Sendable {
     public let isDraining: Bool
     public let variant: Variant
     public let capabilities: Capabilities?
-    /// The capabilities that requests may rely on.
+    /// The capabilities that requests may ask for. `RequestNeeds.reliable` keeps them from those that work badly.
     public let usableCapabilities: Capabilities
     public let load: LiveLoad
     /// A 24-bit hash of the node name, for affinity.
@@ -52,7 +52,8 @@ public final class Candidate: Sendable {
         usableCapabilities =
             isDeclared
             ? capabilities ?? []
-            : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks)))
+            : (capabilities ?? []).union(.common.subtracting(Capabilities(names: variant.lacks))).union(
+                variant.unreliableCapabilities)
         self.load = load
         tag = AffinityKey.tag("\(node)")
         isOwn = node.federation == nil

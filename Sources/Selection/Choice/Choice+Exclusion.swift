@@ -26,6 +26,11 @@ extension Choice {
         if !candidate.usableCapabilities.isSuperset(of: needs.capabilities) {
             return .lacks(needs.capabilities.subtracting(candidate.usableCapabilities))
         }
+        if !needs.reliable.isEmpty, case let failing = candidate.variant.unreliableCapabilities.intersection(needs.reliable),
+            !failing.isEmpty
+        {
+            return .lacks(failing)
+        }
         if let context = candidate.variant.contextTokens.value, needs.contextTokens > context {
             return .contextTooShort(has: context, needs: needs.contextTokens)
         }

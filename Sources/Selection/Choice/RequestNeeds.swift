@@ -74,6 +74,7 @@ extension RequestNeeds {
             var dtype: String?
             var variant: VariantKey?
             var endpoint: String?
+            var reliable: Capabilities = []
             var data = DataRestrictions.none
         }
 
@@ -120,6 +121,12 @@ extension RequestNeeds {
     public var endpoint: String? {
         get { pins?.values.endpoint }
         set { pinned.endpoint = newValue }
+    }
+
+    /// The capabilities that a candidate's probe must not have withdrawn.
+    public var reliable: Capabilities {
+        get { pins?.values.reliable ?? [] }
+        set { pinned.reliable = newValue }
     }
 
     /// The requirements that the request's data places on the serving site.

@@ -156,7 +156,7 @@ struct EligibilityFilter {
     init(_ needs: borrowing RequestNeeds) {
         isPlain =
             needs.sites == nil && needs.blocks == nil && needs.data.isEmpty && needs.revision == nil && needs.dtype == nil
-            && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned
+            && needs.variant == nil && needs.endpoint == nil && needs.policy != .pinned && needs.reliable.isEmpty
         needsVouching = !needs.ignoresAccess && needs.user != nil
     }
 
