@@ -1,3 +1,4 @@
+import Base
 import Gossip
 import Routing
 import Selection
@@ -10,30 +11,63 @@ extension NodeAPI {
         let routes: ModelRoutes
         let needs: RequestNeeds
         let fitness: MemberFitness
+
+        /// Whether a prompt that was too long for another member may fit here. An unknown context counts as the longest.
+        func mayHaveLongerContext(than other: Member) -> Bool {
+            let tried = other.routes.candidates.map { $0.variant.contextTokens.value ?? 0 }.min() ?? 0
+            return routes.candidates.contains { $0.maxContextTokens > tried }
+        }
+
+        /// False if it would be asked although it is known to lack tools, or to do badly what the request needs.
+        func isSound(hasTools: Bool) -> Bool {
+            (!hasTools || needs.capabilities.contains(.tools))
+                && needs.reliable.contains(needs.capabilities.intersection(routes.unreliable))
+        }
+
+        func fallback(to later: [Member]) -> GroupFallback {
+            var fallback = GroupFallback()
+            fallback.hasMember = !later.isEmpty
+            fallback.hasRunningMember = later.contains { $0.fitness < .starts }
+            fallback.hasLongerContext = later.contains { $0.mayHaveLongerContext(than: self) }
+            // A model that can be started is, unless a later one runs.
+            let canStart = routes.candidates.contains { $0.variant.start != nil }
+            fallback.replacesStart = fitness < .starts && (fallback.hasRunningMember || !canStart)
+            return fallback
+        }
     }
 
-    /// Runs a request at the first member that can answer. If that fails before the client has got anything, the next one is tried.
+    /// Runs a request at the first member that can answer. If that fails before the client has got any text, the next one is tried.
     @inline(never)
     func dispatch(_ parsed: ParsedRequest, to group: ModelGroup, _ call: Call) async throws(APIError) {
         let conversation = await offLoop(.scanning(parsed.bytes(of: call).count)) {
             ConversationKey(parsed.facts.scan, parsed.bytes(of: call), group: group.name, user: call.caller?.name)
         }
-        let members = try order(group, for: parsed, conversation, call)
-        for (index, member) in members.enumerated() {
-            // A batch sends its line again by itself.
-            let hasNext = index < members.count - 1 && call.lineAttempt == nil
-            let prepared = try request(parsed, at: member.routes, member.needs, for: call)
-            prepared.request.isForGroup = true
-            call.retirement = retirement(of: member.routes, for: member.needs)
-            conversation.remember(member.routes.id, in: meshState.groupConversations)
-            guard hasNext else { return try await dispatch(prepared, call) }
-            // A model that can be started is, unless the next one runs.
-            let canStart = member.routes.candidates.contains { $0.variant.start != nil }
-            prepared.request.fallsBack = member.fitness < .starts && (members[index + 1].fitness < .starts || !canStart)
-            do throws(APIError) { return try await dispatch(prepared, call) } catch {
-                guard error.status == 429 && !call.isRouted || prepared.request.didFallBack else { throw error }
-                call.isRouted = false
+        var members = try order(group, for: parsed, conversation, call)
+        // A batch sends its line again by itself.
+        if call.isBatchLine { members = [members[0]] }
+        var failed: InferenceRequest?
+        do throws(APIError) {
+            while true {
+                let member = members.removeFirst()
+                let prepared = try request(parsed, at: member.routes, member.needs, for: call)
+                prepared.request.isForGroup = true
+                prepared.request.fallback = member.fallback(to: members)
+                call.retirement = retirement(of: member.routes, for: member.needs)
+                conversation.remember(member.routes.id, in: meshState.groupConversations)
+                do throws(APIError) { return try await dispatch(prepared, call) } catch {
+                    if error.code == RoutingFailure.Kind.contextTooShort.rawValue {
+                        members.removeAll { !$0.mayHaveLongerContext(than: member) }
+                    }
+                    let isOverQuota = error.status == 429 && !call.isRouted
+                    guard isOverQuota || prepared.request.didFallBack, !members.isEmpty else { throw error }
+                    call.isRouted = false
+                    failed = prepared.request
+                }
             }
+        } catch {
+            guard call.sink.isHeadCommitted, let failed else { throw error }
+            await failed.endStream(
+                status: error.status, code: error.code, message: error.message, retryAfterSeconds: error.retryAfterSeconds)
         }
     }
 
@@ -58,11 +92,11 @@ extension NodeAPI {
             ?? usable.map(\.id).first { conversation.isWith($0, in: meshState.groupConversations) }
         let rated = usable.compactMap { routes -> Member? in
             guard let own = try? self.needs(of: parsed, at: routes, needs, for: call) else { return nil }
-            // A model that is known to lack tools would be left to reject them.
-            guard !parsed.facts.scan.hasTools || own.capabilities.contains(.tools) else { return nil }
             return Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, meshState))
         }
-        let able = rated.filter { $0.fitness != .cannotAnswer }
+        var able = rated.filter { $0.fitness != .cannotAnswer }
+        let sound = able.filter { $0.isSound(hasTools: parsed.facts.scan.hasTools) }
+        if !sound.isEmpty { able = sound }
         guard !able.isEmpty else {
             return [
                 Member(

@@ -58,6 +58,8 @@ public struct RoutingFailure: Error, Sendable {
         var isServerDown: Bool?
         /// Whether the candidate reported that the model is not running, so that our view of it is stale.
         var isStale = false
+        /// Whether every candidate has refused the request for lack of room.
+        var isAtCapacity = false
         /// Whether a server rejected the request for a reason that another site's server may not have.
         var isSpecificToSite = false
         /// Whether the request was changed after its server rejected it, and is to be sent there again.

@@ -53,15 +53,17 @@ extension Relay {
     /// - Returns: nil if the stream is valid so far. The bytes read are in `scratch`.
     @inline(never)
     func holdBeginning(_ decorate: (any ResponseSink) -> Void) async -> Attempt? {
-        // On these routes vLLM opens a stream before it has checked the request. An invalid one then looks like a crash.
-        let awaitsText = server != nil && request.attempt.form.route.isTranslated
+        // On these routes a server may open a stream before it has checked the request. An invalid one then looks like a crash.
+        let opensEarly = server != nil && request.attempt.form.route.isTranslated
+        let awaitsText = opensEarly || request.hasOtherPlace && request.route.generatesText
+        var hasBegun = false
         var boundaries = EventBoundaryScanner()
         var observer = StreamObserver()
         var checkedBytes = 0
         request.inFlight.scratch.removeAll()
         while request.inFlight.scratch.count <= RelayLimits.maxHeldBeginningBytes {
             do throws(TransportError) {
-                guard let part = try await beginningPart() else {
+                guard let part = try await beginningPart(hasBegun: hasBegun) else {
                     throw TransportError(.endOfStream, "the stream ended before its first event")
                 }
                 request.inFlight.scratch.append(part)
@@ -73,15 +75,22 @@ extension Relay {
             if let fault = faultAtBeginning(events, awaitsText: awaitsText) { return await reject(fault, decorate) }
             if awaitsText || request.inFlight.work != nil { observer.observe(events) }
             if !awaitsText || observer.tokens > 0 || observer.finished { break }
+            if !opensEarly, !hasBegun { recordBeginning() }
+            hasBegun = !opensEarly
         }
         if observer.tokens > 0 { source.didReceiveText() }
-        wait?.ended(now: loop.now)
-        server?.didProgress(now: loop.now)
+        if !hasBegun { recordBeginning() }
         return nil
     }
 
-    private func beginningPart() async throws(TransportError) -> UnsafeRawBufferPointer? {
-        guard let wait else { return try await source.nextBodyPart(deadline: nextDeadline) }
+    private func recordBeginning() {
+        wait?.ended(now: loop.now)
+        server?.didProgress(now: loop.now)
+    }
+
+    /// - Parameter hasBegun: whether the first byte has come, so that only a stall ends the wait.
+    private func beginningPart(hasBegun: Bool) async throws(TransportError) -> UnsafeRawBufferPointer? {
+        guard let wait, !hasBegun else { return try await source.nextBodyPart(deadline: nextDeadline) }
         var deadline = wait.deadline
         while true {
             do throws(TransportError) { return try await source.nextBodyPart(deadline: deadline) } catch {

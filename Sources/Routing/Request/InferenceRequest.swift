@@ -48,9 +48,8 @@ public final class InferenceRequest {
     package var isRetried: ((RoutingFailure, AttemptHistory) -> Bool)?
     /// Whether the body names a group, so that the response must name the model instead.
     package var isForGroup = false
-    /// Whether another model can answer if this one turns out not to run.
-    package var fallsBack = false
-    /// Whether the request has failed in a way that leaves it to that model.
+    package var fallback = GroupFallback()
+    /// Whether the request has failed in a way that leaves it to a later member of its group.
     package internal(set) var didFallBack = false
     package var history = AttemptHistory()
     /// Nil until it is needed, which is only after a server has died.
@@ -145,11 +144,14 @@ public final class InferenceRequest {
         return outcome == .clientGone ? inFlight.cancelledAttempt() : nil
     }
 
-    /// Whether another model is to answer instead: this one is out, broken, or closed to the user. A full one is waited for.
+    /// Whether a later member of its group is to answer instead.
     func leavesToNextModel(_ failure: RoutingFailure) -> Bool {
-        guard fallsBack, !sink.isHeadCommitted, inFlight.parts.isEmpty else { return false }
-        if failure.kind == .unreachable, failure.status >= 500 { return true }
-        return failure.kind == .noneRunning || failure.isOutage || failure.kind.isPolicy || failure.kind.isQuota
+        inFlight.parts.isEmpty && fallback.takesOver(after: failure, mayWait: mayWait, isPastDeadline: loop.now >= deadline)
+    }
+
+    /// Whether this entry node could turn elsewhere if the attempt fails.
+    var hasOtherPlace: Bool {
+        (attempt.hasAlternative || attempt.hasOtherServer || fallback.hasMember) && inFlight.peer == nil
     }
 }
 

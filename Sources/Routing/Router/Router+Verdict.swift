@@ -62,6 +62,7 @@ extension Router {
             reply = RoutingFailure(
                 .overloaded, status: 503, "every site that serves \(placement.candidate.variant.id) is at capacity",
                 retryAfterSeconds: progress.retryAfterSeconds)
+            reply?.isAtCapacity = true
             progress.lastFailure = reply
         case .failed(let failure):
             reply = verdict.reply == .deadline ? .deadline : failure

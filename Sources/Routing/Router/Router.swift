@@ -47,7 +47,8 @@ public final class Router: Sendable {
     ///
     /// - Parameter fields: writes the entry node's headers into the response head. Its origin is nil if the head is sent before a site is
     ///   selected.
-    /// - Returns: nil if the client got a response or disconnected. Otherwise the failure, and nothing was sent.
+    /// - Returns: nil if the client got a response or disconnected. Otherwise the failure. Nothing was sent then, or only the head of a
+    ///   stream if the request `didFallBack`.
     public func run(
         _ request: InferenceRequest, at routes: ModelRoutes,
         fields: (any ResponseSink, ResponseOrigin?) -> Void
@@ -69,6 +70,7 @@ public final class Router: Sendable {
         let site = failure != nil && progress.receipt.tries > 0 ? progress.receipt.site : nil
         recorder.record(request, routes, failure, &progress)
         guard let failure, failure.kind != .clientGone else { return nil }
+        if request.didFallBack { return failure }
         if !request.sink.isHeadCommitted {
             guard failure.kind == .contextTooShort, request.reportsOverflowInStream else { return failure }
             request.sink.beginStreamEarly { fields($0, nil) }
@@ -191,7 +193,8 @@ public final class Router: Sendable {
         request.attempt.hasAlternative = hasAlternative(
             request, than: step.index, candidates, progress.attemptPlan, now: now)
         request.attempt.canRetryWithLongerContext =
-            !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
+            request.fallback.hasLongerContext
+            || !progress.retriedWithLongerContext && routes.mayHaveLongerContext(than: candidate)
         request.announce(origin)
         let hedge = request.sink.isHeadCommitted ? nil : forwarder.hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
@@ -230,6 +233,7 @@ public final class Router: Sendable {
                 || candidates[index].load.firstByte.measured.count > 0,
             attempts.failures < attempts.limits.failovers, request.history.attemptsLeft > 1
         else { return false }
+        if request.fallback.hasRunningMember, request.inFlight.parts.isEmpty { return true }
         return candidates.indices.contains { other in
             other != index && attempts.failed & (1 << UInt64(other)) == 0
                 && state.choice.exclusion(of: candidates[other], for: request.needs, now: now) == nil
