@@ -1,6 +1,7 @@
 import API
 import Base
 import Configuration
+import Dialects
 import Gossip
 import Host
 import NodeCore
@@ -186,6 +187,7 @@ extension EntryPolicy {
             rules: configuration.entryRules, projects: ProjectList(configuration.projects),
             clusters: configuration.clusters.sites, crossOrigin: configuration.cors)
         modelGroups = configuration.modelGroups.members
+        groupDefaults = configuration.modelGroups.defaults.compactMapValues(RequestDefaults.init)
     }
 }
 

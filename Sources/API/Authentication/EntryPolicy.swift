@@ -1,4 +1,5 @@
 import Configuration
+import Dialects
 import Gossip
 import Transport
 
@@ -14,6 +15,7 @@ package struct EntryPolicy: Sendable {
     package var crossOrigin: CrossOriginPolicy
     /// The members of each group of models.
     package var modelGroups: [String: [String]] = [:]
+    package var groupDefaults: [String: RequestDefaults] = [:]
 
     package init(
         rules: [NamedRule] = [], projects: ProjectList? = nil, clusters: [String: String] = [:],

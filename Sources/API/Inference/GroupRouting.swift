@@ -39,6 +39,7 @@ extension NodeAPI {
     /// Runs a request at the first member that can answer. If that fails before the client has got any text, the next one is tried.
     @inline(never)
     func dispatch(_ parsed: ParsedRequest, to group: ModelGroup, _ call: Call) async throws(APIError) {
+        let parsed = try await parsed.filled(with: policy.current.groupDefaults[group.name], call)
         let conversation = await offLoop(.scanning(parsed.bytes(of: call).count)) {
             ConversationKey(parsed.facts.scan, parsed.bytes(of: call), group: group.name, user: call.caller?.name)
         }

@@ -270,6 +270,7 @@ extension NodeAPI {
         if recorder.isTracing { request.trace = call.trace }
         if parsed.draft.body != nil || !parsed.draft.rewriters.isEmpty {
             request.replace(body: parsed.draft.body, rewriters: parsed.draft.rewriters)
+            request.filledFields = parsed.draft.filledFields
             if scan.stream { request.heartbeat = parsed.draft.heartbeat }
         }
         request.locate(scan)
@@ -399,6 +400,8 @@ package struct InferenceDraft {
     var previousModel: String?
     /// Set if the request is to run in the background.
     var background: BackgroundLine?
+    /// What a group's defaults have added to `body`.
+    var filledFields: FilledFields?
     /// Set for a response. The members of a group share it.
     var heartbeat: ResponseHeartbeat?
     /// Transformations applied to the response.

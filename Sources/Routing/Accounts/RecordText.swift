@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import LocalModels
 import Transport
@@ -76,7 +77,8 @@ extension RequestParameters {
     var recordText: String { WireJSON.write(described, style: .compact) }
 
     private var described: WireValue {
-        .dictionary([WirePair("sha256", .string(sha256)), WirePair("settings", .dictionary(settings))])
+        let described = WireValue.members(["sha256": .string(sha256), "settings": .dictionary(settings)])
+        return defaults.isEmpty ? described : described.with("defaults", .list(defaults.map(WireValue.string)))
     }
 }
 
@@ -86,6 +88,8 @@ public struct RequestParameters: Sendable, Equatable {
     /// SHA-256 of the parameters as Python's `json.dumps(parameters, sort_keys=True, separators=(",", ":"))` writes them, in hexadecimal.
     public let sha256: String
     let settings: [WirePair]
+    /// The fields that a group's defaults have added. They are among the settings, but not in the digest.
+    let defaults: [String]
 
     /// Parameters that are disclosed in clear. Strings never are, because a user may have written anything there.
     static let disclosedParameters = [
@@ -95,9 +99,11 @@ public struct RequestParameters: Sendable, Equatable {
     ]
 
     /// - Parameter json: a JSON object, as returned by `InferenceBody.parameters`. Anything else yields nil.
-    init?(json: [UInt8]) {
+    init?(json: [UInt8], filled: FilledFields? = nil) {
         guard case .dictionary(let pairs)? = try? WireJSON.parse(json) else { return nil }
-        let text = WireJSON.write(WireValue.dictionary(pairs).sorted, style: .compact)
+        defaults = filled?.paths ?? []
+        let clients = filled?.removed(from: .dictionary(pairs)) ?? .dictionary(pairs)
+        let text = WireJSON.write(clients.sorted, style: .compact)
         sha256 = Digest.hex(Digest.sha256(Array(text.utf8)))
         settings = Self.disclosedParameters.compactMap { name in
             WireValue.dictionary(pairs)[name].flatMap { $0.isSetting ? WirePair(name, $0) : nil }

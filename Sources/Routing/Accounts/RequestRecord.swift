@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Glibc
 import LocalModels
 import Transport
@@ -99,19 +100,24 @@ public struct RequestRun: Sendable, Equatable {
     }
 }
 
-/// Request parameters as the client wrote them, shared by all requests with the same parameters.
+/// Request parameters as this node received them, shared by all requests with the same parameters.
 public final class ParameterText: Sendable {
     let json: [UInt8]
+    /// Those among them that the entry node has added.
+    let filled: FilledFields?
     /// Cached value of `recordText`.
     private let cachedText = Locked<String?>(nil)
 
     /// - Parameter json: a JSON object, as returned by `InferenceBody.parameters`.
-    public init(json: [UInt8]) { self.json = json }
+    public init(json: [UInt8], filled: FilledFields? = nil) {
+        self.json = json
+        self.filled = filled
+    }
 
     /// The digest of the parameters and the disclosed ones, as JSON for a signed record. Computed once.
     var recordText: String {
         if let known = cachedText.withLock({ $0 }) { return known }
-        let text = RequestParameters(json: json)?.recordText ?? "null"
+        let text = RequestParameters(json: json, filled: filled)?.recordText ?? "null"
         cachedText.withLock { $0 = text }
         return text
     }
@@ -125,14 +131,19 @@ final class ParameterCache {
     private var scratch = ByteBuffer()
 
     /// - Returns: nil if the parameters are too long for a record or cannot be extracted.
-    func text(of body: UnsafeRawBufferPointer, _ ranges: borrowing ParameterRanges, prompt: Range<Int>?) -> ParameterText? {
+    func text(
+        of body: UnsafeRawBufferPointer, _ ranges: borrowing ParameterRanges, prompt: Range<Int>?,
+        filled: FilledFields? = nil
+    ) -> ParameterText? {
         scratch.removeAll()
         guard ranges.append(from: body, prompt: prompt, to: &scratch), let start = scratch.readable.baseAddress else {
             return nil
         }
         let count = scratch.count
-        for text in known where text.json.count == count && memcmp(text.json, start, count) == 0 { return text }
-        let text = ParameterText(json: Array(scratch.readable))
+        for text in known where text.json.count == count && memcmp(text.json, start, count) == 0 && text.filled == filled {
+            return text
+        }
+        let text = ParameterText(json: Array(scratch.readable), filled: filled)
         if known.count < Self.limit { known.append(text) } else { known[next] = text }
         next = (next + 1) % Self.limit
         return text

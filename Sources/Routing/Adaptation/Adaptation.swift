@@ -15,7 +15,8 @@ extension InferenceRequest {
     /// Adapts the request to what the model's server is known to accept.
     @inline(never)
     func adapt(to model: LocalModel) async throws(RoutingFailure) {
-        if route.isTranslated { return try await translate(for: model, unlessNative: true) }
+        // Defaults are fields of chat completions, which a server may ignore on its other routes.
+        if route.isTranslated { return try await translate(for: model, unlessNative: filledFields == nil) }
         try await copyThoughts(for: model)
         if model.refused.contains(.messageOrder) { try await orderMessages() }
     }

@@ -35,7 +35,9 @@ public final class RequestRecorder: Sendable {
     func parameters(of request: InferenceRequest) -> ParameterText? {
         guard signsRecords, journal != nil, !request.route.isForm else { return nil }
         return request.worker.attachment(ParameterCache.self) { ParameterCache() }
-            .text(of: request.receivedBytes, request.parameterRanges, prompt: request.promptRange)
+            .text(
+                of: request.receivedBytes, request.parameterRanges, prompt: request.promptRange, filled: request.filledFields
+            )
     }
 
     /// Attaches the details of a local run to the last part of the response, if there is one.

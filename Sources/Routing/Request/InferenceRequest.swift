@@ -48,6 +48,8 @@ public final class InferenceRequest {
     package var isRetried: ((RoutingFailure, AttemptHistory) -> Bool)?
     /// Whether the body names a group, so that the response must name the model instead.
     package var isForGroup = false
+    /// What the defaults of its group have added to the body.
+    package var filledFields: FilledFields?
     package var fallback = GroupFallback()
     /// Whether the request has failed in a way that leaves it to a later member of its group.
     package internal(set) var didFallBack = false

@@ -1,3 +1,4 @@
+import Dialects
 import Gossip
 import LocalModels
 import Selection
@@ -26,6 +27,7 @@ extension PeerFields {
         request.project = user?.project
         request.attempt.isContinuation = continues
         request.history = history
+        if let filled { request.filledFields = filled }
         return request
     }
 
@@ -39,6 +41,7 @@ extension PeerFields {
         }
         if request.attempt.isContinuation { connection.field("Meshnode-Continues", "1") }
         if request.history != AttemptHistory() { connection.field("Meshnode-History", request.history.text) }
+        if let filled = request.filledFields { connection.field("Meshnode-Filled", filled.text) }
         guard let transfer = request.attempt.transfer else { return }
         connection.field("Meshnode-Keep", transfer.owner.label)
         if let base = transfer.difference?.base { connection.field("Meshnode-Base", base.hex) }

@@ -1,4 +1,5 @@
 import Base
+import Dialects
 import Gossip
 import LocalModels
 import Transport
@@ -32,11 +33,12 @@ struct PeerFields: Equatable {
     /// Whether the entry node wants the body kept.
     var asksToKeep = false
     var history = AttemptHistory()
+    var filled: FilledFields?
 
     init() {}
 
     private enum Name: UInt8 {
-        case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history
+        case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -54,6 +56,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "k"): self = .keep
             case UInt8(ascii: "b"): self = .base
             case UInt8(ascii: "h"): self = .history
+            case UInt8(ascii: "f"): self = .filled
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -73,6 +76,7 @@ struct PeerFields: Equatable {
             case .keep: "meshnode-keep"
             case .base: "meshnode-base"
             case .history: "meshnode-history"
+            case .filled: "meshnode-filled"
             }
         }
     }
@@ -137,6 +141,9 @@ struct PeerFields: Equatable {
                 throw invalid(name, "left=N; crashes=N; ran=N; proven=0 or 1; stop=0 or 1")
             }
             history = parsed
+        case .filled:
+            filled = FilledFields(String(decoding: value, as: UTF8.self))
+            guard filled != nil else { throw invalid(name, "names of fields, at most \(FilledFields.maxBytes) bytes") }
         }
     }
 

@@ -110,6 +110,7 @@ import Transport
             ModelConfiguration(id: "s", backend: .simulated(url: "http://127.0.0.1:9000")),
         ]
         node.modelGroups.members = ["coder": ["n", "f"], "org/any:1": ["t"]]
+        node.modelGroups.defaults = ["coder": #"{"top_k": 20}"#]
         node.responses.backgroundPerUser = 3
         return node
     }()
