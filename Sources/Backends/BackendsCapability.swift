@@ -355,7 +355,8 @@ package final class BackendsCapability: Capability {
     ) -> HealthPoller {
         let poller = HealthPoller(
             server: server, models: models, interval: nanoseconds(configuration.health.intervalSeconds),
-            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers, follower: follower
+            timeout: nanoseconds(configuration.health.timeoutSeconds), workers: workers, probes: configuration.health.probes,
+            follower: follower
         ) {
             Task {
                 await self.publishModels()

@@ -63,11 +63,11 @@ class Stream:
 
 
 class Federation(Mesh):
-    def __init__(self, folder: pathlib.Path, **models: dict):
-        """Each keyword names a site, and gives its one model."""
+    def __init__(self, folder: pathlib.Path, probes: bool = False, **models: dict):
+        """Each keyword names a site, and gives its one model. Probes would change the counts of shared servers."""
         topology = folder / "topology.json5"
         topology.write_text(json.dumps({
-            "federation": "tests-servers", "timing": {"health": {"intervalSeconds": 1}},
+            "federation": "tests-servers", "timing": {"health": {"intervalSeconds": 1, "probe": probes}},
             "sites": [{"site": "a"}, *({"site": site, "models": [entry]} for site, entry in models.items())]}))
         super().__init__(topology, folder)
 

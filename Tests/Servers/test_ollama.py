@@ -81,3 +81,31 @@ def test_output_limits_hold(mesh: Federation):
     assert (answer["usage"]["completion_tokens"], answer["choices"][0]["finish_reason"]) == (3, "length")
     message = mesh.ask(MESSAGES, request(MESSAGES, 0, story)).json()
     assert (message["content"], message["usage"]["output_tokens"]) == ([], 0)
+
+
+def test_a_model_that_cannot_think_takes_an_effort(mesh):
+    mesh.ask(MESSAGES, request(MESSAGES, 1, output_config={"effort": "high"})).raise_for_status()
+    mesh.ask(RESPONSES, request(RESPONSES, 1, reasoning={"effort": "high"})).raise_for_status()
+
+
+def test_a_replaced_model_is_read_and_probed_again(start, ollama):
+    def create(context_tokens, system):
+        parameters = {"num_ctx": context_tokens}
+        order = {"model": "own", "from": UPSTREAM_MODEL, "parameters": parameters, "system": system, "stream": False}
+        httpx.post(f"{ollama}/api/create", json=order, timeout=SECONDS).raise_for_status()
+
+    def offer():
+        return mesh.get("/mesh/catalog").json()["models"][0]["sites"][0]
+
+    def probed_tokens():
+        mesh.ask(CHAT, request(CHAT, 1)).raise_for_status()
+        results = wait_for("the probe", lambda: offer().get("probe"), SECONDS)
+        assert results["faults"] == []
+        return results["promptTokens"]["question"]
+
+    create(512, "Be brief.")
+    mesh = start(probes=True, b=model(ollama, "own"))
+    before = probed_tokens()
+    create(1024, "Be brief, and always be polite.")
+    wait_for("the new context", lambda: offer()["contextTokens"] == 1024, NOTICE_SECONDS)
+    assert probed_tokens() > before

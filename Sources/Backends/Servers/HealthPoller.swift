@@ -28,6 +28,7 @@ final class HealthPoller: Sendable {
 
     private let server: InferenceServer
     private let follower: Follower?
+    private let prober: ServerProber
     private let models: [LocalModel]
     private let interval: UInt64
     private let timeout: UInt64
@@ -40,13 +41,15 @@ final class HealthPoller: Sendable {
     ///   - interval: Nanoseconds between polls.
     ///   - timeout: Timeout of each request of a poll, in nanoseconds.
     ///   - workers: All workers, which may have requests at the server.
+    ///   - probes: Whether it probes the models by itself.
     ///   - changed: Called after the first poll and after each that changes the catalog.
     init(
         server: InferenceServer, models: [LocalModel], interval: UInt64, timeout: UInt64, workers: [Worker],
-        follower: Follower? = nil, changed: @escaping @Sendable () -> Void
+        probes: Bool, follower: Follower? = nil, changed: @escaping @Sendable () -> Void
     ) {
         self.server = server
         self.follower = follower
+        prober = ServerProber(server: server, models: models, isAutomatic: probes)
         self.models = models
         self.interval = interval
         self.timeout = timeout
@@ -56,7 +59,7 @@ final class HealthPoller: Sendable {
 
     /// Polls until `stop`.
     func start(on worker: Worker) {
-        worker.spawn { context in await self.watch(context) }
+        worker.spawn { context in await self.watch(context, on: worker) }
     }
 
     /// Whether it polls exactly these models at this server, and follows its list under these URLs.
@@ -65,10 +68,16 @@ final class HealthPoller: Sendable {
     }
 
     /// Stops before the next poll; returns immediately.
-    func stop() { isStopped.store(true, ordering: .relaxed) }
+    func stop() {
+        isStopped.store(true, ordering: .relaxed)
+        prober.stop()
+    }
 
     /// Stops once the models have no request left, and starts or stops none of them meanwhile.
-    func retire() { isRetired.store(true, ordering: .relaxed) }
+    func retire() {
+        isRetired.store(true, ordering: .relaxed)
+        prober.stop()
+    }
 
     func watches(_ server: InferenceServer) -> Bool { server === self.server }
 
@@ -94,7 +103,10 @@ final class HealthPoller: Sendable {
         var poll = ServerPoll(connection, knowledge: server.knowledge, history: history, wanted: wanted)
         poll.discovered = follower?.discovered
         poll.taskModels = taskModels
+        let wasAsking = prober.isAsking
         var report = await poll.run()
+        if wasAsking || prober.isAsking { report.discountProbe() }
+        prober.addResults(to: &report)
         // A poll without an answer says nothing about the server's make.
         if report.isUp, !isFinished {
             let memory = models.allSatisfy(\.mayTakeTurns) ? report.memory : nil
@@ -103,7 +115,7 @@ final class HealthPoller: Sendable {
         return report
     }
 
-    private func watch(_ context: WorkerContext) async {
+    private func watch(_ context: WorkerContext, on worker: Worker) async {
         let alarm = Alarm(loop: context.loop)
         var history = PollHistory()
         var isFirst = true
@@ -125,6 +137,7 @@ final class HealthPoller: Sendable {
                 }
                 if !isFinished { follower?.onPoll(report.listed, context.loop.now) }
                 if apply(report, now: context.loop.now) || isFirst { changed() }
+                prober.beginIfDue(after: report, on: worker)
                 isFirst = false
             }
             for waiter in waiters { waiter.grant() }

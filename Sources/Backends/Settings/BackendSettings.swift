@@ -105,6 +105,8 @@ extension NodeConfiguration {
 package struct HealthConfiguration: Equatable, Sendable {
     var intervalSeconds = 2.0
     var timeoutSeconds = 5.0
+    /// Whether a model is probed once after its server has come up.
+    var probes = true
 }
 
 extension HealthConfiguration: ConfigurationSection {
@@ -113,5 +115,6 @@ extension HealthConfiguration: ConfigurationSection {
     package mutating func visit(_ table: SettingsTable) {
         table.seconds("intervalSeconds", &intervalSeconds, in: 0.1...300)
         table.seconds("timeoutSeconds", &timeoutSeconds, in: 0.1...60)
+        table.written(if: !probes).boolean("probe", &probes)
     }
 }

@@ -32,6 +32,7 @@ extension LocalModel {
             (variant.parent, variant.aliases, variant.direct) = (id, [], nil)
             variant.retirement?.successor = nil
             (observation.adapters, observation.loadsOnRequest) = ([], false)
+            observation.probe = observed.probe?.forAdapters
             var hasChanged = false
             let models = names.sorted().prefix(Self.maxAdapters).map { name in
                 variant.id = name

@@ -151,6 +151,7 @@ public final class LocalModel: Sendable {
             next.path = observed.location.path(declared: next.path)
             next.etaSeconds = observed.etaSeconds
             next.stateReason = observed.reason
+            next.probe = observed.probe
             next.walltimeRemainingSeconds = observed.walltimeRemainingSeconds
             if next.contextTokens.value == nil { next.contextTokens = Fact(observed.contextTokens, .observed) }
             let declared = next.capabilities.value
@@ -177,11 +178,13 @@ public final class LocalModel: Sendable {
                     next.capabilities = variant.capabilities
                     next.lacks = variant.lacks
                 }
+                next.probe = next.probe ?? variant.probe
                 if next.engine.value == nil { next.engine = variant.engine }
                 if next.engineVersion.value == nil { next.engineVersion = variant.engineVersion }
                 if next.dtype.value == nil { next.dtype = variant.dtype }
                 if next.repository.value == nil { next.repository = variant.repository }
             }
+            next.removeWithdrawn()
             if !takesSalt(next) { next.promptCache = .all }
             guard next != variant else { return false }
             current = ServedVariant(next)
@@ -328,6 +331,17 @@ public final class LocalModel: Sendable {
         load.servers = pool?.supplier?.report
         if case .tasks(let backend) = backend { load.queueSeconds = backend.queueSeconds }
         return load
+    }
+}
+
+extension Variant {
+    /// Stops listing the capabilities that have failed the probe.
+    fileprivate mutating func removeWithdrawn() {
+        let withdrawn = withdrawnCapabilities.names
+        guard !withdrawn.isEmpty else { return }
+        capabilities = Fact(capabilities.value?.filter { !withdrawn.contains($0) }, .observed)
+        // Older nodes read only `lacks`. They would refuse requests for any other capability that every site lacks.
+        if withdrawn.contains("tools"), !lacks.contains("tools") { lacks.append("tools") }
     }
 }
 

@@ -410,6 +410,7 @@ package final class ServerPool: Sendable {
             combined.abilities.restrict(to: other.abilities)
             combined.adapters = Set(combined.adapters).intersection(other.adapters).sorted()
         }
+        combined.probe = ProbeResults(ofPool: usable.map(\.observation))
         (combined.slots, combined.loadsOnRequest) = (nil, false)
         if let end = usable.map({ $0.end?.at ?? .max }).max(), end != .max {
             let seconds = Double(end - min(mesh_monotonic_ns(), end)) * 1e-9

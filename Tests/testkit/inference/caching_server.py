@@ -5,7 +5,7 @@ import threading
 import time
 
 from testkit.inference.engine_costs import BYTES_PER_TOKEN, Costs, Decoder, PrefixCache
-from testkit.stand_ins.servers import JSONHandler, LoopbackServer
+from testkit.stand_ins.servers import JSONHandler, LoopbackServer, is_probe
 
 MODEL = "m"
 WORD = "stand-in "
@@ -89,7 +89,7 @@ class Handler(JSONHandler):
 
     def do_POST(self) -> None:
         data = self.read_body()
-        if self.path not in (CHAT, COMPLETIONS):
+        if self.path not in (CHAT, COMPLETIONS) or is_probe(data):
             self.answer(404, {"detail": "Not Found"})
             return
         body = json.loads(data)
