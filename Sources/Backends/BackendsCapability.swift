@@ -82,6 +82,7 @@ package final class BackendsCapability: Capability {
     package func register(in registry: inout Registry) {
         callbacks.register(in: &registry)
         registerPin(in: &registry)
+        registerProbe(in: &registry)
         registry.metrics.append(addMetrics)
         registry.healthReports.append { health in
             health.globusQueueSeconds = self.globus?.maxQueueSeconds

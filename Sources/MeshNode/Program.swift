@@ -86,6 +86,7 @@ struct Program {
             case .blocks: try BlockCommands.list(invocation)
             case .isolate: try BlockCommands.isolate(invocation)
             case .pin: try PinCommand.run(invocation)
+            case .probe: try ProbeCommand.run(invocation)
             case .jobs: try JobsCommand.run(invocation)
             case .jobsLog: try JobsCommand.log(invocation)
             case .jobsCancel: try JobsCommand.cancel(invocation)

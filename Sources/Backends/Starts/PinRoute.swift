@@ -52,7 +52,7 @@ extension BackendsCapability {
             })
     }
 
-    private func ownModel(_ name: String) -> LocalModel? {
+    func ownModel(_ name: String) -> LocalModel? {
         for case .local(let model) in meshState.view.routes[name]?.targets ?? [] { return model }
         return nil
     }

@@ -62,7 +62,7 @@ struct CommandGroup {
                 Row(
                     [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
                     "serve models as jobs, or through Globus Compute"),
-                Row([.drain, .undrain, .pin], "take it out of service, or keep a model running"),
+                Row([.drain, .undrain, .pin, .probe], "take it out of service; keep or test a model"),
                 Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
                 Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),
             ]),

@@ -31,7 +31,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationInvites = "federation invites"
     case federationJoin = "federation join"
     case federationSign = "federation sign"
-    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, jobs
+    case drain, undrain, block, unblock, blocks, issuers, isolate, pin, probe, jobs
     case jobsLog = "jobs log"
     case jobsCancel = "jobs cancel"
     case jobsAttach = "jobs attach"

@@ -362,6 +362,10 @@ extension CommandSpecification {
             discussion: "The model is started if necessary and never released. Persists across restarts. \(needsOperator)",
             positionals: [model], options: [.off] + clientOptions),
         CommandSpecification(
+            name: .probe, summary: "check the answers of the servers of one of a node's models",
+            discussion: "Asks a few fixed questions, and exits with 1 if a server fails or is not probed. \(needsOperator)",
+            positionals: [model], options: clientOptions),
+        CommandSpecification(
             name: .jobs, summary: "list the scheduler jobs of a node's models",
             discussion: "Shows why each job runs or has ended; see docs/jobs.md. \(needsViewer)", options: clientOptions),
         CommandSpecification(

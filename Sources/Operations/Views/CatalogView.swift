@@ -56,6 +56,9 @@ extension OperationsCapability {
             $0.field("aliases", variant.aliases)
             $0.field("contextTokens", variant.contextTokens.value)
             $0.field("capabilities", variant.capabilities.value ?? [])
+            $0.field("withdrawn", variant.withdrawnCapabilities.names)
+            if let probe = variant.probe { $0.object("probe") { describe(probe, &$0) } }
+            $0.field("parent", variant.parent)
             $0.field("policy", variant.policy)
             $0.field("highAssurance", variant.highAssurance)
             $0.field("dataClasses", variant.dataClasses)
@@ -77,6 +80,13 @@ extension OperationsCapability {
                 $0.field("capabilities", variant.capabilities.provenance.rawValue)
             }
         }
+    }
+
+    private func describe(_ probe: ProbeResults, _ writer: inout JSONWriter) {
+        writer.field("passed", probe.passed.map(\.rawValue))
+        writer.field("faults", probe.faults.map(\.rawValue))
+        if let weights = probe.weights { writer.field("weights", weights) }
+        writer.object("promptTokens") { for (name, count) in probe.promptTokens.sorted(by: <) { $0.field(name, count) } }
     }
 
     private func fact(_ name: String, _ fact: Fact<String>, _ writer: inout JSONWriter) {
@@ -139,7 +149,8 @@ extension Schema {
                         "site": .text, "node": .text, "state": modelState, "stateReason": .maybe(.text), "backend": .text,
                         "aliases": [.text], "contextTokens": .maybe(.integer), "capabilities": [.text],
                         "policy": .maybe(.text), "retires": .maybe(.text), "successor": .maybe(.text),
-                        "maintenance": maintenance,
+                        "maintenance": maintenance, "withdrawn": [.text], "probe": .optional(.probeResults),
+                        "parent": .maybe(.text),
                         "version": ["generation": .maybe(.integer), "sequence": .maybe(.integer)],
                         "ageSeconds": .maybe(.number),
                     ]
