@@ -34,7 +34,7 @@ package struct MeshFindings {
     package var all: [Finding] {
         let findings =
             nodes + forgottenNodes + links + certificates + models + successors + machines + limits + extremeClockSkews
-            + versions + jobs
+            + versions + jobs + SiteDifferences(catalog).findings
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }
     }
@@ -388,8 +388,8 @@ extension MeshFindings {
 }
 
 extension CatalogResponse.Site {
-    fileprivate var name: String { "\(site)/\(node)" }
-    fileprivate var isUsable: Bool { ["running", "starting", "queued", "stopped"].contains(state) }
+    var name: String { "\(site)/\(node)" }
+    var isUsable: Bool { ["running", "starting", "queued", "stopped"].contains(state) }
     fileprivate var isBroken: Bool { ["failed", "offline", "disconnected"].contains(state) }
 }
 

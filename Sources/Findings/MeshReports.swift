@@ -1,5 +1,6 @@
 import API
 import Configuration
+import Gossip
 import Routing
 
 /// The fields of a node's topology response that findings and commands use. As in all these response types, unknown fields are ignored.
@@ -65,6 +66,17 @@ package struct CatalogResponse: Decodable {
         package var startsFor: [String]?
         package var retires: String?
         package var successor: String?
+        var parent: String?
+        var withdrawn: [String]?
+        var probe: ProbeResults?
+        var repository: Fact?
+        var revision: Fact?
+        var dtype: Fact?
+        var engine: Fact?
+        var engineVersion: Fact?
+    }
+    struct Fact: Decodable {
+        var value: String?
     }
     package struct Model: Decodable {
         package var id: String
