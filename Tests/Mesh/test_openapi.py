@@ -91,3 +91,8 @@ def test_schemathesis(mesh: Mesh, document: dict):
     print(f"\nschemathesis: {sum(statuses.values())} cases, {len(problems)} failures; {dict(sorted(statuses.items()))}")
     assert statuses[200] > 50
     assert not problems, "\n\n".join(problems)
+
+
+def test_the_error_schemas_keep_their_released_names(document):
+    """Generated clients name their types after them."""
+    assert {"Error", "AnthropicError", "FirstError"} <= set(document["components"]["schemas"])
