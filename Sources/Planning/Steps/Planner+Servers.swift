@@ -39,6 +39,9 @@ extension Planner {
             memory.jobs[index].run = run
             if run.isReporting { memory.jobs[index].absence?.silentSeconds = 0 }
 
+            if isDraining(memory.jobs[index]), let cause = fault(of: run, now: now) {
+                directives.append(failRun(index, cause, now: now))
+            }
             guard memory.jobs[index].isLive else { continue }
             if wasPresent, !(run.isAnswering && run.isReporting) { requireListing(since: now) }
             if isFirstAnswer {
@@ -50,6 +53,12 @@ extension Planner {
             }
         }
         return directives
+    }
+
+    /// Whether a released job stays only for its requests.
+    private func isDraining(_ job: Job) -> Bool {
+        guard let release = job.release, settings.direct == nil else { return false }
+        return release.cancelledAt == nil && !job.hasFailed && situation.busy.contains(job.name)
     }
 
     /// Why a run is given up, if it is.
