@@ -15,8 +15,30 @@ extension Planner {
 
     /// The state of the model while no server takes requests.
     package func status(now: Double) -> Status {
+        var status = status(among: memory.jobs, now: now)
+        var estimates = estimates
+        status.etaSeconds = estimates.check(status.etaSeconds, isLoading: status.state == .starting, now: now)
+        return status
+    }
+
+    /// The state of a shared job, for a model that none of its running jobs can start.
+    func statusOfNextJob(now: Double) -> Status {
+        status(among: memory.jobs.filter { $0.isLive && !$0.isServing }, now: now)
+    }
+
+    mutating func followEstimate(now: Double) {
+        guard servingCount == 0, wantedServers(now: now).count > 0 else {
+            estimates = EstimateWatch()
+            return
+        }
+        let status = status(among: memory.jobs, now: now)
+        if status.state > .queued { estimates = EstimateWatch() }
+        _ = estimates.check(status.etaSeconds, isLoading: status.state == .starting, now: now)
+    }
+
+    private func status(among candidates: [Job], now: Double) -> Status {
         // A job that is still queued cannot attach before the scheduler answers again.
-        let jobs = memory.jobs.filter { job in
+        let jobs = candidates.filter { job in
             job.isLive && (schedulerError == nil || job.run.map { now < $0.endsAt ?? .infinity } == true)
         }
         // A job without an estimate may start at any moment, but one that runs is ahead of it.
@@ -44,7 +66,9 @@ extension Planner {
         case .running(let run) where run.readyAt != nil:
             return Status(state: .starting, etaSeconds: 0, reason: run.isAnswering ? nil : "its server does not answer")
         case .running(let run):
-            return Status(state: .starting, etaSeconds: loadSeconds.map { max($0 - run.clock.seconds(at: now), 0) })
+            let seconds = loadSeconds.map { max($0 - run.clock.seconds(at: now), 0) }
+            let reason = situation.jobDemand == nil ? nil : "its job runs its setup, or cannot reach its node"
+            return Status(state: .starting, etaSeconds: seconds, reason: reason)
         case .queued(let wait) where wait.cause == .held: return Status(state: .failed, reason: "its job is held\(detail)")
         case .queued(let wait) where wait.cause == .unrunnable:
             return Status(state: .failed, reason: "its job can never start\(detail)")
@@ -58,8 +82,16 @@ extension Planner {
     private func secondsToAnswer(after wait: Job.Wait, now: Double) -> Double? {
         let usualStart = wait.cause == .ordinary ? wait.ordinarySince + queueSeconds : nil
         guard let startsAt = wait.startsAt ?? usualStart else { return nil }
-        let seconds = max(startsAt - now, 0)
+        let seconds = isEndOfLeavingJob(startsAt) ? 0 : max(startsAt - now, 0)
         if let loadSeconds { return seconds + loadSeconds }
         return seconds > Self.noticeableWaitSeconds ? seconds : nil
+    }
+
+    /// Whether a start was estimated from the walltime of a job that is about to free its hosts much sooner.
+    private func isEndOfLeavingJob(_ moment: Double) -> Bool {
+        memory.jobs.contains { job in
+            guard let endsAt = job.run?.endsAt, !job.isLive || job.isEnding else { return false }
+            return abs(moment - endsAt) < Thresholds.handoverSeconds
+        }
     }
 }

@@ -83,6 +83,7 @@ package struct Planner: Sendable {
     var direct = DirectState()
     var usage: ModelUsage
     var outlook = GPUOutlook()
+    var estimates = EstimateWatch()
     /// Why `memory.demanded` last changed.
     var demandChange = DemandChange.rose("it is in use")
     /// When the latest listing, successful or not, began and ended.
@@ -133,6 +134,7 @@ package struct Planner: Sendable {
 
         var directives = observeServers(seconds: seconds, now: now)
         countHours(seconds: elapsed, now: now)
+        followEstimate(now: now)
 
         if let demand = situation.jobDemand {
             follow(demand)

@@ -54,6 +54,9 @@ package enum Thresholds {
     static let maxSamples = 5
     /// A job that starts this soon after another of the model has ended probably waited for that one.
     static let handoverSeconds = 60.0
+    /// An estimate replaces the one that users were given if it is longer by this factor, and by more than the noise.
+    static let longerEstimateFactor = 1.25
+    static let estimateNoiseSeconds = 5.0
 
     // MARK: Scaling
 

@@ -50,7 +50,7 @@ struct PlacementRound {
             (waiter.priority, waiter.priority == .pinned ? -waiter.need.total : 0, server.submittedAt)
         }
         waiting.sort { order($0.server, $0.waiter) < order($1.server, $1.waiter) }
-        let status = jobs.status(now: now)
+        let status = jobs.statusOfNextJob(now: now)
         for entry in waiting { serve(entry.waiter, entry.server, of: entry.claim, jobStatus: status) }
         divideCosts()
         for index in claims.indices { setOutlook(of: index, jobStatus: status) }

@@ -95,6 +95,7 @@ extension Router {
             hasHadEstimate = hasHadEstimate || seconds != nil
             let site = candidates[index].node.siteName
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
+            let estimate = state.startEstimates.check(seconds, of: model, at: candidates[index], now: loop.now)
             let variant = candidates[index].variant
             let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
             if variant.awaitsWorker, request.startDeadline != request.deadline {
@@ -114,13 +115,13 @@ extension Router {
             }
             if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
                 var failure = RoutingFailure.stillStarting(
-                    model, at: site, seconds, typicalSeconds: variant.start?.knownSeconds)
+                    model, at: site, estimate, typicalSeconds: variant.start?.knownSeconds)
                 if variant.runsAsJobs, let reason = variant.stateReason { failure.message += " (\(reason))" }
                 return failure
             }
             if loop.now >= nextKeepAliveAt {
                 nextKeepAliveAt = loop.now &+ state.timeouts.streamKeepAlive
-                guard await sendWaitingComment(for: model, at: site, seconds, request, fields) else {
+                guard await sendWaitingComment(for: model, at: site, estimate, request, fields) else {
                     return .clientGone
                 }
             }

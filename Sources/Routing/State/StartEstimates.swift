@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Planning
 import Selection
 
 /// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler
@@ -9,6 +10,7 @@ final class StartEstimates: Sendable {
         /// Monotonic nanoseconds.
         let createdAt: UInt64
         let seconds: Double
+        var watch = EstimateWatch()
     }
 
     private struct Key: Hashable {
@@ -32,6 +34,13 @@ final class StartEstimates: Sendable {
             }
             estimates = byKey
         }
+    }
+
+    /// What to tell a user of a candidate's current estimate: 0 if that was given before, and has passed.
+    func check(_ seconds: Double?, of model: String, at candidate: Candidate, now: UInt64) -> Double? {
+        let key = Key(model: model, node: candidate.node)
+        let isLoading = candidate.variant.state == .starting
+        return estimates.withLock { $0[key]?.watch.check(seconds, isLoading: isLoading, now: Double(now) * 1e-9) } ?? seconds
     }
 
     /// The first estimate of a start; recorded now if the catalog does not show the start yet.
