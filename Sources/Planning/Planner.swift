@@ -88,6 +88,8 @@ package struct Planner: Sendable {
     var demandChange = DemandChange.rose("it is in use")
     /// When the latest listing, successful or not, began and ended.
     var listing = (beganAt: -Double.infinity, endedAt: -Double.infinity)
+    /// When a job last reported that it is being ended. Only a later listing shows why.
+    var warnedAt = -Double.infinity
     /// How many of the account's jobs the latest listing had.
     var listedJobs = 0
     /// The planner needs a listing that began at this time or later.

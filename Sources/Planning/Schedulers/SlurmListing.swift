@@ -59,7 +59,7 @@ package enum SlurmListing {
         report.gpus =
             gpus(in: value(.allocated)) ?? gpus(in: value(.perJob)) ?? gpus(in: value(.perNode)).map { $0 * report.nodes }
         if case .queued = state {
-            let words = value(.state) == "PENDING" ? value(.reason) : value(.state)
+            let words = ["PENDING", "COMPLETING"].contains(value(.state)) ? value(.reason) : value(.state)
             report.reason = words == "None" ? nil : printable(words.utf8, limit: 120)
         } else if let start = UInt64(value(.start)), !report.hosts.isEmpty {
             let used = SchedulerText.seconds(value(.used)) ?? 0
@@ -73,6 +73,8 @@ package enum SlurmListing {
         case "RUNNING", "RESIZING", "SIGNALING": .running
         case "PENDING": .queued(waitCause(reason), startsInSeconds: startsInSeconds)
         case "SUSPENDED", "STOPPED": .suspended
+        // After `scontrol requeuehold`, the hold shows while the last run still ends.
+        case "COMPLETING" where waitCause(reason) == .held: .queued(.held)
         case "COMPLETING", "STAGE_OUT": .ending
         case "TIMEOUT", "DEADLINE": .ended(.walltime)
         case "CANCELLED", "REVOKED": .ended(.cancelled)

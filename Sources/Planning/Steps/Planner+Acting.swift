@@ -78,6 +78,8 @@ extension Planner {
     private func progress(of index: Int) -> (Int, Double) {
         let job = memory.jobs[index]
         switch job.phase {
+        // A person has stopped its run, and a job that was submitted meanwhile must not go around that.
+        case .queued(let wait) where wait.cause == .held && job.charge != nil: return (4, -wait.since)
         case .queued where job.isBlocked: return (0, 0)
         case .submitting, .ended: return (1, 0)
         case .queued(let wait): return (2, -(wait.startsAt ?? wait.since))
@@ -198,8 +200,8 @@ extension Planner {
     mutating func submitMissing(now: Double) -> [Directive] {
         let missing = missingJobs(now: now)
         guard missing > 0, maySubmit(now: now) else { return [] }
-        guard settings.tenancy != nil || now - listing.endedAt <= maxListingAge else {
-            requireListing(since: now - 1)
+        guard settings.tenancy != nil || now - listing.endedAt <= maxListingAge && listing.beganAt >= warnedAt else {
+            requireListing(since: max(now - 1, warnedAt))
             return []
         }
         return (0..<missing).map { _ in submit(now: now) }

@@ -11,6 +11,7 @@ extension Planner {
     package mutating func onWarning(_ name: String, now: Double) {
         guard let index = memory.jobs.firstIndex(where: { $0.name == name && $0.run?.isEnding == false }) else { return }
         memory.jobs[index].run?.activity = .ending
+        warnedAt = now
         requireListing(since: now)
     }
 
