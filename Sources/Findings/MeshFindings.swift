@@ -358,9 +358,9 @@ extension MeshFindings {
     private static func advice(onFailure reason: String) -> String {
         if reason.contains("is not started for") { return "ask that site's operator to add your site to start.sites" }
         let isAboutStart = ["asked to start it", "job", "is being started", "the model is"].contains(where: reason.contains)
-        return isAboutStart
-            ? "ask that site's operator; meshnode jobs and the log there say more"
-            : "add slots if it is full; else: meshnode receipts --outcome failed"
+        if isAboutStart { return "ask that site's operator; meshnode jobs and the log there say more" }
+        if reason.hasPrefix("interrupted") { return "a server or its job has ended: the log at that site says why" }
+        return "add slots if it is full; else: meshnode receipts --outcome failed"
     }
 
     /// The sites of one model that fail at least 10% of their attempts, and three times as often as the others.

@@ -125,7 +125,7 @@ extension Planner {
         let ownLimit = max(ownServers(now: now), 1)
         let fundedLimit = max(lending.fundedPeak.servers, 1)
         if !hasGuestBudget, memory.demanded > ownLimit {
-            setDemand(ownLimit, Self.budgetIsSpent)
+            setDemand(ownLimit, budgetIsSpent)
         } else if memory.demanded > fundedLimit {
             setDemand(fundedLimit, "fewer servers are enough")
         }

@@ -68,6 +68,12 @@ package struct GuestBudget: Sendable, Equatable {
             seconds(limit: gpuHours, spent: spent.gpus, count: gpus))
     }
 
+    /// Such as `node-hours`.
+    var units: String {
+        guard gpuHours != nil else { return "node-hours" }
+        return nodeHours == nil ? "GPU-hours" : "node-hours or GPU-hours"
+    }
+
     /// Such as `24.0 node-hours`.
     var text: String {
         let limits = [nodeHours.map { "\($0) node-hours" }, gpuHours.map { "\($0) GPU-hours" }]

@@ -28,6 +28,8 @@ package struct JobReport: Sendable, Equatable {
 
     package enum Ending: Sendable, Equatable {
         case walltime, cancelled, preempted, nodeFailure
+        /// It was a server in a shared job, which has ended.
+        case withJob
         /// The job ended by itself, or was killed for what it did.
         case exited(String)
         case unknown
@@ -38,6 +40,7 @@ package struct JobReport: Sendable, Equatable {
             case .cancelled: "was cancelled"
             case .preempted: "was preempted"
             case .nodeFailure: "lost its node"
+            case .withJob: "ended with its job"
             case .exited(let how): "ended (\(how))"
             case .unknown: "ended"
             }

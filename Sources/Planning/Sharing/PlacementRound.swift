@@ -70,7 +70,7 @@ struct PlacementRound {
     private mutating func follow(_ server: Job, of index: Int, _ assignment: GPUAssignment) {
         let claim = claims[index]
         let found = allocations.firstIndex { $0.job.name == assignment.job && $0.run.number == assignment.run }
-        guard let place = found else { return end(server, of: index, .preempted) }
+        guard let place = found else { return end(server, of: index, .withJob) }
         let allocation = allocations[place]
         if let ending = ending(of: server, in: allocation) { return end(server, of: index, ending) }
         add(server, of: index, assignment, to: place)
@@ -89,9 +89,9 @@ struct PlacementRound {
         }
         if server.release?.cancelledAt != nil { return .cancelled }
         let isJobEnding = !allocation.job.isLive || allocation.run.isEnding
-        if let how = inventory.ended[server.name] { return isJobEnding ? .preempted : .exited(how) }
+        if let how = inventory.ended[server.name] { return isJobEnding ? .withJob : .exited(how) }
         // It has not started, or has only since that report.
-        return isJobEnding && !server.hasAttached ? .preempted : nil
+        return isJobEnding && !server.hasAttached ? .withJob : nil
     }
 
     private mutating func add(_ server: Job, of index: Int, _ assignment: GPUAssignment, to place: Int) {

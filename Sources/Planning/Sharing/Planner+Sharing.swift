@@ -102,7 +102,7 @@ extension Planner {
         // A model that has left has another scheduler's listings, and learns here only that its old servers are gone.
         guard settings.tenancy?.sharedJob == sharedJob else {
             let ended = Set(grant.reports.filter(\.hasEnded).map(\.name))
-            return indices { !$0.hasEnded && ended.contains($0.name) }.flatMap { end($0, .preempted, hosts: "", now: now) }
+            return indices { !$0.hasEnded && ended.contains($0.name) }.flatMap { end($0, .withJob, hosts: "", now: now) }
         }
         outlook = grant.outlook
         var directives = onListing(grant.reports, beganAt: now, now: now)

@@ -33,12 +33,12 @@ extension Planner {
         let jobs = indices { $0.isLive && $0.isForGuests }
         let kept = hasGuestBudget ? 1 : 0
         if hasGuestBudget, jobs.count > kept {
-            setDemand(min(ownServers(now: now) + kept, memory.demanded), Self.budgetIsSpent)
+            setDemand(min(ownServers(now: now) + kept, memory.demanded), budgetIsSpent)
         }
-        return jobs.dropFirst(kept).map { release($0, Self.budgetIsSpent) }
+        return jobs.dropFirst(kept).map { release($0, budgetIsSpent) }
     }
 
-    static let budgetIsSpent = "the node-hours per day for other sites are spent"
+    var budgetIsSpent: String { "the \(settings.guestBudget.units) per day for other sites are spent" }
 
     mutating func releaseUnwanted(now: Double) -> [Directive] {
         var directives: [Directive] = []

@@ -137,7 +137,7 @@ extension Planner {
     private func isFailure(_ ending: JobReport.Ending, of job: Job, now: Double) -> Bool {
         guard let run = job.run, run.readyAt != nil else {
             switch ending {
-            case .preempted, .nodeFailure: return false
+            case .preempted, .withJob, .nodeFailure: return false
             // Someone who cancels every job must not be answered with an endless series.
             case .cancelled: return memory.jobs.last(where: \.hasEnded).map { cancelledJobs.contains($0.name) } ?? false
             case .unknown: return job.run?.isEnding != true
@@ -145,7 +145,7 @@ extension Planner {
             }
         }
         switch ending {
-        case .preempted, .nodeFailure, .walltime, .cancelled: return false
+        case .preempted, .withJob, .nodeFailure, .walltime, .cancelled: return false
         case .exited, .unknown: return !run.isEnding && now < run.endsAt ?? .infinity
         }
     }
