@@ -8,8 +8,7 @@ import Planning
 struct Sharing {
     /// Nil once it has been removed from the configuration.
     var settings: SharedJobSettings?
-    /// The GPUs that each of its models takes, by id.
-    var tenants: [String: Double] = [:]
+    var tenants: [JobModelEntry] = []
     var placement = Placement(gpus: 0)
     /// The latest report of each job, by its name, with the number of the run that has sent it.
     var inventories: [String: (run: UInt64, inventory: JobInventory)] = [:]
@@ -45,11 +44,10 @@ extension JobModel {
 
     /// - Parameter settings: nil if the configuration no longer has the shared job.
     func configure(_ settings: SharedJobSettings?, among entries: [JobModelEntry]) {
-        let tenants = entries.filter { $0.backend.sharedJob == sharedJob }.map { ($0.model.id, $0.backend.gpus) }
         state.withLock { state in
             state.sharing?.settings = settings
             guard let settings else { return }
-            state.sharing?.tenants = Dictionary(tenants) { first, _ in first }
+            state.sharing?.tenants = entries.filter { $0.backend.sharedJob == sharedJob }
             state.sharing?.placement.gpus = settings.gpus
             use(SchedulerAccess(settings.backend, environment: settings.commandEnvironment), &state)
             state.applySettings()

@@ -20,11 +20,15 @@ extension Planner.Settings {
         walltimeSeconds = nil
     }
 
-    /// - Parameter tenants: the GPUs that each of its models takes. A server of another size needs room beside the old one, and so another job.
-    init(_ job: SharedJobSettings, tenants: [String: Double], endpointRecipe: RecipeSummary?) {
-        let sizes = tenants.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
+    /// - Parameter tenants: its models. A server of another size needs room beside the old one, and so another job.
+    init(_ job: SharedJobSettings, tenants: [JobModelEntry], endpointRecipe: RecipeSummary?) {
+        let sizes = tenants.sorted { $0.model.id < $1.model.id }.map { "\($0.model.id) \($0.backend.gpus)" }
         self.init(
             job.backend, endpointRecipe: endpointRecipe, more: [job.backend.recipe.commandJSON, "\(job.gpus)"] + sizes)
+        var models: [String: JobContents.Model] = [:]
+        for entry in tenants { models[entry.model.id] = JobContents.Model(Self(entry, endpointRecipe: nil)) }
+        let base = Self(job.backend, endpointRecipe: endpointRecipe, more: ["\(job.gpus)"])
+        contents = JobContents(base: base.recipe, models: models)
         servers.max = job.max
         guard job.backend.scheduler == .local else { return }
         isExclusive = true

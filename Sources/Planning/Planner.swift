@@ -19,6 +19,8 @@ package struct Planner: Sendable {
         package var silenceSeconds = 120.0
         /// A digest of what a job is submitted with. Jobs with another are replaced.
         package var recipe = ""
+        /// Set if the jobs are shared.
+        package var contents: JobContents?
         /// The length of a job; nil if unknown.
         package var walltimeSeconds: Int?
         /// Nil if the jobs are a scheduler's.
@@ -207,6 +209,13 @@ package struct Planner: Sendable {
             memory.avoidedHosts = AvoidedHosts()
         }
         if next.tenancy == nil { outlook = GPUOutlook() }
+        for index in indices(where: \.isLive) {
+            let job = memory.jobs[index]
+            // Releases up to 0.3.0 store no contents.
+            if job.recipe == next.recipe { memory.jobs[index].contents = next.contents }
+            let isChangeUndone = !settings.recipe.isEmpty && !job.isCurrent(under: settings) && job.isCurrent(under: next)
+            if isChangeUndone { memory.jobs[index].run?.needsSuccessor = false }
+        }
         settings = next
     }
 

@@ -75,6 +75,8 @@ package struct Job: Codable, Sendable, Equatable {
     /// A digest of the settings that it was submitted with, and their walltime.
     package let recipe: String
     var configuredWalltimeSeconds: Int?
+    /// Set for a shared job until it has ended.
+    var contents: JobContents?
     package var constraints = JobConstraints()
     /// The scheduler's id, once known.
     package var id: String?

@@ -1,5 +1,5 @@
 extension Planner {
-    /// What must survive a restart of the node. A change of its fields needs a new version of `jobs.json`.
+    /// What must survive a restart of the node. Any change but a new optional field needs a new version of `jobs.json`.
     package struct Memory: Codable, Sendable, Equatable {
         /// The beginning of the names of this model's jobs, and of no others.
         package let prefix: String

@@ -1,5 +1,5 @@
 /// What one server takes of a shared job: whole GPUs, or a share of one.
-package struct GPUNeed: Sendable, Hashable, Comparable {
+package struct GPUNeed: Codable, Sendable, Hashable, Comparable {
     /// Shares are counted in thousandths, so that they add up exactly.
     package static let whole = 1000
 
@@ -42,6 +42,8 @@ package struct GPUAssignment: Codable, Sendable, Equatable {
     /// When it was given, by the planner's time and by the walltime that the job had used.
     package var since: Double
     let jobSeconds: Double
+    /// Set if the job has only the model's earlier command: the digest of the settings by which the server really runs.
+    var earlierRecipe: String?
 }
 
 /// A server that a shared job is to run, or runs.

@@ -320,7 +320,7 @@ struct PlacementRound {
     /// Why a model that no job can start now will not get one either.
     private func obstacle(of claim: GPUClaim, jobStatus: Planner.Status) -> Planner.Status? {
         if jobStatus.state >= .failed { return jobStatus }
-        let current = allocations.filter { $0.job.isPlanned && $0.job.recipe == jobs.settings.recipe }.compactMap(
+        let current = allocations.filter { $0.job.isPlanned && $0.job.isCurrent(under: jobs.settings) }.compactMap(
             \.inventory)
         guard !current.isEmpty, current.allSatisfy({ $0.commands[claim.model] == nil }) else { return nil }
         return Planner.Status(state: .failed, reason: "its job has no command for it: add one to the endpoint's recipe")

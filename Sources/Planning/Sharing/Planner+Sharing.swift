@@ -109,7 +109,7 @@ extension Planner {
         for index in indices(where: { $0.isLive && !$0.isAtFormerScheduler }) {
             let job = memory.jobs[index]
             // Its job may be needed again before it has moved.
-            if job.recipe == settings.recipe, !outlook.moving.contains(job.name) {
+            if job.isCurrent(under: settings), !outlook.moving.contains(job.name) {
                 memory.jobs[index].run?.needsSuccessor = false
             }
             guard let reason = grant.evictions[job.name] else { continue }

@@ -125,7 +125,7 @@ extension Planner {
 
     private func needsSuccessor(_ job: Job, now: Double) -> Bool {
         guard job.isPlanned, let run = job.run, run.readyAt != nil else { return false }
-        guard job.recipe == settings.recipe else { return true }
+        guard job.isCurrent(under: settings) else { return true }
         guard job.sharedJob == nil else { return outlook.moving.contains(job.name) }
         guard !jobsWithUnconfirmedEnd.contains(job.name) else { return false }
         guard let endsAt = run.endsAt, endsAt - now <= successorLead(walltimeSeconds: endsAt - run.startedAt) else {
@@ -153,7 +153,7 @@ extension Planner {
             return "its settings have changed"
         }
         guard job.isPending else { return nil }
-        guard job.recipe == settings.recipe else { return "its settings have changed" }
+        guard job.isCurrent(under: settings) else { return "its settings have changed" }
         guard let wait = job.wait, wait.cause != .ordinary else { return nil }
         if wait.cause == .unrunnable, job.configuredWalltimeSeconds != settings.walltimeSeconds {
             return "its settings have changed"
@@ -238,6 +238,7 @@ extension Planner {
         let ownJobs = memory.jobs.count { $0.isPlanned && !$0.isForGuests }
         job.isForGuests = ownJobs + situation.otherServers >= ownServers(now: now)
         job.expectedSeconds = startSeconds
+        job.contents = settings.contents
         job.configuredWalltimeSeconds = settings.walltimeSeconds
         job.constraints.walltimeSeconds = shortenedWalltime(now: now)
         job.constraints.avoidedHosts = memory.avoidedHosts.current(now: now)
@@ -266,7 +267,7 @@ extension Planner {
         if job.isEnding { return "is being ended" }
         if job.run?.isSuspended == true { return "is suspended" }
         if job.isInterrupted { return "is neither listed nor heard from" }
-        guard job.recipe == settings.recipe, !job.isAtFormerScheduler else { return "has outdated settings" }
+        guard job.isCurrent(under: settings), !job.isAtFormerScheduler else { return "has outdated settings" }
         return job.sharedJob == nil ? "nears its end" : "moves to another job"
     }
 }

@@ -107,6 +107,7 @@ extension Planner {
         let hasServed = job.run?.readyAt != nil
         let isFailure = job.isLive && job.id != nil && isFailure(ending, of: job, now: now)
         memory.jobs[index].phase = .ended(at: now)
+        memory.jobs[index].contents = nil
         // A limit on the number of jobs may be what has rejected its successor.
         if job.id != nil, memory.backoff.failure?.stage == .submission { memory.backoff.until = 0 }
 
