@@ -161,6 +161,8 @@ package enum Thresholds {
     static let emptyJobSeconds = 60.0
     /// Running jobs are kept through a model's backoff of at most this length. A model that keeps failing does not hold an empty job.
     static let shortPauseSeconds = 300.0
+    /// Users who wait for a successor are reported if that is queued for longer than it would be with a free host.
+    static let slowSuccessorSeconds = 15.0
     /// Swapping is a problem if so many models in this time are loaded again while they are still in use.
     static let swappingReloads = 10
     static let swappingWindowSeconds = 3600.0

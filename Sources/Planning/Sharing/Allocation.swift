@@ -37,7 +37,7 @@ struct Waiter {
     }
 
     let model: String
-    let need: GPUNeed
+    var need: GPUNeed
     let priority: Priority
     var isInUse = true
 
@@ -91,13 +91,6 @@ struct Allocation {
     var held: Int { tenants.reduce(0) { $0 + $1.gpus.count * $1.share } }
     /// Whether it takes new servers.
     var isOpen: Bool { inventory != nil && job.acceptsRequests }
-
-    func canStart(_ claim: GPUClaim, now: Double) -> Bool {
-        guard isOpen, let command = inventory?.commands[claim.model], command == claim.command ?? command else {
-            return false
-        }
-        return (run.endsAt ?? .infinity) - now > claim.loadSeconds + Thresholds.minTurnSeconds
-    }
 
     /// Whether a server would fit if only the pinned ones were there.
     func fitsBesidePinned(_ need: GPUNeed) -> Bool {

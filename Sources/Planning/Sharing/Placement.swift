@@ -48,10 +48,23 @@ package struct Placement: Sendable {
             let text = "no job has room for \(round.crowdedOut.joined(separator: ", ")) beside its pinned models"
             problems.append(JobProblem(kind: .crowded, job: nil, text: text))
         }
+        if !round.awaitingCommands.isEmpty, let successor = slowSuccessor(in: round) {
+            let models = FederationPlan.list(round.awaitingCommands)
+            let text =
+                "no running job has the command of \(models), and job \(successor.id ?? successor.name) is still queued"
+            problems.append(JobProblem(kind: .outdated, job: nil, text: text))
+        }
         if reloads.count >= Thresholds.swappingReloads {
             let text = "models were loaded again right after they had made room, \(reloads.count) times in the last hour"
             problems.append(JobProblem(kind: .swapping, job: nil, text: text))
         }
         return problems
+    }
+
+    private func slowSuccessor(in round: PlacementRound) -> Job? {
+        round.jobs.memory.jobs.first { job in
+            guard job.isLive, let wait = job.wait else { return false }
+            return max(round.now, wait.startsAt ?? 0) - wait.since >= Thresholds.slowSuccessorSeconds
+        }
     }
 }

@@ -14,6 +14,8 @@ struct PlacementRound {
     private(set) var reloads = 0
     /// The models that are asked for, and fit into no open job beside the pinned ones.
     private(set) var crowdedOut: [String] = []
+    /// The models that are asked for, and whose commands only the next job will have.
+    private(set) var awaitingCommands: [String] = []
     private let earlierLeavingSince: [String: Double]
     /// For how long the waiters so far are expected to keep all GPUs.
     private var backlogSeconds = 0.0
@@ -176,10 +178,8 @@ struct PlacementRound {
         return Waiter(model: claim.model, need: need, priority: priority, isInUse: usage.isInUse(now: now))
     }
 
-    private func places(for claim: GPUClaim) -> [Int] {
-        allocations.indices.filter {
-            allocations[$0].canStart(claim, now: now) && !(jobs.settings.isExclusive && allocations[$0].run.needsSuccessor)
-        }
+    private func options(for claim: GPUClaim, need: GPUNeed) -> StartOptions {
+        StartOptions(claim, need: need, among: allocations, isExclusive: jobs.settings.isExclusive, now: now)
     }
 
     /// Among equals, it is in a job that stays, and in the fullest, so that others can empty.
@@ -194,17 +194,13 @@ struct PlacementRound {
 
     private mutating func serve(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {
         let claim = claims[index]
-        let places = places(for: claim)
-        guard !places.isEmpty else {
-            let reason = jobStatus.reason ?? "its job has yet to start"
-            // As after a failure of its own job, the model then needs another request.
-            if jobStatus.state == .failed, waiter.priority != .pinned, !jobs.memory.jobs.contains(where: \.isLive) {
-                grants[index].evictions[server.name] = reason
-            }
-            return wait(server, of: index, seconds: jobStatus.etaSeconds ?? 0, reason)
-        }
+        let options = options(for: claim, need: waiter.need)
+        let places = options.places
+        guard !places.isEmpty else { return waitForJob(waiter, server, of: index, jobStatus: jobStatus) }
+        var waiter = waiter
+        waiter.need = options.need
         let found = bestVacancy(for: waiter, at: places)
-        if let found, found.vacancy.isFree { return assign(found.vacancy, at: found.place, to: server, of: index, waiter) }
+        if let found, found.vacancy.isFree { return assign(found.vacancy, at: found.place, to: server, of: index, options) }
         if waiter.priority != .spare { delayedModels += 1 }
         guard let found else { return waitWithoutVacancy(waiter, server, of: index, places: places) }
 
@@ -219,6 +215,21 @@ struct PlacementRound {
         let seconds = found.vacancy.turnSeconds
         wait(server, of: index, seconds: seconds, "it waits for the GPUs of \(FederationPlan.list(awaited))")
         backlogSeconds = max(backlogSeconds, seconds) + turnOnAllGPUs(of: claim, waiter.need)
+    }
+
+    private mutating func waitForJob(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {
+        let claim = claims[index]
+        var reason = jobStatus.reason ?? "its job has yet to start"
+        // As after a failure of its own job, the model then needs another request.
+        if jobStatus.state == .failed, waiter.priority != .pinned, !jobs.memory.jobs.contains(where: \.isLive) {
+            grants[index].evictions[server.name] = reason
+        }
+        let open = allocations.filter(\.isOpen)
+        if !open.isEmpty, !open.contains(where: { $0.hasCommand(of: claim) }) {
+            reason = "no running job has its command; \(reason)"
+            if waiter.priority != .spare, !claim.isServed { awaitingCommands.append(claim.model) }
+        }
+        wait(server, of: index, seconds: jobStatus.etaSeconds ?? 0, reason)
     }
 
     private mutating func waitWithoutVacancy(_ waiter: Waiter, _ server: Job, of index: Int, places: [Int]) {
@@ -253,11 +264,11 @@ struct PlacementRound {
         return seconds * need.gpus / Double(max(gpus, 1))
     }
 
-    private mutating func assign(_ vacancy: Vacancy, at place: Int, to server: Job, of index: Int, _ waiter: Waiter) {
+    private mutating func assign(_ vacancy: Vacancy, at place: Int, to server: Job, of index: Int, _ options: StartOptions) {
         let run = allocations[place].run
         let assignment = GPUAssignment(
-            job: allocations[place].job.name, run: run.number, gpus: vacancy.gpus, share: waiter.need.share, since: now,
-            jobSeconds: run.clock.seconds(at: now))
+            job: allocations[place].job.name, run: run.number, gpus: vacancy.gpus, share: options.need.share, since: now,
+            jobSeconds: run.clock.seconds(at: now), earlierRecipe: options.earlierRecipe)
         add(server, of: index, assignment, to: place)
         if server.submittedAt - claims[index].usage.evictedAt < Thresholds.inUseSeconds { reloads += 1 }
     }
@@ -276,8 +287,9 @@ struct PlacementRound {
 
     private mutating func setOutlook(of index: Int, jobStatus: Planner.Status) {
         let claim = claims[index]
-        guard let need = claim.need else { return }
-        let places = places(for: claim)
+        guard let options = claim.need.map({ options(for: claim, need: $0) }) else { return }
+        let need = options.need
+        let places = options.places
         guard !places.isEmpty else {
             grants[index].outlook.obstacle = obstacle(of: claim, jobStatus: jobStatus)
             grants[index].outlook.waitSeconds = Self.coarse(jobStatus.etaSeconds ?? jobs.startSeconds ?? 0)

@@ -14,6 +14,8 @@ package struct GPUClaim: Sendable {
     let usage: ModelUsage
     /// Whether a server has failed, and the model may soon start another.
     let isInShortPause: Bool
+
+    var isServed: Bool { servers.contains(where: \.isServing) }
 }
 
 /// The answer to a claim.
