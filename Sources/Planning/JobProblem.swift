@@ -2,7 +2,7 @@
 package struct JobProblem: Sendable, Equatable {
     package enum Kind: String, CaseIterable, Sendable {
         case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget
-        case gpus, crowded, swapping, outdated
+        case gpus, crowded, swapping, outdated, loading
 
         package var advice: String {
             switch self {
@@ -19,6 +19,7 @@ package struct JobProblem: Sendable, Equatable {
             case .gpus: "make the shared job's options ask for as many GPUs as its gpus says"
             case .crowded: "raise the shared job's max, or unpin a model"
             case .swapping: "raise the shared job's max or gpus, or move a model elsewhere"
+            case .loading: "read its log with meshnode jobs log; if it is merely slow, set its start.expectedSeconds"
             case .outdated: "wait for that job, or give it the running one's hosts with meshnode jobs cancel"
             }
         }

@@ -147,6 +147,18 @@ package enum Thresholds {
     /// How long a server's own load may keep other models waiting: at least the five minutes after which Ollama gives up a stalled one.
     static func hungLoadSeconds(loadSeconds: Double) -> Double { max(3 * loadSeconds, 300) }
 
+    /// When a load in a shared job is far beyond its estimate. An unmeasured one that keeps making room gets 1, 2, 4 and 8 minutes.
+    ///
+    /// - Parameter abandonedSeconds: how long the model's last load had taken when it made room; 0 if it has finished.
+    static func overdueLoadSeconds(loadSeconds: Double, abandonedSeconds: Double) -> Double {
+        max(3 * loadSeconds, 60, 2 * abandonedSeconds)
+    }
+
+    /// Somebody waits for a load for this long after a request. Clients of a late start are told to come again in a minute.
+    static let awaitedSeconds = 75.0
+    /// A server that is being stopped delays the loads on its GPUs by at most this long. Its job kills it sooner.
+    static let maxStopSeconds = 30.0
+
     /// How long a model may idle within its turn.
     static func pauseSeconds(loadSeconds: Double) -> Double { min(max(loadSeconds / 2, 1), 30) }
 

@@ -129,7 +129,7 @@ extension JobModel {
             detach(name, &state)
             return "it is released"
         }
-        guard let job = state.job(name) else { return nil }
+        guard let job = state.job(name), !state.planner.awaitsNeighboursLoad(job) else { return nil }
         return job.release?.reason ?? (job.run?.isEnding == true ? "the scheduler ends the job" : nil)
     }
 }

@@ -20,6 +20,8 @@ extension Planner {
         /// Times in the queue, and from there to the first answer.
         var queueSeconds = Samples()
         var loadSeconds = Samples()
+        /// How long the last load had taken when it made room for another model, until one finishes.
+        var abandonedLoadSeconds: Double?
         /// A day of the calendar, counted from 1970, and what jobs for guests have used on it.
         var day = 0
         package internal(set) var guestHours = Hours()

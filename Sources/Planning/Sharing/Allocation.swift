@@ -15,10 +15,18 @@ struct Tenant {
     var value = 0.0
     /// The time that its users would wait for it again. 0 if it has had none lately.
     var reloadSeconds = 0.0
+    /// Set until it answers.
+    var load: LoadProgress?
+    /// Whether it is freeing its memory now.
+    var isStopping = false
+
+    /// Whether a load on one of its GPUs must wait for it. A server takes all memory that changes while it loads for its own.
+    var blocksLoads: Bool { isStopping || load?.isExclusive == true }
 
     /// Among tenants whose turns end equally soon, an idle one makes room first.
     var delaySeconds: Double {
         guard !isLeaving else { return turnSeconds }
+        if let load, !load.mayBeAbandoned { return turnSeconds + load.lateSeconds + Thresholds.assumedStopSeconds }
         return turnSeconds + (isBusy ? Thresholds.assumedDrainSeconds : Thresholds.assumedStopSeconds)
     }
 }
@@ -40,6 +48,9 @@ struct Waiter {
     var need: GPUNeed
     let priority: Priority
     var isInUse = true
+    /// Whether requests wait for it. It then takes an empty GPU rather than wait for a load on a fuller one.
+    var isUrgent = true
+    var loadSeconds = 0.0
 
     func mayEvict(_ tenant: Tenant, now: Double) -> Bool {
         guard !tenant.isPinned, tenant.model != model else { return false }
@@ -56,8 +67,10 @@ struct Vacancy {
     var gpus: [Int] = []
     /// The indices of the tenants that must go.
     var victims: [Int] = []
-    /// Whether the GPUs can be given at once.
+    /// Whether the GPUs have room now.
     var isFree = true
+    /// The indices of the tenants that stay, and whose load or stop must be over first.
+    var blockers: [Int] = []
     /// The time until the last turn is over.
     var turnSeconds = 0.0
     var delaySeconds = 0.0
@@ -77,6 +90,8 @@ struct Allocation {
     var tenants: [Tenant] = []
     /// The share of each GPU that is kept for earlier waiters, so that small servers never starve a large one.
     private var reserved: [Int]
+    /// How long the loads of those waiters take on each GPU.
+    private var reservedLoadSeconds: [Int: Double] = [:]
 
     init(_ job: Job, _ run: Job.Run, inventory: JobInventory?, declaredGPUs: Int) {
         self.job = job
@@ -116,6 +131,7 @@ struct Allocation {
         for _ in 0..<waiter.need.count {
             let extended = candidates.filter { !vacancy.gpus.contains($0) }
                 .compactMap { extend(vacancy, by: $0, for: waiter, now: now) }
+                .map { awaitingLoads($0, for: waiter, now: now) }
             guard let best = extended.min(by: { $0.rank < $1.rank }) else { return nil }
             vacancy = best
         }
@@ -157,6 +173,36 @@ struct Allocation {
         return extended
     }
 
+    /// Adds the wait for the servers that load or stop on a vacancy's last GPU.
+    private func awaitingLoads(_ vacancy: Vacancy, for waiter: Waiter, now: Double) -> Vacancy {
+        guard waiter.need.share < GPUNeed.whole, let gpu = vacancy.gpus.last else { return vacancy }
+        var vacancy = vacancy
+        for index in tenants.indices where tenants[index].blocksLoads && !vacancy.victims.contains(index) {
+            let tenant = tenants[index]
+            guard tenant.gpus.contains(gpu) else { continue }
+            if tenant.load?.mayBeAbandoned == true, !tenant.isLeaving, waiter.mayEvict(tenant, now: now) {
+                vacancy.isFree = false
+                vacancy.victims.append(index)
+                continue
+            }
+            vacancy.blockers.append(index)
+            guard let load = tenant.load else { continue }
+            let seconds = load.remainingSeconds + reservedLoadSeconds[gpu, default: 0]
+            vacancy.turnSeconds = max(vacancy.turnSeconds, seconds)
+            if waiter.isUrgent || load.isOverdue {
+                vacancy.delaySeconds = max(vacancy.delaySeconds, seconds + load.lateSeconds)
+            }
+        }
+        return vacancy
+    }
+
+    /// The names of the tenants on whose GPUs another one loads.
+    var besideLoad: [String] {
+        tenants.filter { $0.load?.isExclusive == true }.flatMap { loading in
+            tenants.filter { $0.name != loading.name && $0.gpus == loading.gpus }.map(\.name)
+        }
+    }
+
     /// Nil if all of them together hold too little.
     private func choose(from evictable: [Int], toFree needed: Int) -> [Int]? {
         let ranked = evictable.map { (rank: (tenants[$0].delaySeconds, tenants[$0].value), index: $0) }.sorted {
@@ -177,9 +223,18 @@ struct Allocation {
         return victims
     }
 
+    /// The tenants that stand between a waiter and the vacancy that is reserved for it.
+    func awaitedTenants(of vacancy: Vacancy) -> [Tenant] {
+        tenants.indices.filter { tenants[$0].isLeaving || vacancy.blockers.contains($0) }.map { tenants[$0] }
+            .filter { $0.gpus.contains(where: vacancy.gpus.contains) }
+    }
+
     /// Keeps GPUs for a waiter that cannot have them yet.
     mutating func reserve(_ vacancy: Vacancy, for waiter: Waiter) {
-        for gpu in vacancy.gpus { reserved[gpu] += waiter.need.share }
+        for gpu in vacancy.gpus {
+            reserved[gpu] += waiter.need.share
+            reservedLoadSeconds[gpu, default: 0] += waiter.loadSeconds
+        }
         for index in vacancy.victims { tenants[index].isLeaving = true }
     }
 }

@@ -54,6 +54,10 @@ package struct Placement: Sendable {
                 "no running job has the command of \(models), and job \(successor.id ?? successor.name) is still queued"
             problems.append(JobProblem(kind: .outdated, job: nil, text: text))
         }
+        if let (loading, waiting) = round.lateLoads.first, let load = loading.load {
+            let text = "the load of \(loading.model) has taken \(Int(load.seconds)) s, and \(waiting) waits for its GPUs"
+            problems.append(JobProblem(kind: .loading, job: nil, text: text))
+        }
         if reloads.count >= Thresholds.swappingReloads {
             let text = "models were loaded again right after they had made room, \(reloads.count) times in the last hour"
             problems.append(JobProblem(kind: .swapping, job: nil, text: text))

@@ -16,6 +16,8 @@ struct PlacementRound {
     private(set) var crowdedOut: [String] = []
     /// The models that are asked for, and whose commands only the next job will have.
     private(set) var awaitingCommands: [String] = []
+    /// The loads that are far beyond their estimates, each with a model whose users wait for its GPUs.
+    private(set) var lateLoads: [(loading: Tenant, waiting: String)] = []
     private let earlierLeavingSince: [String: Double]
     /// For how long the waiters so far are expected to keep all GPUs.
     private var backlogSeconds = 0.0
@@ -55,7 +57,11 @@ struct PlacementRound {
         let status = jobs.statusOfNextJob(now: now)
         for entry in waiting { serve(entry.waiter, entry.server, of: entry.claim, jobStatus: status) }
         divideCosts()
-        for index in claims.indices { setOutlook(of: index, jobStatus: status) }
+        let besideLoad = Set(allocations.flatMap(\.besideLoad))
+        for index in claims.indices {
+            grants[index].outlook.besideLoad = besideLoad
+            setOutlook(of: index, jobStatus: status)
+        }
     }
 
     private func report(of server: Job, in claim: GPUClaim, _ state: JobReport.State) -> JobReport {
@@ -99,7 +105,8 @@ struct PlacementRound {
     private mutating func add(_ server: Job, of index: Int, _ assignment: GPUAssignment, to place: Int) {
         let claim = claims[index]
         let allocation = allocations[place]
-        allocations[place].tenants.append(tenant(server, of: claim, assignment))
+        let usedSeconds = max(allocation.run.clock.seconds(at: now) - assignment.jobSeconds, 0)
+        allocations[place].tenants.append(tenant(server, of: claim, assignment, usedSeconds: usedSeconds))
         if server.release?.cancelledAt == nil {
             let order = ServerOrder(name: server.name, model: claim.model, gpus: assignment.gpus, share: assignment.share)
             orders[assignment.job]?.servers.append(order)
@@ -108,8 +115,7 @@ struct PlacementRound {
         let isEnding = run.isEnding || !allocation.job.isLive
         var report = report(of: server, in: claim, isEnding ? .ending : run.isSuspended ? .suspended : .running)
         report.run = JobReport.Run(
-            number: 1, usedSeconds: max(run.clock.seconds(at: now) - assignment.jobSeconds, 0),
-            secondsLeft: run.endsAt.map { $0 - now })
+            number: 1, usedSeconds: usedSeconds, secondsLeft: run.endsAt.map { $0 - now })
         report.nodes = allocation.job.nodes
         report.gpus = allocation.job.gpus ?? allocation.gpuCount
         report.hosts = run.hosts
@@ -117,9 +123,16 @@ struct PlacementRound {
         grants[index].reports.append(report)
     }
 
-    private mutating func tenant(_ server: Job, of claim: GPUClaim, _ assignment: GPUAssignment) -> Tenant {
+    private mutating func tenant(_ server: Job, of claim: GPUClaim, _ assignment: GPUAssignment, usedSeconds: Double)
+        -> Tenant
+    {
         var tenant = Tenant(name: server.name, model: claim.model, gpus: assignment.gpus, share: assignment.share)
-        guard server.isLive else { return leaving(tenant) }
+        let isLoading = server.run?.readyAt == nil
+        guard server.isLive else {
+            tenant.isStopping = server.release?.firstCancelledAt.map { now - $0 < Thresholds.maxStopSeconds } ?? isLoading
+            return leaving(tenant)
+        }
+        if isLoading { tenant.load = LoadProgress(seconds: usedSeconds, of: claim, now: now) }
         tenant.isPinned = claim.pinned.contains(server.name) || claim.need == nil
         tenant.isBusy = claim.usage.isBusy
         tenant.usage = claim.usage
@@ -127,7 +140,7 @@ struct PlacementRound {
         if now - claim.usage.usedAt < Thresholds.regretSeconds { tenant.reloadSeconds = claim.loadSeconds }
         let readyAt = server.run?.readyAt ?? max(assignment.since + claim.loadSeconds, now)
         let turnEnd = Turn.end(readyAt: readyAt, usedAt: claim.usage.usedAt, loadSeconds: claim.loadSeconds)
-        tenant.turnSeconds = max(turnEnd - now, 0)
+        tenant.turnSeconds = tenant.load?.mayBeAbandoned == true ? 0 : max(turnEnd - now, 0)
         return tenant
     }
 
@@ -175,7 +188,9 @@ struct PlacementRound {
         if isFirst, now - anyoneAt < Thresholds.inUseSeconds { priority = .guest }
         if isFirst, now - ownersAt < Thresholds.inUseSeconds { priority = .own }
         if claim.pinned.contains(server.name) { priority = .pinned }
-        return Waiter(model: claim.model, need: need, priority: priority, isInUse: usage.isInUse(now: now))
+        return Waiter(
+            model: claim.model, need: need, priority: priority, isInUse: usage.isInUse(now: now),
+            isUrgent: priority != .spare && !claim.isServed, loadSeconds: claim.loadSeconds)
     }
 
     private func options(for claim: GPUClaim, need: GPUNeed) -> StartOptions {
@@ -200,21 +215,23 @@ struct PlacementRound {
         var waiter = waiter
         waiter.need = options.need
         let found = bestVacancy(for: waiter, at: places)
-        if let found, found.vacancy.isFree { return assign(found.vacancy, at: found.place, to: server, of: index, options) }
-        if waiter.priority != .spare { delayedModels += 1 }
-        guard let found else { return waitWithoutVacancy(waiter, server, of: index, places: places) }
+        if waiter.priority != .spare, found?.vacancy.isFree != true { delayedModels += 1 }
+        guard let (place, vacancy) = found else { return waitWithoutVacancy(waiter, server, of: index, places: places) }
+        if vacancy.isFree, vacancy.blockers.isEmpty { return assign(vacancy, at: place, to: server, of: index, options) }
 
-        let tenants = allocations[found.place].tenants
-        let victims = found.vacancy.victims.map { tenants[$0] }
-        if victims.allSatisfy({ $0.turnSeconds == 0 }) {
+        let tenants = allocations[place].tenants
+        let victims = vacancy.victims.map { tenants[$0] }
+        if victims.allSatisfy({ $0.turnSeconds == 0 }), vacancy.blockers.allSatisfy({ tenants[$0].load == nil }) {
             for victim in victims { evict(victim.name, of: victim.model, "it makes room for \(claim.model)") }
         }
-        allocations[found.place].reserve(found.vacancy, for: waiter)
-        let awaited = tenants.indices.filter { found.vacancy.victims.contains($0) || tenants[$0].isLeaving }
-            .filter { tenants[$0].gpus.contains(where: found.vacancy.gpus.contains) }.map { tenants[$0].model }
-        let seconds = found.vacancy.turnSeconds
-        wait(server, of: index, seconds: seconds, "it waits for the GPUs of \(FederationPlan.list(awaited))")
-        backlogSeconds = max(backlogSeconds, seconds) + turnOnAllGPUs(of: claim, waiter.need)
+        allocations[place].reserve(vacancy, for: waiter)
+        let awaited = allocations[place].awaitedTenants(of: vacancy)
+        let late = awaited.filter { $0.load?.isOverdue == true }
+        var reason = "it waits for the GPUs of \(FederationPlan.list(awaited.map(\.model)))"
+        if !late.isEmpty { reason += "; the load of \(FederationPlan.list(late.map(\.model))) is late" }
+        if waiter.isUrgent { lateLoads += late.filter { $0.turnSeconds > 0 }.map { (loading: $0, waiting: claim.model) } }
+        wait(server, of: index, seconds: vacancy.turnSeconds, reason)
+        backlogSeconds = max(backlogSeconds, vacancy.turnSeconds) + turnOnAllGPUs(of: claim, waiter.need)
     }
 
     private mutating func waitForJob(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {

@@ -11,6 +11,8 @@ package struct GPUClaim: Sendable {
     let pinned: Set<String>
     /// 0 if unknown: a guess must not lengthen the estimates by which other models' requests are refused.
     let loadSeconds: Double
+    /// The time after which a load is far beyond its estimate.
+    let overdueLoadSeconds: Double
     let usage: ModelUsage
     /// Whether a server has failed, and the model may soon start another.
     let isInShortPause: Bool
@@ -39,6 +41,8 @@ struct GPUOutlook: Sendable {
     var refusalOfGuests: String?
     /// The servers that need a successor in another job.
     var moving: Set<String> = []
+    /// The servers on whose GPUs another one loads.
+    var besideLoad: Set<String> = []
 }
 
 /// What the models need of their shared job's planner.
@@ -93,10 +97,14 @@ extension Planner {
         let minimum = situation.withdrawalReason == nil ? minimumServers(now: now) : 0
         let planned = servers.filter { $0.isPlanned && $0.run != nil } + servers.filter { $0.isPlanned && $0.run == nil }
         let leaving = servers.filter { $0.isLive && !$0.isPlanned }
+        let overdueLoadSeconds = Thresholds.overdueLoadSeconds(
+            loadSeconds: max(memory.loadSeconds.longest ?? 0, settings.expectedSeconds ?? 0),
+            abandonedSeconds: memory.abandonedLoadSeconds ?? 0)
         return GPUClaim(
             model: model, need: tenancy?.need, command: tenancy?.command, servers: servers,
             pinned: Set((planned.prefix(minimum) + leaving.prefix(minimum)).map(\.name)),
-            loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, usage: usage,
+            loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, overdueLoadSeconds: overdueLoadSeconds,
+            usage: usage,
             isInShortPause: tenancy != nil && memory.backoff.isInShortPause(now: now))
     }
 
@@ -116,11 +124,19 @@ extension Planner {
             }
             guard let reason = grant.evictions[job.name] else { continue }
             directives.append(release(index, reason))
+            if let run = job.run, run.readyAt == nil {
+                memory.abandonedLoadSeconds = run.clock.seconds(at: now)
+            }
             let remaining = memory.jobs.count { $0.isPlanned && $0.run != nil }
             setDemand(min(memory.demanded, remaining), reason)
             if remaining == 0 { usage.noteEviction(now: now) }
         }
         return directives
+    }
+
+    /// Whether a released server must not stop yet. vLLM measures a GPU's memory while it loads, and fails if some is freed meanwhile.
+    package func awaitsNeighboursLoad(_ job: Job) -> Bool {
+        !job.hasFailed && !job.isEnding && outlook.besideLoad.contains(job.name)
     }
 
     // MARK: A shared job's planner

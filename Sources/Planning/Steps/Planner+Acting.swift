@@ -107,7 +107,7 @@ extension Planner {
         var directives: [Directive] = []
         for index in indices(where: { !$0.hasEnded && $0.id != nil }) {
             let job = memory.jobs[index]
-            guard var release = job.release, job.hasFailed || !situation.busy.contains(job.name),
+            guard var release = job.release, job.hasFailed || !situation.busy.contains(job.name), !awaitsNeighboursLoad(job),
                 now - (release.cancelledAt ?? -.infinity) >= Thresholds.cancelRetrySeconds
             else { continue }
             let isInProgress =

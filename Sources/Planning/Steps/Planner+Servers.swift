@@ -91,6 +91,7 @@ extension Planner {
         let seconds = run.clock.seconds(at: now)
         // It is unknown when a server became ready while this node was down.
         if run.startedAt >= createdAt - 1 { memory.loadSeconds.add(seconds) }
+        memory.abandonedLoadSeconds = nil
         memory.backoff.failure = nil
         if memory.jobs.count(where: \.isServing) <= 1, memory.demanded > 0 {
             memory.usedAt = now
