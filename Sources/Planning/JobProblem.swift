@@ -2,7 +2,7 @@
 package struct JobProblem: Sendable, Equatable {
     package enum Kind: String, CaseIterable, Sendable {
         case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget
-        case gpus, crowded, swapping, outdated, loading
+        case gpus, crowded, swapping, outdated, loading, faulty
 
         package var advice: String {
             switch self {
@@ -20,6 +20,7 @@ package struct JobProblem: Sendable, Equatable {
             case .crowded: "raise the shared job's max, or unpin a model"
             case .swapping: "raise the shared job's max or gpus, or move a model elsewhere"
             case .loading: "read its log with meshnode jobs log; if it is merely slow, set its start.expectedSeconds"
+            case .faulty: "report the GPU to the host's administrator; it is tried again later"
             case .outdated: "wait for that job, or give it the running one's hosts with meshnode jobs cancel"
             }
         }

@@ -102,6 +102,10 @@ package struct Planner: Sendable {
     var jobsWithUnconfirmedEnd: Set<String>
     /// The jobs that someone else has cancelled.
     var cancelledJobs: Set<String>
+    /// When a shared job was last replaced for its GPUs.
+    var replacedAt = -Double.infinity
+    /// When the hosts of each job with a faulty GPU were last added to those to avoid. The scheduler may have rejected that since.
+    var hostsAvoidedAt: [String: Double] = [:]
     let createdAt: Double
     private var tickedAt: Double
 
@@ -141,7 +145,7 @@ package struct Planner: Sendable {
         followEstimate(now: now)
 
         if let demand = situation.jobDemand {
-            follow(demand)
+            follow(demand, now: now)
         } else {
             usage.observe(situation.load, seconds: seconds, now: now)
             followFederation(seconds: seconds, now: now)

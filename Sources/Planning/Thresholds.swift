@@ -182,6 +182,20 @@ package enum Thresholds {
     /// The seconds of waiting after which another job is cheaper: what its own start takes, and at least a minute.
     static func jobPrice(startSeconds: Double) -> Double { max(startSeconds, 60) }
 
+    // MARK: Faulty GPUs
+
+    /// The outcomes that are kept of each model's servers.
+    static let maxGPUHistory = 16
+    /// After this many failed starts in a row, the next one on other GPUs waits for the backoff too.
+    static let immediateRetries = 2
+    /// A GPU is tried again this long after the last failure on it.
+    static let gpuRetrySeconds = 1800.0
+    /// A model that has no other GPUs to try gets another job after this many failures on the same ones.
+    static let failuresOfProvenModel = 2
+    static let failuresOfNewModel = 3
+    /// The time between two replacements of jobs for their GPUs. The next host may be no better, or the same.
+    static let replacementSpacingSeconds = 900.0
+
     // MARK: Nodes of one site
 
     /// A node waits this long for a model's owner to come back before it submits the model's jobs itself.

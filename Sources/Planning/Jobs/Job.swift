@@ -42,6 +42,8 @@ package struct Job: Codable, Sendable, Equatable {
         var isAnswering = false
         /// Whether the run nears its end, or has outdated settings, so that another job takes its place.
         var needsSuccessor = false
+        /// Set if that is because of its GPUs, such as `has too few sound GPUs`.
+        var defect: String?
         /// For how long its server has not answered.
         var silentSeconds = 0.0
 

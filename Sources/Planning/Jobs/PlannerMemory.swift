@@ -27,6 +27,8 @@ extension Planner {
         package internal(set) var guestHours = Hours()
         package internal(set) var backoff = Backoff()
         var avoidedHosts = AvoidedHosts()
+        /// Nil unless the model has had servers in a shared job.
+        var gpuHistory: GPUHistory?
 
         package init(prefix: String) { self.prefix = prefix }
 
@@ -45,6 +47,7 @@ extension Planner {
             memory.exclusiveUseAt? += offset
             memory.backoff.until += offset
             memory.backoff.failure?.at += offset
+            memory.gpuHistory?.shiftTimes(by: offset)
             for index in avoidedHosts.entries.indices { memory.avoidedHosts.entries[index].until += offset }
             for index in jobs.indices { memory.jobs[index].shiftTimes(by: offset) }
             return memory

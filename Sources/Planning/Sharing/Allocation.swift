@@ -1,67 +1,3 @@
-/// A server that holds GPUs of a shared job.
-struct Tenant {
-    let name: String
-    let model: String
-    let gpus: [Int]
-    let share: Int
-    var isPinned = false
-    /// Whether it is on its way out, or an earlier waiter has chosen it to make room.
-    var isLeaving = false
-    var isBusy = false
-    var usage = ModelUsage()
-    /// How long it is until it may be evicted. For one that is leaving, until it is expected to be gone.
-    var turnSeconds = 0.0
-    /// What it is likely to cost to load it again, as a rank.
-    var value = 0.0
-    /// The time that its users would wait for it again. 0 if it has had none lately.
-    var reloadSeconds = 0.0
-    /// Set until it answers.
-    var load: LoadProgress?
-    /// Whether it is freeing its memory now.
-    var isStopping = false
-
-    /// Whether a load on one of its GPUs must wait for it. A server takes all memory that changes while it loads for its own.
-    var blocksLoads: Bool { isStopping || load?.isExclusive == true }
-
-    /// Among tenants whose turns end equally soon, an idle one makes room first.
-    var delaySeconds: Double {
-        guard !isLeaving else { return turnSeconds }
-        if let load, !load.mayBeAbandoned { return turnSeconds + load.lateSeconds + Thresholds.assumedStopSeconds }
-        return turnSeconds + (isBusy ? Thresholds.assumedDrainSeconds : Thresholds.assumedStopSeconds)
-    }
-}
-
-/// A server that has no GPUs yet.
-struct Waiter {
-    enum Priority: Comparable {
-        /// A minimum or a pin calls for it.
-        case pinned
-        /// A user of this site waits for it.
-        case own
-        /// A guest or a batch does.
-        case guest
-        /// No request depends on it: it is one more server of a model, or its users have left.
-        case spare
-    }
-
-    let model: String
-    var need: GPUNeed
-    let priority: Priority
-    var isInUse = true
-    /// Whether requests wait for it. It then takes an empty GPU rather than wait for a load on a fuller one.
-    var isUrgent = true
-    var loadSeconds = 0.0
-
-    func mayEvict(_ tenant: Tenant, now: Double) -> Bool {
-        guard !tenant.isPinned, tenant.model != model else { return false }
-        switch priority {
-        case .pinned, .own: return true
-        case .guest: return !tenant.usage.isUsedByOwners(now: now)
-        case .spare: return isInUse && !tenant.usage.isInUse(now: now)
-        }
-    }
-}
-
 /// A way to give a waiter its GPUs.
 struct Vacancy {
     var gpus: [Int] = []
@@ -75,9 +11,11 @@ struct Vacancy {
     var turnSeconds = 0.0
     var delaySeconds = 0.0
     var value = 0.0
+    /// Whether the waiter has failed on one of the GPUs, so that another job is better.
+    var isSuspect = false
 
     /// The best has the lowest.
-    var rank: (Int, Double, Double) { (isFree ? 0 : 1, delaySeconds, value) }
+    var rank: (Int, Int, Double, Double) { (isSuspect ? 1 : 0, isFree ? 0 : 1, delaySeconds, value) }
 }
 
 /// The GPUs of one running shared job, while servers are placed.
@@ -88,6 +26,7 @@ struct Allocation {
     let inventory: JobInventory?
     let gpuCount: Int
     var tenants: [Tenant] = []
+    var faults = GPUFaults()
     /// The share of each GPU that is kept for earlier waiters, so that small servers never starve a large one.
     private var reserved: [Int]
     /// How long the loads of those waiters take on each GPU.
@@ -107,15 +46,32 @@ struct Allocation {
     /// Whether it takes new servers.
     var isOpen: Bool { inventory != nil && job.acceptsRequests }
 
-    /// Whether a server would fit if only the pinned ones were there.
-    func fitsBesidePinned(_ need: GPUNeed) -> Bool {
-        (0..<gpuCount).count { share(of: $0, where: \.isPinned) + need.share <= GPUNeed.whole } >= need.count
+    /// The GPUs that get servers.
+    var soundGPUs: [Int] { (0..<gpuCount).filter { faults.leftOut[$0] == nil } }
+
+    /// The GPUs on which a server would fit if only the pinned ones were there.
+    func gpusBesidePinned(for need: GPUNeed) -> [Int] {
+        soundGPUs.filter { share(of: $0, where: \.isPinned) + need.share <= GPUNeed.whole }
+    }
+
+    func fitsBesidePinned(_ need: GPUNeed) -> Bool { gpusBesidePinned(for: need).count >= need.count }
+
+    /// Whether a server does not fit, and would with the GPUs that are left out.
+    func lacksSoundGPUs(for need: GPUNeed) -> Bool {
+        guard !faults.leftOut.isEmpty else { return false }
+        return (1...faults.leftOut.count).contains(need.count - gpusBesidePinned(for: need).count)
     }
 
     /// Whether a waiter could have its GPUs once all earlier ones have had their turns.
     func hasRoomInTime(for waiter: Waiter, now: Double) -> Bool {
-        func stays(_ tenant: Tenant) -> Bool { !waiter.mayEvict(tenant, now: now) }
-        return (0..<gpuCount).count { share(of: $0, where: stays) + waiter.need.share <= GPUNeed.whole } >= waiter.need.count
+        gpusInTime(for: waiter, now: now).count >= waiter.need.count
+    }
+
+    private func gpusInTime(for waiter: Waiter, now: Double) -> [Int] {
+        func stays(_ tenant: Tenant) -> Bool {
+            tenant.model == waiter.model ? !tenant.isLeaving : !waiter.mayEvict(tenant, now: now)
+        }
+        return soundGPUs.filter { share(of: $0, where: stays) + waiter.need.share <= GPUNeed.whole }
     }
 
     private func share(of gpu: Int, where counts: (Tenant) -> Bool) -> Int {
@@ -126,8 +82,23 @@ struct Allocation {
 
     /// The GPUs that are free soonest, and whose tenants are missed least. Nil if the waiter may not have enough.
     func vacancy(for waiter: Waiter, now: Double) -> Vacancy? {
+        let suspects = waiter.history.hasTrouble ? faults.suspects(by: waiter.history, in: self, now: now) : []
+        guard !suspects.isEmpty else { return vacancy(for: waiter, among: soundGPUs, now: now) }
+        // It avoids as many of the GPUs on which it has failed as leave it enough.
+        let possible = gpusInTime(for: waiter, now: now)
+        let avoidable = suspects.filter(possible.contains).prefix(max(possible.count - waiter.need.count, 0))
+        var found = vacancy(for: waiter, among: soundGPUs.filter { !avoidable.contains($0) }, now: now)
+        if !waiter.history.justifiesEviction, found?.victims.isEmpty != true {
+            found = vacancy(for: waiter, among: soundGPUs, now: now)
+        }
+        guard var found else { return nil }
+        found.isSuspect = waiter.history.justifiesEviction && found.gpus.contains(where: suspects.contains)
+        return found
+    }
+
+    private func vacancy(for waiter: Waiter, among gpus: [Int], now: Double) -> Vacancy? {
         var vacancy = Vacancy()
-        let candidates = candidates(for: waiter)
+        let candidates = candidates(for: waiter, among: gpus)
         for _ in 0..<waiter.need.count {
             let extended = candidates.filter { !vacancy.gpus.contains($0) }
                 .compactMap { extend(vacancy, by: $0, for: waiter, now: now) }
@@ -140,8 +111,8 @@ struct Allocation {
     }
 
     /// The fullest GPUs come first, so that others stay free for large models. A pinned share joins other pinned ones, even if that takes an eviction.
-    private func candidates(for waiter: Waiter) -> [Int] {
-        let gpus = (0..<gpuCount).map { (gpu: $0, held: share(of: $0) { _ in true }) }
+    private func candidates(for waiter: Waiter, among allowed: [Int]) -> [Int] {
+        let gpus = allowed.map { (gpu: $0, held: share(of: $0) { _ in true }) }
             .sorted { ($1.held, $0.gpu) < ($0.held, $1.gpu) }.map(\.gpu)
         guard waiter.priority == .pinned else { return gpus }
         let room = GPUNeed.whole - waiter.need.share

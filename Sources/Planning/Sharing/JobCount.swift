@@ -12,6 +12,7 @@ struct JobCount: Sendable {
         let seconds = min(now - (followedAt ?? now), Thresholds.maxTickSeconds)
         followedAt = now
         describe(round)
+        describeFaults(round)
 
         let startSeconds = round.jobs.startSeconds ?? Thresholds.defaultLoadSeconds
         let price = Thresholds.jobPrice(startSeconds: startSeconds)
@@ -71,6 +72,21 @@ struct JobCount: Sendable {
             claim.servers.compactMap { $0.isPlanned && counts(claim, $0) ? claim.need : nil }
         }
         return GPUNeed.jobs(for: needs, gpusPerJob: gpusPerJob)
+    }
+
+    private mutating func describeFaults(_ round: PlacementRound) {
+        demand.withFaults = []
+        demand.defects = [:]
+        let troubled = round.claims.filter(\.history.hasTrouble)
+        for (place, allocation) in round.allocations.enumerated() where allocation.isOpen {
+            let name = allocation.job.name
+            if let claim = troubled.first(where: { allocation.faults.needsOtherHost($0, in: allocation) }) {
+                demand.defects[name] = "fails to start \(claim.model) on any of its GPUs"
+            }
+            guard !allocation.faults.leftOut.isEmpty else { continue }
+            demand.withFaults.insert(name)
+            if round.shortOfGPUs.contains(place) { demand.defects[name] = "has too few sound GPUs" }
+        }
     }
 
     private mutating func describe(_ round: PlacementRound) {

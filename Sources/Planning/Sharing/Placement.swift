@@ -26,7 +26,10 @@ package struct Placement: Sendable {
     {
         let allocations = jobs.memory.jobs.compactMap { job in
             job.run.map { run in
-                Allocation(job, run, inventory: run.isReporting ? inventories[job.name] : nil, declaredGPUs: gpus)
+                var allocation = Allocation(
+                    job, run, inventory: run.isReporting ? inventories[job.name] : nil, declaredGPUs: gpus)
+                allocation.faults = GPUFaults(of: allocation, claims, now: now)
+                return allocation
             }
         }
         var round = PlacementRound(claims, allocations, jobs: jobs, leavingSince: leavingSince, now: now)
@@ -44,6 +47,7 @@ package struct Placement: Sendable {
         var problems = round.allocations.filter { $0.gpuCount < gpus }.map {
             JobProblem(kind: .gpus, job: $0.job.name, text: "job \($0.label) has \($0.gpuCount) GPUs, not \(gpus)")
         }
+        problems += round.allocations.compactMap(faultyGPUs)
         if !round.crowdedOut.isEmpty, demand.count >= round.jobs.settings.servers.max {
             let text = "no job has room for \(round.crowdedOut.joined(separator: ", ")) beside its pinned models"
             problems.append(JobProblem(kind: .crowded, job: nil, text: text))
@@ -63,6 +67,15 @@ package struct Placement: Sendable {
             problems.append(JobProblem(kind: .swapping, job: nil, text: text))
         }
         return problems
+    }
+
+    private func faultyGPUs(of allocation: Allocation) -> JobProblem? {
+        guard allocation.job.isLive, !allocation.faults.leftOut.isEmpty else { return nil }
+        let gpus = allocation.faults.leftOut.sorted { $0.key < $1.key }.map { gpu, reason in
+            "GPU \(allocation.inventory?.names?.dropFirst(gpu).first ?? "\(gpu)") (\(reason))"
+        }
+        let text = "job \(allocation.label) on \(allocation.run.hosts) leaves out \(gpus.joined(separator: ", "))"
+        return JobProblem(kind: .faulty, job: allocation.job.name, text: text)
     }
 
     private func slowSuccessor(in round: PlacementRound) -> Job? {

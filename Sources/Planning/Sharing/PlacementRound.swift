@@ -16,6 +16,8 @@ struct PlacementRound {
     private(set) var crowdedOut: [String] = []
     /// The models that are asked for, and whose commands only the next job will have.
     private(set) var awaitingCommands: [String] = []
+    /// The allocations that are too small for a model that is asked for, or in which models in use take turns.
+    private(set) var shortOfGPUs: Set<Int> = []
     /// The loads that are far beyond their estimates, each with a model whose users wait for its GPUs.
     private(set) var lateLoads: [(loading: Tenant, waiting: String)] = []
     private let earlierLeavingSince: [String: Double]
@@ -190,7 +192,7 @@ struct PlacementRound {
         if claim.pinned.contains(server.name) { priority = .pinned }
         return Waiter(
             model: claim.model, need: need, priority: priority, isInUse: usage.isInUse(now: now),
-            isUrgent: priority != .spare && !claim.isServed, loadSeconds: claim.loadSeconds)
+            isUrgent: priority != .spare && !claim.isServed, loadSeconds: claim.loadSeconds, history: claim.history)
     }
 
     private func options(for claim: GPUClaim, need: GPUNeed) -> StartOptions {
@@ -211,11 +213,14 @@ struct PlacementRound {
         let claim = claims[index]
         let options = options(for: claim, need: waiter.need)
         let places = options.places
-        guard !places.isEmpty else { return waitForJob(waiter, server, of: index, jobStatus: jobStatus) }
+        guard !places.isEmpty else { return waitForJob(waiter, server, of: index, options, jobStatus: jobStatus) }
         var waiter = waiter
         waiter.need = options.need
         let found = bestVacancy(for: waiter, at: places)
-        if waiter.priority != .spare, found?.vacancy.isFree != true { delayedModels += 1 }
+        if waiter.priority != .spare, found?.vacancy.isFree != true {
+            delayedModels += 1
+            if server.submittedAt - claim.usage.evictedAt < Thresholds.inUseSeconds { shortOfGPUs.formUnion(places) }
+        }
         guard let (place, vacancy) = found else { return waitWithoutVacancy(waiter, server, of: index, places: places) }
         if vacancy.isFree, vacancy.blockers.isEmpty { return assign(vacancy, at: place, to: server, of: index, options) }
 
@@ -234,7 +239,9 @@ struct PlacementRound {
         backlogSeconds = max(backlogSeconds, vacancy.turnSeconds) + turnOnAllGPUs(of: claim, waiter.need)
     }
 
-    private mutating func waitForJob(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {
+    private mutating func waitForJob(
+        _ waiter: Waiter, _ server: Job, of index: Int, _ options: StartOptions, jobStatus: Planner.Status
+    ) {
         let claim = claims[index]
         var reason = jobStatus.reason ?? "its job has yet to start"
         // As after a failure of its own job, the model then needs another request.
@@ -242,7 +249,10 @@ struct PlacementRound {
             grants[index].evictions[server.name] = reason
         }
         let open = allocations.filter(\.isOpen)
-        if !open.isEmpty, !open.contains(where: { $0.hasCommand(of: claim) }) {
+        if !options.defective.isEmpty {
+            reason = "\(Self.tooFewSoundGPUs); \(reason)"
+            if waiter.priority != .spare { shortOfGPUs.formUnion(options.defective) }
+        } else if !open.isEmpty, !open.contains(where: { $0.hasCommand(of: claim) }) {
             reason = "no running job has its command; \(reason)"
             if waiter.priority != .spare, !claim.isServed { awaitingCommands.append(claim.model) }
         }
@@ -256,6 +266,12 @@ struct PlacementRound {
             for name in grants[index].outlook.moving { grants[index].evictions[name] = "its job is no longer needed" }
         }
         guard places.contains(where: { allocations[$0].fitsBesidePinned(waiter.need) }) else {
+            let largest = places.map { allocations[$0].gpuCount }.max() ?? 0
+            guard largest >= waiter.need.count else {
+                let reason = "it needs \(waiter.need.count) GPUs, and its job has found \(largest) on its first host"
+                grants[index].outlook.obstacle = Planner.Status(state: .failed, reason: reason)
+                return wait(server, of: index, seconds: nil, reason)
+            }
             let reason = "no job has room for it beside the pinned models"
             if waiter.priority != .spare {
                 crowdedOut.append(claim.model)
@@ -273,6 +289,7 @@ struct PlacementRound {
     }
 
     private static let inUseByOthers = "its GPUs are in use by models that come first"
+    private static let tooFewSoundGPUs = "no running job has enough sound GPUs for it"
 
     /// For how long a model's load and turn would keep all open GPUs.
     private func turnOnAllGPUs(of claim: GPUClaim, _ need: GPUNeed) -> Double {
@@ -308,10 +325,12 @@ struct PlacementRound {
         let need = options.need
         let places = options.places
         guard !places.isEmpty else {
-            grants[index].outlook.obstacle = obstacle(of: claim, jobStatus: jobStatus)
+            grants[index].outlook.obstacle = obstacle(of: claim, options, jobStatus: jobStatus)
             grants[index].outlook.waitSeconds = Self.coarse(jobStatus.etaSeconds ?? jobs.startSeconds ?? 0)
             return
         }
+        grants[index].outlook.newestJobAt = places.reduce(-.infinity) { max($0, allocations[$1].run.readyAt ?? $0) }
+        grants[index].outlook.hasOtherGPUs = places.reduce(0) { $0 + allocations[$1].gpuCount } > need.count
         guard !claim.servers.contains(where: \.isPlanned) else { return }
         let key = ForecastKey(need: need, places: places)
         let forecast = forecasts[key] ?? forecast(for: need, at: places)
@@ -347,7 +366,10 @@ struct PlacementRound {
     }
 
     /// Why a model that no job can start now will not get one either.
-    private func obstacle(of claim: GPUClaim, jobStatus: Planner.Status) -> Planner.Status? {
+    private func obstacle(of claim: GPUClaim, _ options: StartOptions, jobStatus: Planner.Status) -> Planner.Status? {
+        if jobs.settings.isExclusive, !options.defective.isEmpty {
+            return Planner.Status(state: .failed, reason: Self.tooFewSoundGPUs)
+        }
         if jobStatus.state >= .failed { return jobStatus }
         let current = allocations.filter { $0.job.isPlanned && $0.job.isCurrent(under: jobs.settings) }.compactMap(
             \.inventory)

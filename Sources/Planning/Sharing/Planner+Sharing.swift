@@ -14,6 +14,7 @@ package struct GPUClaim: Sendable {
     /// The time after which a load is far beyond its estimate.
     let overdueLoadSeconds: Double
     let usage: ModelUsage
+    let history: GPUHistory
     /// Whether a server has failed, and the model may soon start another.
     let isInShortPause: Bool
 
@@ -43,6 +44,10 @@ struct GPUOutlook: Sendable {
     var moving: Set<String> = []
     /// The servers on whose GPUs another one loads.
     var besideLoad: Set<String> = []
+    /// Whether the running jobs have more GPUs for it than one server takes.
+    var hasOtherGPUs = false
+    /// When the newest of the jobs that can start it became ready.
+    var newestJobAt = -Double.infinity
 }
 
 /// What the models need of their shared job's planner.
@@ -55,6 +60,10 @@ package struct JobDemand: Sendable {
     var loadSeconds = 0.0
     /// The shares that servers hold in each job that has any, by its name.
     package var held: [String: Int] = [:]
+    /// The names of the jobs that leave out a GPU.
+    var withFaults: Set<String> = []
+    /// Why jobs should be replaced for their GPUs, by name.
+    var defects: [String: String] = [:]
 }
 
 extension Planner.Situation {
@@ -104,7 +113,7 @@ extension Planner {
             model: model, need: tenancy?.need, command: tenancy?.command, servers: servers,
             pinned: Set((planned.prefix(minimum) + leaving.prefix(minimum)).map(\.name)),
             loadSeconds: memory.loadSeconds.typical ?? settings.expectedSeconds ?? 0, overdueLoadSeconds: overdueLoadSeconds,
-            usage: usage,
+            usage: usage, history: memory.gpuHistory ?? GPUHistory(),
             isInShortPause: tenancy != nil && memory.backoff.isInShortPause(now: now))
     }
 
@@ -115,6 +124,10 @@ extension Planner {
             return indices { !$0.hasEnded && ended.contains($0.name) }.flatMap { end($0, .withJob, hosts: "", now: now) }
         }
         outlook = grant.outlook
+        // Another host may be the cure.
+        if let failure = memory.backoff.failure, failure.at < outlook.newestJobAt {
+            memory.backoff.until = min(memory.backoff.until, now)
+        }
         var directives = onListing(grant.reports, beganAt: now, now: now)
         for index in indices(where: { $0.isLive && !$0.isAtFormerScheduler }) {
             let job = memory.jobs[index]
@@ -126,12 +139,26 @@ extension Planner {
             directives.append(release(index, reason))
             if let run = job.run, run.readyAt == nil {
                 memory.abandonedLoadSeconds = run.clock.seconds(at: now)
+                record(.doubtful, of: job, now: now)
             }
             let remaining = memory.jobs.count { $0.isPlanned && $0.run != nil }
             setDemand(min(memory.demanded, remaining), reason)
             if remaining == 0 { usage.noteEviction(now: now) }
         }
         return directives
+    }
+
+    mutating func record(_ outcome: GPUHistory.Outcome, of server: Job, now: Double) {
+        guard server.assignment != nil else { return }
+        var history = memory.gpuHistory ?? GPUHistory()
+        history.add(outcome, of: server, now: now)
+        memory.gpuHistory = history
+    }
+
+    /// Whether a server that has just failed is followed by another at once, so that its requests can keep waiting.
+    func triesOtherGPUs(now: Double) -> Bool {
+        let isWanted = usage.isInUse(now: now) || minimumServers(now: now) > 0
+        return isWanted && outlook.hasOtherGPUs && memory.gpuHistory?.suggestsOtherGPUs == true
     }
 
     /// Whether a released server must not stop yet. vLLM measures a GPU's memory while it loads, and fails if some is freed meanwhile.
@@ -141,8 +168,25 @@ extension Planner {
 
     // MARK: A shared job's planner
 
-    mutating func follow(_ demand: JobDemand) {
+    mutating func follow(_ demand: JobDemand, now: Double) {
         if demand.count != memory.demanded { setDemand(demand.count, demand.reason) }
         memory.usedAt = demand.usedAt
+        if !settings.isExclusive { avoidFaultyHosts(demand, now: now) }
+    }
+
+    private mutating func avoidFaultyHosts(_ demand: JobDemand, now: Double) {
+        hostsAvoidedAt = hostsAvoidedAt.filter { now - $0.value < Thresholds.hostAvoidanceSeconds }
+        for index in indices(where: \.isLive) {
+            let name = memory.jobs[index].name
+            guard let run = memory.jobs[index].run, run.defect == nil else { continue }
+            if let defect = demand.defects[name], now - replacedAt >= Thresholds.replacementSpacingSeconds {
+                memory.jobs[index].run?.defect = defect
+                replacedAt = now
+            } else if !demand.withFaults.contains(name) || hostsAvoidedAt[name] != nil {
+                continue
+            }
+            memory.avoidedHosts.add(run.hosts, now: now)
+            hostsAvoidedAt[name] = now
+        }
     }
 }

@@ -5,6 +5,8 @@ struct StartOptions {
     private(set) var need: GPUNeed
     /// Set if they have only the model's earlier command. `need` is then the size that went with it.
     private(set) var earlierRecipe: String?
+    /// The allocations that could start it but for their faulty GPUs.
+    private(set) var defective: [Int] = []
 
     init(_ claim: GPUClaim, need: GPUNeed, among allocations: [Allocation], isExclusive: Bool, now: Double) {
         let open = allocations.indices.filter {
@@ -21,6 +23,9 @@ struct StartOptions {
             self.need = earlier.need
             earlierRecipe = earlier.recipe
         }
+        let size = self.need
+        defective = places.filter { allocations[$0].lacksSoundGPUs(for: size) }
+        places = places.filter { !defective.contains($0) }
     }
 }
 
@@ -38,7 +43,9 @@ extension Allocation {
     }
 
     fileprivate func earlierVersion(of claim: GPUClaim) -> JobContents.Model? {
-        guard inventory?.commands[claim.model] != nil else { return nil }
+        // A command that has never worked may be what the change corrects.
+        let isBroken = claim.history.entries.last?.outcome == .failed && !claim.history.hasWorked
+        guard inventory?.commands[claim.model] != nil, !isBroken else { return nil }
         return job.contents?.models[claim.model]
     }
 }

@@ -44,7 +44,12 @@ extension Planner {
         var directives: [Directive] = []
         for index in indices(where: \.isLive) {
             if needsSuccessor(memory.jobs[index], now: now) { memory.jobs[index].run?.needsSuccessor = true }
-            if let reason = reasonToResubmit(memory.jobs[index], now: now) { directives.append(release(index, reason)) }
+            if let reason = reasonToResubmit(memory.jobs[index], now: now) {
+                directives.append(release(index, reason))
+            } else if waitsInVainForOtherHosts(memory.jobs[index], now: now) {
+                memory.avoidedHosts = AvoidedHosts()
+                directives.append(release(index, "it waits too long without the hosts that it avoids"))
+            }
         }
         let wanted = wantedServers(now: now)
         let wantedJobs = max(wanted.count - situation.otherServers, 0)
@@ -125,7 +130,7 @@ extension Planner {
 
     private func needsSuccessor(_ job: Job, now: Double) -> Bool {
         guard job.isPlanned, let run = job.run, run.readyAt != nil else { return false }
-        guard job.isCurrent(under: settings) else { return true }
+        guard job.isCurrent(under: settings), run.defect == nil else { return true }
         guard job.sharedJob == nil else { return outlook.moving.contains(job.name) }
         guard !jobsWithUnconfirmedEnd.contains(job.name) else { return false }
         guard let endsAt = run.endsAt, endsAt - now <= successorLead(walltimeSeconds: endsAt - run.startedAt) else {
@@ -162,6 +167,16 @@ extension Planner {
             return "its walltime does not fit before maintenance"
         }
         return nil
+    }
+
+    /// A host with a faulty GPU still serves most models, which is better than no job at all.
+    private func waitsInVainForOtherHosts(_ job: Job, now: Double) -> Bool {
+        guard situation.jobDemand != nil, !job.constraints.avoidedHosts.isEmpty, let wait = job.wait,
+            wait.cause == .ordinary,
+            !memory.jobs.contains(where: { $0.isLive && $0.run != nil })
+        else { return false }
+        return max(now, wait.startsAt ?? now) - wait.ordinarySince
+            >= Thresholds.overdueSeconds(startSeconds: assumedStartSeconds)
     }
 
     // MARK: Maintenance
@@ -267,6 +282,7 @@ extension Planner {
         if job.isEnding { return "is being ended" }
         if job.run?.isSuspended == true { return "is suspended" }
         if job.isInterrupted { return "is neither listed nor heard from" }
+        if let defect = job.run?.defect { return defect }
         guard job.isCurrent(under: settings), !job.isAtFormerScheduler else { return "has outdated settings" }
         return job.sharedJob == nil ? "nears its end" : "moves to another job"
     }

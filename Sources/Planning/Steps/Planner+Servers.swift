@@ -92,6 +92,7 @@ extension Planner {
         // It is unknown when a server became ready while this node was down.
         if run.startedAt >= createdAt - 1 { memory.loadSeconds.add(seconds) }
         memory.abandonedLoadSeconds = nil
+        record(.loaded, of: memory.jobs[index], now: now)
         memory.backoff.failure = nil
         if memory.jobs.count(where: \.isServing) <= 1, memory.demanded > 0 {
             memory.usedAt = now
@@ -158,11 +159,15 @@ extension Planner {
         return fail(index, at: .start, cause, now: now)
     }
 
-    /// Gives a job up, and pauses before the next.
+    /// Gives a job up, and pauses before the next, unless that can try other GPUs.
     mutating func fail(_ index: Int, at stage: Backoff.Failure.Stage, _ cause: String, now: Double) -> Directive {
         memory.jobs[index].hasFailed = true
         memory.jobs[index].detail = cause
         memory.jobs[index].release = Job.Release(reason: "it \(cause)")
+        record(stage == .start ? .failed : .doubtful, of: memory.jobs[index], now: now)
+        if memory.jobs[index].assignment != nil, triesOtherGPUs(now: now) {
+            return .report(.failed, memory.jobs[index], reason: "it \(cause), and tries other GPUs")
+        }
         memory.backoff.record(Backoff.Failure(stage: stage, cause: cause, at: now))
         if !memory.jobs.contains(where: \.isLive) { setDemand(0, "no request since its last job failed") }
         if settings.direct != nil { abandon(index, at: stage, now: now) }

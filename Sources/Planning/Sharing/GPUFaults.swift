@@ -1,0 +1,98 @@
+/// What its own checks and its models' failed starts say about the GPUs of one running job.
+///
+/// A failure alone does not show whether the model or the GPU is at fault. What happens next does: a model that then loads elsewhere speaks
+/// against the GPU, and one that fails on other GPUs too speaks against itself.
+struct GPUFaults {
+    /// A failed start, of which no later load has cleared all GPUs.
+    private struct Failure {
+        let model: String
+        /// Those of its GPUs on which nothing has loaded since.
+        let gpus: [Int]
+        let at: Double
+        let hasLoadedElsewhere: Bool
+    }
+
+    /// Why GPUs get no servers, by their positions.
+    private(set) var leftOut: [Int: String] = [:]
+    /// When a model last loaded on each GPU.
+    private var loadedAt: [Int: Double] = [:]
+
+    init() {}
+
+    init(of allocation: Allocation, _ claims: [GPUClaim], now: Double) {
+        for (gpu, reason) in allocation.inventory?.faulty ?? [:] where (0..<allocation.gpuCount).contains(gpu) {
+            leftOut[gpu] = "its check has failed: \(reason)"
+        }
+        let troubled = claims.filter { $0.history.entries.contains { $0.outcome != .loaded && $0.isIn(allocation) } }
+        guard !troubled.isEmpty else { return }
+        for claim in claims {
+            for entry in claim.history.entries where entry.outcome == .loaded && entry.isIn(allocation) {
+                for gpu in entry.gpus { loadedAt[gpu] = max(loadedAt[gpu] ?? entry.at, entry.at) }
+            }
+        }
+        blame(troubled.flatMap { failures(of: $0, in: allocation) }, now: now)
+    }
+
+    private func unclearedGPUs(of entry: GPUHistory.Entry) -> [Int] {
+        entry.gpus.filter { loadedAt[$0] ?? -.infinity < entry.at }
+    }
+
+    private func failures(of claim: GPUClaim, in allocation: Allocation) -> [Failure] {
+        let inRow = claim.history.sinceLastLoad.filter { $0.outcome == .failed }
+        return claim.history.entries.compactMap { entry in
+            guard entry.outcome == .failed, entry.isIn(allocation) else { return nil }
+            let hasLoadedElsewhere = !inRow.contains(entry)
+            let hasFailedElsewhere = inRow.contains { !$0.isIn(allocation) || !$0.gpus.contains(where: entry.gpus.contains) }
+            guard hasLoadedElsewhere || !hasFailedElsewhere else { return nil }
+            return Failure(
+                model: claim.model, gpus: unclearedGPUs(of: entry), at: entry.at, hasLoadedElsewhere: hasLoadedElsewhere)
+        }
+    }
+
+    /// Blames as few GPUs as explain the failures. A model that fails on GPUs 0 and 1 says nothing against 1 if others fail on 0 alone.
+    private mutating func blame(_ failures: [Failure], now: Double) {
+        var unexplained = failures.filter { !$0.gpus.contains { leftOut[$0] != nil } }
+        while true {
+            let cases = Set(unexplained.flatMap(\.gpus))
+                .map { gpu in (gpu: gpu, failures: unexplained.filter { $0.gpus.contains(gpu) }) }
+                .filter { Self.isConvincing($0.failures) }
+            guard let most = cases.map(\.failures.count).max() else { return }
+            for (gpu, failures) in cases where failures.count == most {
+                unexplained.removeAll { $0.gpus.contains(gpu) }
+                guard failures.contains(where: { now - $0.at < Thresholds.gpuRetrySeconds }) else { continue }
+                leftOut[gpu] = "\(FederationPlan.list(Set(failures.map(\.model)).sorted())) have failed to start there"
+            }
+        }
+    }
+
+    private static func isConvincing(_ failures: [Failure]) -> Bool {
+        failures.contains(where: \.hasLoadedElsewhere) && failures.contains { $0.model != failures[0].model }
+    }
+
+    // MARK: One model's view
+
+    /// The GPUs that a model should stay away from if it can, the worst first.
+    func suspects(by history: GPUHistory, in allocation: Allocation, now: Double) -> [Int] {
+        var evidence: [Int: (uncleared: Int, all: Int, at: Double)] = [:]
+        let latest = history.sinceLastLoad
+        for entry in history.entries where entry.outcome != .loaded && entry.isIn(allocation) {
+            guard latest.contains(entry) || now - entry.at < Thresholds.gpuRetrySeconds else { continue }
+            for gpu in entry.gpus {
+                evidence[gpu, default: (0, 0, 0)].all += entry.count
+                evidence[gpu]?.at = entry.at
+            }
+            for gpu in unclearedGPUs(of: entry) { evidence[gpu]?.uncleared += entry.count }
+        }
+        return evidence.sorted { $0.value == $1.value ? $0.key < $1.key : $0.value > $1.value }.map(\.key)
+    }
+
+    /// Whether only another host can show if a model works: it has failed repeatedly on all GPUs that it can have here, and in no other job.
+    func needsOtherHost(_ claim: GPUClaim, in allocation: Allocation) -> Bool {
+        let failures = claim.history.sinceLastLoad.filter { $0.outcome == .failed }
+        guard let need = claim.need, let last = failures.last, !unclearedGPUs(of: last).isEmpty,
+            failures.allSatisfy({ $0.isIn(allocation) }),
+            Set(failures.flatMap(\.gpus)).isSuperset(of: allocation.gpusBesidePinned(for: need))
+        else { return false }
+        return last.count >= (claim.history.hasWorked ? Thresholds.failuresOfProvenModel : Thresholds.failuresOfNewModel)
+    }
+}

@@ -1,0 +1,72 @@
+/// How a model's latest servers have fared on the GPUs of shared jobs.
+struct GPUHistory: Codable, Sendable, Equatable {
+    enum Outcome: String, Codable, Sendable {
+        case loaded
+        /// It ended or timed out before it answered.
+        case failed
+        /// It crashed later, or its load made room. That is a reason to prefer other GPUs, but no evidence against these.
+        case doubtful
+    }
+
+    struct Entry: Codable, Sendable, Equatable {
+        let job: String
+        let run: UInt64
+        let gpus: [Int]
+        /// A digest of the model's settings.
+        let recipe: String
+        let outcome: Outcome
+        var at: Double
+        /// How often it has had this outcome there.
+        var count = 1
+
+        func isIn(_ allocation: Allocation) -> Bool { run == allocation.run.number && job == allocation.job.name }
+    }
+
+    /// Oldest first.
+    private(set) var entries: [Entry] = []
+
+    /// Whether it has anything but loads.
+    var hasTrouble: Bool { entries.contains { $0.outcome != .loaded } }
+
+    /// Whether the model has loaded with the settings of its latest start.
+    var hasWorked: Bool { entries.contains { $0.outcome == .loaded && $0.recipe == entries.last?.recipe } }
+
+    /// Whether trying other GPUs is worth another model's eviction. It is not after a single crash, or for a model that has never worked anywhere.
+    var justifiesEviction: Bool {
+        let latest = sinceLastLoad
+        if let last = latest.last, last.outcome == .doubtful { return last.count > 1 }
+        guard !latest.isEmpty else { return entries.contains { $0.outcome == .failed } }
+        return hasWorked || latest.count <= Thresholds.immediateRetries
+    }
+
+    /// The entries since the model last loaded anywhere.
+    var sinceLastLoad: ArraySlice<Entry> {
+        entries.dropFirst(entries.lastIndex { $0.outcome == .loaded }.map { $0 + 1 } ?? 0)
+    }
+
+    mutating func add(_ outcome: Outcome, of server: Job, now: Double) {
+        guard let place = server.assignment else { return }
+        func isSamePlace(_ entry: Entry) -> Bool {
+            entry.job == place.job && entry.run == place.run && entry.gpus == place.gpus
+        }
+        var entry = Entry(
+            job: place.job, run: place.run, gpus: place.gpus, recipe: place.earlierRecipe ?? server.recipe, outcome: outcome,
+            at: now)
+        // Failed starts count only in a row.
+        let earlier = outcome == .failed ? sinceLastLoad : entries[...]
+        entry.count += earlier.last { isSamePlace($0) && $0.outcome == outcome }?.count ?? 0
+        entries.removeAll { isSamePlace($0) && ($0.outcome == outcome || outcome == .loaded && $0.outcome == .failed) }
+        entries = (entries + [entry]).suffix(Thresholds.maxGPUHistory)
+    }
+
+    mutating func shiftTimes(by offset: Double) {
+        for index in entries.indices { entries[index].at += offset }
+    }
+
+    /// Whether the latest failed start may well be the fault of its GPUs: it is the first on those, and one of the first in its job.
+    var suggestsOtherGPUs: Bool {
+        guard let last = entries.last, last.outcome == .failed else { return false }
+        let failures = sinceLastLoad.filter { $0.outcome == .failed && $0.job == last.job && $0.run == last.run }
+        return failures.count <= Thresholds.immediateRetries && last.count == 1
+    }
+}
