@@ -30,6 +30,8 @@ extension Planner.Settings {
         let base = Self(job.backend, endpointRecipe: endpointRecipe, more: ["\(job.gpus)"])
         contents = JobContents(base: base.recipe, models: models)
         servers.max = job.max
+        setupSeconds =
+            job.setupSeconds ?? Thresholds.setupTimeout(expectedSeconds: tenants.compactMap(\.start.expectedSeconds))
         guard job.backend.scheduler == .local else { return }
         isExclusive = true
         walltimeSeconds = nil

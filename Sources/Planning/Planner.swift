@@ -14,6 +14,8 @@ package struct Planner: Sendable {
         package var idleSeconds = 7200.0
         /// The time from a job's start to its first answer, until that was measured.
         package var expectedSeconds: Double?
+        /// How long a shared job may take until it can start servers.
+        package var setupSeconds: Double?
         package var guestBudget = GuestBudget()
         /// A job whose server no longer answers is given up after this time.
         package var silenceSeconds = 120.0

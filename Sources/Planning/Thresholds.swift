@@ -36,6 +36,11 @@ package enum Thresholds {
     /// How long a server may take to answer for the first time.
     static func loadTimeout(expectedSeconds: Double) -> Double { max(3 * expectedSeconds, 30) }
 
+    /// A shared job's setup may stage weights, so by default it gets as long as the load of its slowest model, and at least half an hour.
+    package static func setupTimeout(expectedSeconds: [Double]) -> Double {
+        loadTimeout(expectedSeconds: expectedSeconds.reduce(defaultLoadSeconds, max))
+    }
+
     // MARK: Failures
 
     /// The backoff after a failed job doubles from the first of these to the second.

@@ -16,6 +16,8 @@ package struct SharedJobSettings: Equatable, Sendable {
     /// The GPUs of each job, and the most jobs at once.
     package var gpus = 1
     package var max = 1
+    /// How long a job may take from its start until it can start servers.
+    package var setupSeconds: Double?
     /// How its jobs are submitted, and how they attach. It has no command.
     package var backend = JobBackend()
     /// Variables that its jobs get although they hold secrets.
@@ -39,6 +41,7 @@ package struct SharedJobSettings: Equatable, Sendable {
         }
         table.custom("gpus", write: .integer(gpus)) { gpus = $0.integer(in: 1...Self.maxGPUs) }
         table.integer("max", &max, in: 1...ServerCount.limit)
+        table.seconds("setupSeconds", &setupSeconds, in: 10...604_800)
         backend.scheduler = scheduler.flatMap { JobBackend.Scheduler(rawValue: $0.rawValue) } ?? .slurm
         switch scheduler {
         case .slurm, .pbs: backend.visitSubmission(table)

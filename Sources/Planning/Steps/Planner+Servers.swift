@@ -72,11 +72,15 @@ extension Planner {
         let seconds = run.clock.seconds(at: now)
         guard run.silentSeconds >= Thresholds.reattachSeconds, seconds >= loadTimeout else { return nil }
         guard settings.direct == nil else { return "it did not answer \(Int(seconds)) s after its start" }
+        guard settings.setupSeconds == nil else {
+            return "did not finish its setup and reach its node within \(Int(loadTimeout)) s, the shared job's setupSeconds"
+        }
         return "did not answer within \(Int(loadTimeout)) s, three times start.expectedSeconds"
     }
 
     /// A direct launch may include a wait in some queue, so each one that times out doubles the next one's time.
     var loadTimeout: Double {
+        if let seconds = settings.setupSeconds { return seconds }
         let expected = max(settings.expectedSeconds ?? Thresholds.defaultLoadSeconds, memory.loadSeconds.longest ?? 0)
         return Thresholds.loadTimeout(expectedSeconds: expected) * Double(1 << direct.timeouts)
     }
