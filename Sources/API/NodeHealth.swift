@@ -20,6 +20,8 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var lastFailure: String?
     /// The same requests by model and site; nil from older versions.
     package var outcomes: [RequestCounts]?
+    /// The models for which its users have waited too long. It comes with `outcomes`.
+    package var overdueWaits: [OverdueWait]?
     /// Whether peers have tried to connect to it and none has succeeded.
     package var isUnreachable: Bool?
     /// Nodes with excessive clock skew, and how many seconds each is ahead.
@@ -43,12 +45,15 @@ package struct NodeHealth: Codable, Sendable, Equatable {
         package let model: String
         package let what: String
         package let advice: String
+        /// For a shared job: the first of its models that wait for a server.
+        package let waiting: [String]?
 
         /// Cuts the texts, because a report has a size limit, and a peer's may hold anything.
-        package init(model: String, what: String, advice: String) {
+        package init(model: String, what: String, advice: String, waiting: [String]? = nil) {
             self.model = String(model.unicodeScalars.prefix(256))
             self.what = String(what.unicodeScalars.prefix(400))
             self.advice = String(advice.unicodeScalars.prefix(200))
+            self.waiting = waiting?.prefix(Self.maxCount).map { String($0.unicodeScalars.prefix(256)) }
         }
     }
 

@@ -6,7 +6,7 @@ package struct Finding: Codable, Equatable, Sendable {
 
     /// The findings that raise an alert. Each cause maps to one of them.
     package enum Alert: String, CaseIterable, Sendable {
-        case nodeLost, modelLost, siteFails, requestsFail
+        case nodeLost, modelLost, siteFails, requestsFail, usersWait
     }
 
     package var level: Level
@@ -21,7 +21,7 @@ package struct Finding: Codable, Equatable, Sendable {
     package var model: String?
     /// When the problem began, in RFC 3339 format.
     package var since: String?
-    /// Requests that failed because of it in the last 15 minutes. `users` counts the users affected.
+    /// Requests that failed because of it in the last 15 minutes, or that have waited. `users` counts the users affected.
     package var requests: Int?
     package var users: Int?
     /// An `Alert`, or one that a later version has added.

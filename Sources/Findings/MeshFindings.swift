@@ -35,6 +35,7 @@ package struct MeshFindings {
         let findings =
             nodes + forgottenNodes + links + certificates + models + successors + machines + limits + extremeClockSkews
             + versions + jobs + SiteDifferences(catalog).findings
+            + WaitFindings(catalog: catalog, health: health, now: now).all
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }
     }

@@ -105,6 +105,7 @@ package struct HealthResponse: Decodable {
         var modelsWithoutScheduler: Int?
         var firstSchedulerError: String?
         var jobProblems: [NodeHealth.JobProblem]?
+        var overdueWaits: [OverdueWait]?
         package var requests: Int?
         var failures: Int?
         package var lastFailure: String?

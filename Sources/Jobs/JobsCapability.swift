@@ -64,8 +64,11 @@ package final class JobsCapability: Capability {
             for model in self.models {
                 let (error, problems) = model.state.withLock { ($0.planner.schedulerError, $0.problems(now: JobClock.now)) }
                 if let error { health.addModelWithoutScheduler(model.id, because: error) }
+                let waiting = model.state.withLock { $0.sharing?.placement.waitingModels }
                 for problem in problems {
-                    health.add(NodeHealth.JobProblem(model: model.id, what: problem.text, advice: problem.kind.advice))
+                    health.add(
+                        NodeHealth.JobProblem(
+                            model: model.id, what: problem.text, advice: problem.kind.advice, waiting: waiting))
                 }
             }
         }

@@ -108,6 +108,8 @@ package enum Thresholds {
 
     /// A job is overdue after three start times in the queue, and at least five minutes.
     static func overdueSeconds(startSeconds: Double) -> Double { max(3 * startSeconds, 300) }
+    /// Users have waited clearly longer than they were told after half as long again, and at least a minute more.
+    static func overdueWaitSeconds(toldSeconds: Double) -> Double { toldSeconds + max(toldSeconds / 2, 60) }
     /// A job for which the scheduler names a start is overdue after this time.
     static let maxEstimatedWaitSeconds = 86_400.0
     /// A job that is unlisted for this long is reported.

@@ -54,7 +54,13 @@ struct HealthExchange {
         let outcomes = api.recorder.recent.counts(now: mesh_monotonic_ns())
         let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
         (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
-        if withOutcomes { health.outcomes = outcomes }
+        if withOutcomes {
+            health.outcomes = outcomes
+            health.overdueWaits = api.recorder.recent.waits.overdue(now: mesh_monotonic_ns())
+        } else {
+            // Versions that ask without outcomes know no jobs either.
+            health.jobProblems = nil
+        }
         return health
     }
 

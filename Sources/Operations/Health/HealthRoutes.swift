@@ -139,6 +139,18 @@ extension RequestCounts {
     }
 }
 
+extension OverdueWait {
+    fileprivate func write(to writer: inout JSONWriter) {
+        writer.field("model", model)
+        writer.field("site", site)
+        writer.field("reason", reason)
+        writer.field("requests", requests)
+        writer.field("waitedSeconds", waitedSeconds)
+        writer.field("toldSeconds", toldSeconds)
+        writer.field("ageSeconds", ageSeconds)
+    }
+}
+
 extension StateChange {
     fileprivate func write(to writer: inout JSONWriter) {
         writer.field("at", at)
@@ -172,11 +184,16 @@ extension HealthResult {
         writer.field("firstSchedulerError", health?.firstSchedulerError.map { String($0.unicodeScalars.prefix(300)) })
         let problems = (health?.jobProblems ?? []).prefix(NodeHealth.JobProblem.maxCount)
         writer.objects(
-            "jobProblems", problems.map { NodeHealth.JobProblem(model: $0.model, what: $0.what, advice: $0.advice) }
+            "jobProblems",
+            problems.map { NodeHealth.JobProblem(model: $0.model, what: $0.what, advice: $0.advice, waiting: $0.waiting) }
         ) {
             $0.field("model", $1.model)
             $0.field("what", $1.what)
             $0.field("advice", $1.advice)
+            $0.field("waiting", $1.waiting ?? [])
+        }
+        writer.objects("overdueWaits", (health?.overdueWaits ?? []).prefix(OverdueWait.maxCount)) {
+            $1.bounded.write(to: &$0)
         }
         writer.field("inOutcomes", health?.outcomes != nil)
         writer.objects(
@@ -203,7 +220,13 @@ extension Schema {
                 "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
                 "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
                 "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
-                "jobProblems": [["model": .text, "what": .text, "advice": .text]],
+                "jobProblems": [["model": .text, "what": .text, "advice": .text, "waiting": [.text]]],
+                "overdueWaits": [
+                    [
+                        "model": .text, "site": .text, "reason": .text, "requests": .integer, "waitedSeconds": .integer,
+                        "toldSeconds": .maybe(.integer), "ageSeconds": .integer,
+                    ]
+                ],
             ]
         ],
         "outcomes": [

@@ -9,6 +9,8 @@ package struct Placement: Sendable {
     /// For the shared job's planner.
     package var demand: JobDemand { jobCount.demand }
     package private(set) var problems: [JobProblem] = []
+    /// The models that wait for their first server.
+    package private(set) var waitingModels: [String] = []
     private var jobCount = JobCount()
     /// Since when each server has been on its way out, by name.
     private var leavingSince: [String: Double] = [:]
@@ -40,6 +42,7 @@ package struct Placement: Sendable {
         reloads += repeatElement(now, count: round.reloads)
         jobCount.follow(round, gpusPerJob: gpus)
         problems = findProblems(after: round)
+        waitingModels = claims.filter { !$0.isServed && $0.servers.contains(where: \.isLive) }.map(\.model)
         return round.grants
     }
 

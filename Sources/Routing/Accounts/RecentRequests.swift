@@ -81,6 +81,9 @@ public final class RecentRequests: Sendable {
     private static let minutes: UInt64 = 15
     private let state = Locked(State())
     public let byUser = UserFailures()
+    package let waits: WaitLog
+
+    init(waits: WaitLog = WaitLog()) { self.waits = waits }
 
     /// Counts the answered requests among `records` whose entry node is `entry`.
     public func take(_ records: [RequestRecord], at entry: NodeID, now: UInt64) {
@@ -98,6 +101,7 @@ public final class RecentRequests: Sendable {
     }
 
     func answered(_ model: String, at site: String?, count: Int = 1, now: UInt64) {
+        waits.end(of: model)
         update(model, nil, now: now) { $0.answered += count }
         if site != nil { update(model, site, now: now) { $0.answered += count } }
     }

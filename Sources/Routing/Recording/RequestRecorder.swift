@@ -9,7 +9,7 @@ import Transport
 public final class RequestRecorder: Sendable {
     let state: MeshState
     public let receipts: ReceiptRing
-    public let recent = RecentRequests()
+    public let recent: RecentRequests
     /// Receives the record of each finished request. Nil if nothing consumes them.
     public let journal: RequestJournal?
     /// Whether records of local runs are signed on request.
@@ -22,6 +22,7 @@ public final class RequestRecorder: Sendable {
         signsRecords: Bool = false, tracer: Tracer? = nil
     ) {
         self.state = state
+        recent = RecentRequests(waits: state.waits)
         self.receipts = receipts
         self.journal = journal
         self.signsRecords = signsRecords
@@ -213,6 +214,7 @@ public final class RequestRecorder: Sendable {
         request.didFallBack = failure.map(request.leavesToNextModel) ?? false
         let isRetried = failure.map { request.didFallBack || request.isRetried?($0, request.history) == true } ?? false
         if let failure {
+            if !isRetried, progress.receipt.tries > 0 { recordWait(request, routes, failure, at: progress.receipt.site) }
             if failure.kind == .clientGone {
                 progress.receipt.outcome = .clientGone(taskKeepsRunning: progress.taskKeepsRunning)
                 state.counters.clientsGone.increment()
@@ -238,6 +240,22 @@ public final class RequestRecorder: Sendable {
             progress.receipt.clear()
             request.inFlight.spareTrail = progress.slot
         }
+    }
+
+    /// A client that gives up, and a gateway that asks for patience, count as no failure. But a model that does nothing else is of no use.
+    @inline(never)
+    private func recordWait(_ request: InferenceRequest, _ routes: ModelRoutes, _ failure: RoutingFailure, at site: String?)
+    {
+        guard let site, request.inFlight.parts.isEmpty else { return }
+        let now = request.loop.now
+        let hasGivenUp = failure.kind == .clientGone && Double(milliseconds(request, now)) >= 1000 * WaitLog.givingUpSeconds
+        guard hasGivenUp || failure.kind == .overloaded && !failure.isMeshFault else { return }
+        let running = state.view.routes[routes.id]?.runningNodes ?? []
+        guard !running.isEmpty else { return }
+        let reason = hasGivenUp ? "it is running, but clients give up before it answers" : failure.message
+        let delay = WaitLog.Delay(
+            site: site, reason: reason, estimate: failure.retryAfterSeconds.map(Double.init), running: running)
+        recent.waits.noteUnanswered(by: routes.id, delay, since: request.inFlight.startedAt, now: now)
     }
 
     private func recordFailure(_ request: InferenceRequest, _ routes: ModelRoutes, at site: String?, _ reason: String) {

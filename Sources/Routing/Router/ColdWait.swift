@@ -18,6 +18,7 @@ struct ColdWait {
     /// The first estimate of each start, shared by all requests.
     private let estimates: StartEstimates
     private let model: String
+    private var isLogged = false
 
     init(_ estimates: StartEstimates, model: String) {
         self.estimates = estimates
@@ -56,6 +57,15 @@ struct ColdWait {
         let waited = Double(now - min(estimate.createdAt, now)) * 1e-9
         if waited > max(estimate.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
         return seconds ?? max(estimate.seconds - waited, 0)
+    }
+
+    /// Logs what the request waits for, and what it is told.
+    mutating func log(to waits: WaitLog, _ candidate: Candidate, of routes: ModelRoutes, estimate: Double?, now: UInt64) {
+        let reason = candidate.variant.stateReason ?? "it is \(candidate.variant.state.rawValue)"
+        let delay = WaitLog.Delay(
+            site: candidate.node.siteName, reason: reason, estimate: estimate, running: routes.runningNodes)
+        waits.noteStart(of: model, delay, isNewRequest: !isLogged, now: now)
+        isLogged = true
     }
 
     /// Adds to a failure the reasons of the nodes that refused to start the model.

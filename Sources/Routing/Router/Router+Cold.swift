@@ -72,7 +72,10 @@ extension Router {
             if let block = state.checkBlocks(request) { return block }
             guard let routes = state.view.routes[model] else { return failure }
             let candidates = routes.candidates
-            if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) { return nil }
+            if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) {
+                state.waits.end(of: model)
+                return nil
+            }
             let plan = wait.plan(candidates, for: request.needs, state.choice, site: state.me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
@@ -96,6 +99,10 @@ extension Router {
             let site = candidates[index].node.siteName
             var left = wait.recordWait(for: candidates[index].node, seconds: seconds, now: loop.now)
             let estimate = state.startEstimates.check(seconds, of: model, at: candidates[index], now: loop.now)
+            // A batch's lines come second by design.
+            if request.isRetried == nil {
+                wait.log(to: state.waits, candidates[index], of: routes, estimate: estimate, now: loop.now)
+            }
             let variant = candidates[index].variant
             let waited = Double(loop.now &- min(request.startedAt, loop.now)) * 1e-9
             if variant.awaitsWorker, request.startDeadline != request.deadline {

@@ -28,6 +28,7 @@ public final class MeshState: Sendable {
     /// Hedged attempts, which run alongside the first.
     public let hedges = HedgeBudget()
     let startEstimates = StartEstimates()
+    let waits = WaitLog()
     private let current = Locked(RoutingView.empty)
     let seed: UInt64
 
@@ -51,6 +52,7 @@ public final class MeshState: Sendable {
 
     public func setView(_ view: RoutingView) {
         startEstimates.update(view.routes, now: mesh_monotonic_ns())
+        waits.followCatalog(now: mesh_monotonic_ns()) { view.routes[$0]?.runningNodes }
         current.withLock { $0 = view }
     }
 

@@ -104,3 +104,7 @@ extension ModelRoutes {
         }
     }
 }
+
+extension ModelRoutes {
+    var runningNodes: [NodeID] { candidates.filter { $0.variant.state == .running }.map(\.node) }
+}
