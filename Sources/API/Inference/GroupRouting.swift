@@ -11,6 +11,8 @@ extension NodeAPI {
         let routes: ModelRoutes
         let needs: RequestNeeds
         let fitness: MemberFitness
+        /// Set if it would have to be started.
+        var start: StartOutlook?
 
         /// Whether a prompt that was too long for another member may fit here. An unknown context counts as the longest.
         func mayHaveLongerContext(than other: Member) -> Bool {
@@ -32,6 +34,7 @@ extension NodeAPI {
             // A model that can be started is, unless a later one runs.
             let canStart = routes.candidates.contains { $0.variant.start != nil }
             fallback.replacesStart = fitness < .starts && (fallback.hasRunningMember || !canStart)
+            fallback.nextStart = later.compactMap(\.start).min { $0.assumedSeconds < $1.assumedSeconds }
             return fallback
         }
     }
@@ -44,6 +47,8 @@ extension NodeAPI {
             ConversationKey(parsed.facts.scan, parsed.bytes(of: call), group: group.name, user: call.caller?.name)
         }
         var members = try order(group, for: parsed, conversation, call)
+        let patience = Double(parsed.draft.startDeadline - min(call.worker.loop.now, parsed.draft.startDeadline)) * 1e-9
+        Self.preferSoonerStart(in: &members, patienceSeconds: patience)
         // A batch sends its line again by itself.
         if call.isBatchLine { members = [members[0]] }
         var failed: InferenceRequest?
@@ -72,6 +77,15 @@ extension NodeAPI {
         }
     }
 
+    /// Moves a member to the front whose start beats that of the first, so that no job is submitted for a member that comes too late.
+    private static func preferSoonerStart(in members: inout [Member], patienceSeconds: Double) {
+        for index in members.indices.dropFirst() {
+            guard let first = members[0].start, members[index].start?.beats(first, patienceSeconds: patienceSeconds) == true
+            else { continue }
+            members.insert(members.remove(at: index), at: 0)
+        }
+    }
+
     /// The members that can answer, the best first. If none can, the first, whose routing then says why.
     private func order(_ group: ModelGroup, for parsed: ParsedRequest, _ conversation: ConversationKey, _ call: Call)
         throws(APIError) -> [Member]
@@ -93,7 +107,9 @@ extension NodeAPI {
             ?? usable.map(\.id).first { conversation.isWith($0, in: meshState.groupConversations) }
         let rated = usable.compactMap { routes -> Member? in
             guard let own = try? self.needs(of: parsed, at: routes, needs, for: call) else { return nil }
-            return Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, meshState))
+            var member = Member(routes: routes, needs: own, fitness: MemberFitness(routes, own, tokens: tokens, meshState))
+            if member.fitness == .starts { member.start = meshState.startOutlook(own, routes, now: call.worker.loop.now) }
+            return member
         }
         var able = rated.filter { $0.fitness != .cannotAnswer }
         let sound = able.filter { $0.isSound(hasTools: parsed.facts.scan.hasTools) }

@@ -8,6 +8,8 @@ package struct GroupFallback: Equatable, Sendable {
     package var hasLongerContext = false
     /// Whether they answer if this member turns out not to run. Otherwise it is started.
     package var replacesStart = false
+    /// The soonest start of one of them.
+    package var nextStart: StartOutlook?
 
     package init() {}
 
@@ -18,7 +20,7 @@ package struct GroupFallback: Equatable, Sendable {
         guard hasMember, !isPastDeadline else { return false }
         switch failure.kind {
         case .clientGone: return false
-        case .noneRunning: return replacesStart
+        case .noneRunning: return replacesStart || failure.yieldsToNextStart
         case .contextTooShort: return hasLongerContext
         default:
             let attempt: Attempt = failure.isAtCapacity ? .refused(retryAfterSeconds: 0) : .failed(failure)

@@ -64,6 +64,8 @@ public struct RoutingFailure: Error, Sendable {
         var isSpecificToSite = false
         /// Whether the request was changed after its server rejected it, and is to be sent there again.
         var isAdapted = false
+        /// Whether the model will not come in time, and a later member of its group may.
+        var yieldsToNextStart = false
         /// The site where the requested model is starting, if any.
         var site: String?
         public var status: Int

@@ -6,8 +6,6 @@ import Selection
 
 /// The state of one request's wait for a model that is not running: which nodes refused to start it, and which are late.
 struct ColdWait {
-    /// A start that overruns its estimate by this fraction is no longer relied on.
-    static let overrunFraction = 0.5
     /// Maximum number of refusal reasons kept for the error message.
     static let maxRefusals = 8
 
@@ -54,9 +52,8 @@ struct ColdWait {
     /// - Returns: The remaining seconds, guessed if there is no estimate.
     mutating func recordWait(for node: NodeID, seconds: Double?, now: UInt64) -> Double {
         let estimate = estimates.estimate(of: model, at: node, seconds: seconds, now: now)
-        let waited = Double(now - min(estimate.createdAt, now)) * 1e-9
-        if waited > max(estimate.seconds, 1) * (1 + Self.overrunFraction), !late.contains(node) { late.append(node) }
-        return seconds ?? max(estimate.seconds - waited, 0)
+        if estimate.isOverdue(now: now), !late.contains(node) { late.append(node) }
+        return seconds ?? max(estimate.seconds - estimate.waitedSeconds(now: now), 0)
     }
 
     /// Logs what the request waits for, and what it is told.

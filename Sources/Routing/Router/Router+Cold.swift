@@ -79,7 +79,10 @@ extension Router {
             let plan = wait.plan(candidates, for: request.needs, state.choice, site: state.me.site)
             let (index, seconds): (Int, Double?)
             switch plan {
-            case .none: return wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
+            case .none:
+                var refusal = wait.addingRefusals(to: noCandidateFailure(routes, request.needs, or: failure))
+                refusal.yieldsToNextStart = request.fallback.nextStart != nil
+                return refusal
             case .wait(let found, let left):
                 (index, seconds) = (found, left)
                 // A site gives up a queued job that nobody asks for any more.
@@ -120,9 +123,14 @@ extension Router {
                 // The job may be running after all; the site's first task shows that within seconds.
                 left = 0
             }
-            if left * 1e9 >= Double(request.startDeadline - min(loop.now, request.startDeadline)) {
+            let patience = Double(request.startDeadline - min(loop.now, request.startDeadline)) * 1e-9
+            let outlook = state.startEstimates.outlook(
+                of: model, at: candidates[index].node, seconds: left, now: loop.now)
+            let yields = request.fallback.nextStart?.beats(outlook, patienceSeconds: patience) == true
+            if left >= patience || yields {
                 var failure = RoutingFailure.stillStarting(
                     model, at: site, estimate, typicalSeconds: variant.start?.knownSeconds)
+                failure.yieldsToNextStart = yields
                 if variant.runsAsJobs, let reason = variant.stateReason { failure.message += " (\(reason))" }
                 return failure
             }

@@ -45,6 +45,13 @@ extension MeshState {
         public let seconds: Double?
     }
 
+    /// Nil if no site would start the model.
+    package func startOutlook(_ needs: RequestNeeds, _ routes: ModelRoutes, now: UInt64) -> StartOutlook? {
+        expectedStart(needs, routes).map {
+            startEstimates.outlook(of: routes.id, at: $0.node, seconds: $0.seconds, now: now)
+        }
+    }
+
     /// The start that a request would wait for; nil if no site would start the model.
     public func expectedStart(_ needs: RequestNeeds, _ routes: ModelRoutes) -> ExpectedStart? {
         var needs = needs

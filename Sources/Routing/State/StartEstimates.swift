@@ -11,12 +11,21 @@ final class StartEstimates: Sendable {
         let createdAt: UInt64
         let seconds: Double
         var watch = EstimateWatch()
+
+        /// A start that overruns its estimate by this fraction is no longer relied on.
+        private static let overrunFraction = 0.5
+
+        func waitedSeconds(now: UInt64) -> Double { Double(now - min(createdAt, now)) * 1e-9 }
+        func isOverdue(now: UInt64) -> Bool { waitedSeconds(now: now) > max(seconds, 1) * (1 + Self.overrunFraction) }
     }
 
     private struct Key: Hashable {
         let model: String
         let node: NodeID
     }
+
+    /// A start of a few seconds is often late, which is no reason to answer with another model.
+    private static let minOverdueSeconds = 30.0
 
     private let estimates = Locked<[Key: Estimate]>([:])
 
@@ -34,6 +43,15 @@ final class StartEstimates: Sendable {
             }
             estimates = byKey
         }
+    }
+
+    /// The outlook of a start with this estimate. The estimate of one that is long overdue counts for nothing.
+    func outlook(of model: String, at node: NodeID, seconds: Double?, now: UInt64) -> StartOutlook {
+        let estimate = estimates.withLock { $0[Key(model: model, node: node)] }
+        guard let estimate, estimate.isOverdue(now: now), estimate.waitedSeconds(now: now) > Self.minOverdueSeconds else {
+            return StartOutlook(seconds: seconds)
+        }
+        return StartOutlook(seconds: .infinity)
     }
 
     /// What to tell a user of a candidate's current estimate: 0 if that was given before, and has passed.

@@ -48,10 +48,14 @@ public enum ColdPlan: Equatable {
         if let awaited {
             // A mere guess does not justify a second start.
             guard let seconds = awaited.seconds, let offer = elected, let sooner = offer.seconds,
-                sooner * 2 + minGain < seconds
+                isWorthSecondStart(sooner, beside: seconds)
             else { return .wait(index: awaited.index, seconds: awaited.seconds) }
         }
         return elected.map { .start(index: $0.index, seconds: $0.seconds) } ?? .none
+    }
+
+    package static func isWorthSecondStart(_ seconds: Double, beside awaited: Double) -> Bool {
+        seconds * 2 + minGain < awaited
     }
 
     /// Clamps an estimate, because a peer may send any number.
