@@ -115,7 +115,10 @@ let package = Package(
         capability("Batches"),
         capability("Federation"),
         capability("FirstAPI"),
-        capability("Jobs", ["CJobFiles"], exclude: ["Attachment/attach.py", "Attachment/share.py", "Launchers/jobs.py"]),
+        capability(
+            "Jobs", ["CJobFiles"],
+            exclude: ["attach", "gpus", "share"].map { "Attachment/\($0).py" }
+                + ["Launchers/jobs.py"]),
         capability("Operations", ["Findings", "Console"]),
         capability("Quotas"),
         capability("Usage", ["CCurl"]),

@@ -1,6 +1,7 @@
 """Fixtures: the two ends, certificates, and workers that are gone after the test."""
 
 import ssl
+import sys
 
 import pytest
 from ends import Listener
@@ -9,6 +10,9 @@ from workers import Worker, pythons
 from testkit.certificates import Authority
 
 pytest_plugins = ["testkit.isolation"]
+
+# Some tests import from Sources, where the Swift build would warn of files that it does not know.
+sys.dont_write_bytecode = True
 
 TOKEN = "node-secret-abcdefghijklmnopqrstuvwxyz01234"
 

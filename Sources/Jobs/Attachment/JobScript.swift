@@ -48,6 +48,14 @@ enum JobScript {
     /// The folder of the jobs' logs, as a word of the shell.
     static let logFolder = #""$HOME"/.meshnode/jobs"#
 
+    /// The Python modules of a shared job. Each imports only those before it.
+    private static let sharingModules = """
+        # module: gpus
+        \(String(cString: job_gpus_module))
+        # module: share
+        \(String(cString: job_share_program))
+        """
+
     /// - Parameters:
     ///   - contact: JSON on one line.
     ///   - command: the same.
@@ -72,7 +80,7 @@ enum JobScript {
         \(contact)
         \(command)
         END_OF_SETTINGS
-        \(String(cString: job_share_program))END_OF_SHARING
+        \(sharingModules)END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM
         }
         [ $# -eq 0 ] || meshnode_attach finished 0 "$@"

@@ -3,7 +3,7 @@
 It reads two lines of JSON from descriptor 3: its settings, and the server's command. All connections go out to the
 node: one for reports, and spare ones on which the node later sends HTTP requests. Their bytes are passed to the server
 unread. Without a token, it only tries whether it would work. A shared job has a command for each model, and is run by
-share.py, which it reads from descriptor 4.
+share.py, which it reads from descriptor 4 after the modules that it imports.
 
 Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
 arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
@@ -689,10 +689,13 @@ def probe(settings: Settings, setup: Setup, commands: list[list[str]]) -> str:
 
 def load_sharing() -> types.ModuleType:
     sys.modules["attach"] = sys.modules[__name__]
-    module = sys.modules["share"] = types.ModuleType("share")
     with open(4, encoding="utf-8") as file:
-        exec(compile(file.read(), "share.py", "exec"), vars(module))
-    return module
+        sections = f"\n{file.read()}".split("\n# module: ")[1:]
+    for section in sections:
+        name, _, source = section.partition("\n")
+        sys.modules[name] = types.ModuleType(name)
+        exec(compile(source, f"{name}.py", "exec"), vars(sys.modules[name]))
+    return sys.modules["share"]
 
 
 def main() -> int:

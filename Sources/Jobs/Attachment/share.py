@@ -7,7 +7,6 @@ its own, its keeper, which attaches it exactly as a job with one server does.
 from __future__ import annotations
 
 import contextlib
-import glob
 import hashlib
 import os
 import re
@@ -20,6 +19,7 @@ from dataclasses import asdict, dataclass
 from typing import NoReturn
 
 from attach import Job, Log, Node, Refused, Settings, Setup, descendants
+from gpus import find_gpus, name_gpus, restrict_to
 
 #: Shares of a GPU are counted in thousandths.
 WHOLE = 1000
@@ -27,11 +27,6 @@ REPORT_SECONDS = 0.5
 POLL_SECONDS = 0.05
 #: A keeper that has not ended this long after the order to stop is killed.
 STOP_SECONDS = 15.0
-#: The first of these that is set lists the job's GPUs. AMD's runtime counts the others within the first.
-JOB_VARIABLES = ("ROCR_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
-SERVER_VARIABLES = ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK")
-#: These would filter a server's GPUs a second time.
-REMOVED_VARIABLES = ("ROCR_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL")
 PR_SET_CHILD_SUBREAPER = 36
 
 
@@ -53,16 +48,6 @@ class Tenant:
     #: How its keeper has ended; None while that runs.
     ending: str | None = None
     stop_ordered_at: float | None = None
-
-
-def find_gpus() -> list[str] | None:
-    """The job's GPUs, as their runtime names them. None if nothing says which there are."""
-    for variable in JOB_VARIABLES:
-        if variable in os.environ:
-            names = [name.strip() for name in os.environ[variable].split(",")]
-            return [name for name in names if name not in ("", "-1", "NoDevFiles")]
-    devices = glob.glob("/dev/nvidia[0-9]*")
-    return [str(index) for index in range(len(devices))] or None
 
 
 def digest(command: list[str]) -> str:
@@ -163,7 +148,7 @@ class SharedJob(Job):
         return os.path.join(os.path.dirname(self.log.path), f"{order.name}.log")
 
     def start(self, order: Order, folder: str) -> None:
-        gpus = ",".join(str(gpu) if self.gpus is None else self.gpus[gpu] for gpu in order.gpus)
+        gpus = name_gpus(self.gpus, order.gpus)
         try:
             keeper = os.fork()
         except OSError as error:
@@ -182,9 +167,7 @@ class SharedJob(Job):
         log = Log(self.log_path(order))
         try:
             adopt_orphans()
-            for variable in REMOVED_VARIABLES:
-                os.environ.pop(variable, None)
-            os.environ.update(dict.fromkeys(SERVER_VARIABLES, gpus))
+            restrict_to(gpus)
             command = [word.replace("{gpuShare}", f"{order.share / WHOLE:g}") for word in self.commands[order.model]]
             self.node.speak_for(order.name)
             job = Job(self.node, Setup(is_aborted=False, exit_code=0), log)

@@ -4,6 +4,10 @@ const char *const job_attach_program = (const char *)(const unsigned char[]) {
     #embed "../../Jobs/Attachment/attach.py" suffix(, 0)
 };
 
+const char *const job_gpus_module = (const char *)(const unsigned char[]) {
+    #embed "../../Jobs/Attachment/gpus.py" suffix(, 0)
+};
+
 const char *const job_share_program = (const char *)(const unsigned char[]) {
     #embed "../../Jobs/Attachment/share.py" suffix(, 0)
 };

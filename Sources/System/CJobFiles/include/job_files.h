@@ -1,5 +1,6 @@
 // The programs that run in a scheduler's job and at a Globus Compute endpoint, embedded unchanged.
 
 extern const char *_Nonnull const job_attach_program;
+extern const char *_Nonnull const job_gpus_module;
 extern const char *_Nonnull const job_share_program;
 extern const char *_Nonnull const job_globus_function;
