@@ -44,7 +44,9 @@ extension Planner.Settings {
         silenceSeconds = min(silenceSeconds, backend.orphanSeconds)
         let address = [backend.nodeAddress?.description ?? "", backend.proxy ?? ""]
         let setup = backend.endpoint == nil ? backend.recipe.setup : endpointRecipe?.digest
-        let parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address + more]
+        var parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address + more]
+        // Settings that are unset add nothing, so that the jobs of earlier releases keep their digests.
+        if let fraction = backend.recipe.gpuMemoryFraction { parts.append(["gpuMemoryFraction", "\(fraction)"]) }
         recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
     }
 

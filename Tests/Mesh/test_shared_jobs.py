@@ -24,7 +24,7 @@ def test_servers_get_their_gpus_out_of_the_jobs(tmp_path):
         assert sites.entry.ask(name="a").status_code == 200
         assert [sites.answer(name) for name in ("b", "large")] == ["b Hello.", "large Hello."]
         assert [(start["share"], start["variables"]) for start in sites.starts()] == [
-            (0.25, ["4", "4", "4", None]), (0.75, ["4", "4", "4", None]), (1, ["6,7", "6,7", "6,7", None])]
+            (0.225, ["4", "4", "4", None]), (0.675, ["4", "4", "4", None]), (0.9, ["6,7", "6,7", "6,7", None])]
         [job] = sites.shared()["jobs"]
         # A server takes requests a moment before its planner has seen it answer.
         for entry in models:
@@ -235,7 +235,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, name) for name in ("a", "b", "unknown")]
     commands = {entry["id"]: entry["backend"].pop("command") for entry in models}
     del commands["unknown"]
-    (tmp_path / "gpus.json").write_text(json.dumps({"commands": commands}))
+    (tmp_path / "gpus.json").write_text(json.dumps({"commands": commands, "gpuMemoryFraction": 0.5}))
     environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path), "MESHNODE_JOBS": str(tmp_path),
                    "MESHNODE_SCHEDULER": "pbs"}
     (tmp_path / "secret").touch(0o600)
@@ -246,6 +246,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
         with SharedSites(tmp_path, models, settings={"globusCompute": compute}, scheduler="globusCompute",
                          endpoint=ENDPOINT, gpus=1) as sites:
             assert [sites.answer(name) for name in "ab"] == ["a Hello.", "b Hello."]
+            assert [start["share"] for start in sites.starts()] == [0.5, 0.5]
             assert "its job has no command for it" in sites.gpu.ask(name="unknown").text
 
 
@@ -255,6 +256,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
     ({}, [{"sharedJob": "gpu"}], 'names the shared job "gpu", which sharedJobs does not define'),
     ({}, [{"command": []}], "has no backend.command"),
     ({}, [{"gpus": 0.6}] * 3, "take 2 such jobs; raise max or gpus, or lower a min"),
+    ({"gpuMemoryFraction": 90}, [{}], "a number from 0.1 to 1"),
     ({"max": 2}, [{}], "a second local job would have the same GPUs"),
     ({"options": ["-p", "gpu"]}, [{}], "unknown key")])
 def test_bad_settings_are_named(tmp_path, job, backends, words):

@@ -52,6 +52,7 @@ package struct SharedJobSettings: Equatable, Sendable {
         }
         if scheduler != .globusCompute {
             table.list("commandEnvironment", &commandEnvironment, atMost: 64) { $0.environmentVariable() }
+            table.number("gpuMemoryFraction", &backend.recipe.gpuMemoryFraction, in: 0.1...1)
         }
         backend.visitAttachment(table)
         if scheduler == .local, max > 1 {

@@ -30,10 +30,20 @@ struct NodeContact: Sendable {
 }
 
 extension Submission {
-    var script: String { JobScript.text(name: name, setup: recipe.setup, contact: contact, command: recipe.commandJSON) }
+    var script: String {
+        JobScript.text(
+            name: name, setup: recipe.setup, contact: contact, command: recipe.commandJSON, gpuSettings: recipe.gpuJSON)
+    }
 }
 
 extension JobRecipe {
+    /// The fields of `GPUSettings` in `gpus.py`, on one line. They are no part of the contact, which a node sends to endpoints.
+    fileprivate var gpuJSON: String {
+        JSONWriter.object {
+            if let gpuMemoryFraction { $0.field("memory_fraction", gpuMemoryFraction) }
+        }
+    }
+
     /// Its command as a list, or those of a shared job as an object, on one line.
     var commandJSON: String {
         func list(_ words: [String]) -> String { "[\(words.map { jsonQuoted($0) }.joined(separator: ","))]" }
@@ -59,7 +69,8 @@ enum JobScript {
     /// - Parameters:
     ///   - contact: JSON on one line.
     ///   - command: the same.
-    static func text(name: String, setup: String?, contact: String, command: String) -> String {
+    ///   - gpuSettings: the same.
+    static func text(name: String, setup: String?, contact: String, command: String, gpuSettings: String) -> String {
         // The settings are in no argument and no variable, where other users or `set -x` would show the token.
         """
         #!/bin/bash -l
@@ -79,6 +90,7 @@ enum JobScript {
             exec "$meshnode_python" -I - "$meshnode_log" "$@" 3<<'END_OF_SETTINGS' 4<<'END_OF_SHARING' <<'END_OF_PROGRAM'
         \(contact)
         \(command)
+        \(gpuSettings)
         END_OF_SETTINGS
         \(sharingModules)END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM

@@ -1,9 +1,9 @@
 """Runs an inference server in a job and attaches it to a MeshNode node. Needs Python 3.9 and its standard library.
 
-It reads two lines of JSON from descriptor 3: its settings, and the server's command. All connections go out to the
-node: one for reports, and spare ones on which the node later sends HTTP requests. Their bytes are passed to the server
-unread. Without a token, it only tries whether it would work. A shared job has a command for each model, and is run by
-share.py, which it reads from descriptor 4 after the modules that it imports.
+It reads three lines of JSON from descriptor 3: its settings, the server's command, and a shared job's GPU settings.
+All connections go out to the node: one for reports, and spare ones on which the node later sends HTTP requests. Their
+bytes are passed to the server unread. Without a token, it only tries whether it would work. A shared job has a command
+for each model, and is run by share.py, which it reads from descriptor 4 after the modules that it imports.
 
 Its arguments are the log's path, `finished` or `aborted` for the site's setup, and that one's exit code. Further
 arguments replace the configured server: a command, or `--port N` for a server that already runs on loopback.
@@ -701,6 +701,7 @@ def load_sharing() -> types.ModuleType:
 def main() -> int:
     with open(3, encoding="utf-8") as file:
         settings, command = Settings(**json.loads(file.readline())), json.loads(file.readline())
+        gpu_fields = json.loads(file.readline())
     log = Log(sys.argv[1])
     setup = Setup(is_aborted=sys.argv[2] == "aborted", exit_code=int(sys.argv[3]))
     if setup.problem:
@@ -712,7 +713,9 @@ def main() -> int:
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)
     try:
         if isinstance(command, dict):
-            return int(load_sharing().SharedJob(settings, setup, log, command).serve(folder))
+            share = load_sharing()
+            job = share.SharedJob(Node(settings), setup, log, command, share.GPUSettings(**gpu_fields))
+            return int(job.serve(folder))
         return Job(Node(settings), setup, log).run(sys.argv[4:] or command, folder)
     except Refused as error:
         log.say(f"stopping: {error}")

@@ -10,6 +10,7 @@ import functools
 import glob
 import os
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 ROCR = "ROCR_VISIBLE_DEVICES"
 CUDA = "CUDA_VISIBLE_DEVICES"
@@ -19,6 +20,12 @@ SERVER_VARIABLES = (CUDA, HIP, LEVEL_ZERO)
 #: These would filter a server's GPUs a second time.
 REMOVED_VARIABLES = (ROCR, "GPU_DEVICE_ORDINAL")
 NO_GPU = ("", "-1", "NoDevFiles")
+
+
+@dataclass
+class GPUSettings:
+    #: Scales `{gpuShare}`, because a server takes more memory than its option says.
+    memory_fraction: float = 0.9
 
 
 def find_gpus() -> list[str] | None:

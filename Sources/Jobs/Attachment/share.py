@@ -18,8 +18,8 @@ import traceback
 from dataclasses import asdict, dataclass
 from typing import NoReturn
 
-from attach import Job, Log, Node, Refused, Settings, Setup, descendants
-from gpus import find_gpus, name_gpus, restrict_to
+from attach import Job, Log, Node, Refused, Setup, descendants
+from gpus import GPUSettings, find_gpus, name_gpus, restrict_to
 
 #: Shares of a GPU are counted in thousandths.
 WHOLE = 1000
@@ -69,8 +69,10 @@ def send_signal(pid: int, number: int) -> None:
 
 
 class SharedJob(Job):
-    def __init__(self, settings: Settings, setup: Setup, log: Log, commands: dict[str, list[str]]) -> None:
-        super().__init__(Node(settings), setup, log)
+    def __init__(self, node: Node, setup: Setup, log: Log, commands: dict[str, list[str]],
+                 gpu_settings: GPUSettings) -> None:
+        super().__init__(node, setup, log)
+        self.gpu_settings = gpu_settings
         self.commands = commands
         self.digests = {model: digest(command) for model, command in commands.items()}
         self.gpus = find_gpus()
@@ -168,7 +170,8 @@ class SharedJob(Job):
         try:
             adopt_orphans()
             restrict_to(gpus)
-            command = [word.replace("{gpuShare}", f"{order.share / WHOLE:g}") for word in self.commands[order.model]]
+            share = order.share / WHOLE * self.gpu_settings.memory_fraction
+            command = [word.replace("{gpuShare}", f"{share:g}") for word in self.commands[order.model]]
             self.node.speak_for(order.name)
             job = Job(self.node, Setup(is_aborted=False, exit_code=0), log)
             # The order to stop may have come before the keeper had its own handler.

@@ -37,7 +37,10 @@ package final class GlobusLauncher: Launcher {
     package static let functionSource: String = {
         let texts = JSONWriter.object {
             $0.field(
-                "script", JobScript.text(name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: #"["@COMMAND@"]"#))
+                "script",
+                JobScript.text(
+                    name: "@NAME@", setup: "@SETUP@", contact: "@CONTACT@", command: #"["@COMMAND@"]"#,
+                    gpuSettings: "@GPU_SETTINGS@"))
             $0.field("slurm setup", "")
             $0.field("slurm list", SlurmListing.commands)
             $0.field("slurm cancel", SlurmLauncher.cancelCommands(id: "@ID@"))
@@ -122,6 +125,9 @@ package final class GlobusLauncher: Launcher {
         // The function of release 0.2.0 takes a shared job's recipe for a wrong one.
         if error.hasSuffix(#"has the unknown field "commands""#) {
             throw LaunchError("a shared job needs a newer meshnode_jobs: run meshnode globus register")
+        }
+        for key in ["gpuMemoryFraction"] where error.hasSuffix(#"has the unknown field "\#(key)""#) {
+            throw LaunchError("\(key) needs a newer meshnode_jobs: run meshnode globus register")
         }
         let reason = result["errorOutput"]?.text.flatMap { SchedulerText.reason(inErrorOutput: $0.utf8) }
         throw LaunchError(reason ?? printable(error.utf8, limit: 400))

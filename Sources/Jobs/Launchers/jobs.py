@@ -5,6 +5,7 @@ file `MODEL.json` of the folder that the endpoint's variable MESHNODE_JOBS names
     {"setup": "<bash>", "command": ["vllm", "serve", "...", "{socket}"], "options": ["--gpus=4"],
      "walltimeSeconds": 3600}
 A shared job has the file `NAME.json`, in which "commands": {"MODEL": [...]} takes the place of "command".
+It may also have "gpuMemoryFraction".
 MESHNODE_SCHEDULER is `slurm` or `pbs`.
 
 The orders, each with {"version": 1}, and their results:
@@ -53,6 +54,9 @@ HOSTS = r"[A-Za-z0-9._,\[\]-]{1,2000}"
 HOST_OPTIONS = ("--nodelist", "-w", "--nodefile", "-F", "--exclude", "-x")
 PBS_DEFAULTS = (("-o", "/dev/null"), ("-j", "oe"), ("-k", "doe"), ("-S", "/bin/bash"), ("-f",))
 ERROR_OUTPUT_CHARACTERS = 8192
+#: A shared job's settings for its GPUs, each with its name in the job's program.
+GPU_SETTINGS = {"gpuMemoryFraction": "memory_fraction"}
+MIN_MEMORY_FRACTION = 0.1
 
 
 class Refusal(Exception):
@@ -115,6 +119,7 @@ class Recipe:
         self.command: list[str] | dict[str, list[str]] = fields.pop("commands" if self.is_shared else "command", None)
         self.options: list[str] = fields.pop("options", [])
         self.walltime_seconds: int = fields.pop("walltimeSeconds", 14400)
+        self.gpu_settings = {name: fields.pop(key) for key, name in GPU_SETTINGS.items() if key in fields}
         problem = f"has the unknown field {json.dumps(min(fields))}" if fields else self.problem()
         if problem:
             raise Refusal(f"{path.name} in MESHNODE_JOBS {problem}")
@@ -135,10 +140,20 @@ class Recipe:
             return "needs a string as setup"
         if not isinstance(self.walltime_seconds, int) or self.walltime_seconds < 60:
             return "needs a whole number of at least 60 as walltimeSeconds"
+        return self.gpu_problem()
+
+    def gpu_problem(self) -> str | None:
+        if self.gpu_settings and not self.is_shared:
+            return f"is no shared job's, so it cannot have {' or '.join(GPU_SETTINGS)}"
+        fraction = self.gpu_settings.get("memory_fraction", 1)
+        if type(fraction) not in (int, float) or not MIN_MEMORY_FRACTION <= fraction <= 1:
+            return f"needs a number from {MIN_MEMORY_FRACTION} to 1 as gpuMemoryFraction"
         return None
 
     def digest(self) -> str:
-        return hashlib.sha256(json.dumps([self.setup, self.command, self.options]).encode()).hexdigest()
+        # Settings that are unset add nothing, so that the jobs of earlier releases keep their digests.
+        parts = [self.setup, self.command, self.options, *self.gpu_settings.items()]
+        return hashlib.sha256(json.dumps(parts).encode()).hexdigest()
 
 
 class LoginNode:
@@ -251,7 +266,7 @@ class LoginNode:
             raise Refusal(f"its task reached the endpoint {time.time() - not_after:.0f} s too late")
         # In one pass, so that no value is searched for placeholders. JSON has no line end, which could end its place.
         values = {"@NAME@": name, "'@SETUP@'": shlex.quote(recipe.setup or ":"), "@CONTACT@": json.dumps(contact),
-                  '["@COMMAND@"]': json.dumps(recipe.command)}
+                  '["@COMMAND@"]': json.dumps(recipe.command), "@GPU_SETTINGS@": json.dumps(recipe.gpu_settings)}
         script = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], TEXTS["script"])
         seconds = recipe.walltime_seconds if contact.get("token") else min(recipe.walltime_seconds, PROBE_SECONDS)
         program = "sbatch" if self.scheduler == "slurm" else "qsub"

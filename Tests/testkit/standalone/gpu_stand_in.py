@@ -12,6 +12,8 @@ import signal
 import sys
 
 VARIABLES = ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "ROCR_VISIBLE_DEVICES")
+#: The shares of a full GPU add up to the default of `gpuMemoryFraction`.
+FULL = 0.9
 
 
 def is_in_use(path: pathlib.Path) -> bool:
@@ -44,7 +46,8 @@ def main() -> None:
         fcntl.flock(record, fcntl.LOCK_EX)
         os.write(record, json.dumps({
             "model": model, "share": share, "gpus": gpus, "job": job, "pid": os.getpid(), "keeper": os.getppid(),
-            "isOverbooked": fullest > 1.0001, "variables": [os.environ.get(name) for name in VARIABLES]}).encode())
+            "isOverbooked": fullest > FULL + 0.0001,
+            "variables": [os.environ.get(name) for name in VARIABLES]}).encode())
         os.rename(folder / "new", folder / f"{len(earlier)}.start")
     if "--deaf" in options:
         for number in (signal.SIGINT, signal.SIGTERM):
