@@ -10,6 +10,8 @@ package enum JobProbe {
     package enum Outcome: Equatable {
         case passed(String)
         case failed(String)
+        /// The first host of a shared job has fewer GPUs than declared.
+        case tooFewGPUs(String)
         /// The job's script has not begun, or has nowhere to write.
         case noLog(ending: String)
         /// The job has not ended in time, or never would, and is cancelled.
@@ -49,7 +51,10 @@ package enum JobProbe {
             return .noLog(ending: ending.text)
         }
         let verdict = printable(line.utf8, limit: 400).replacing("meshnode: ", with: "")
-        return verdict.hasPrefix("probe passed") ? .passed(verdict) : .failed(verdict)
+        guard verdict.hasPrefix("probe passed") else { return .failed(verdict) }
+        let found = verdict.firstRange(of: "; GPUs: ").flatMap { Int(verdict[$0.upperBound...]) }
+        guard let found, let declared = recipe.gpus, found < declared else { return .passed(verdict) }
+        return .tooFewGPUs("its job's first host has \(found) of the \(declared) GPUs that gpus declares")
     }
 
     private static func reasonToCancel(_ report: JobReport, isLate: Bool, timeoutSeconds: Double) -> String? {

@@ -132,6 +132,8 @@ def test_a_job_with_fewer_gpus_than_declared_uses_those_that_it_has(tmp_path):
                  SECONDS)
         sites.answer("b")
         assert sites.running() == {"b": ["GPU-5e1f"]}
+        checked = run("doctor", "--config", sites.gpu.path, "--submit", environment={"HOME": str(tmp_path)})
+        assert checked.returncode == 1 and "has 1 of the 2 GPUs" in checked.stdout
 
 
 def test_a_node_that_is_killed_during_a_swap_finds_its_servers_again(tmp_path):

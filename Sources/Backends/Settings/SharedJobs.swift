@@ -19,6 +19,7 @@ extension NodeConfiguration {
             var complete = settings
             let commands = tenants.map { ($0.id, $0.job?.recipe.command ?? []) }
             complete.backend.recipe.commands = Dictionary(commands) { first, _ in first }
+            complete.backend.recipe.gpus = settings.gpus
             return complete
         }
     }

@@ -707,7 +707,11 @@ def main() -> int:
     if setup.problem:
         log.say(setup.problem)
     if not settings.token:
-        log.say(probe(settings, setup, list(command.values()) if isinstance(command, dict) else [command]))
+        verdict = probe(settings, setup, list(command.values()) if isinstance(command, dict) else [command])
+        if isinstance(command, dict) and verdict.startswith("probe passed"):
+            share = load_sharing()
+            verdict = share.probe_gpus(verdict)
+        log.say(verdict)
         return 0
     # The path of a socket must be short, which a job's TMPDIR may not be.
     folder = tempfile.mkdtemp(prefix="meshnode-", dir="/tmp" if len(tempfile.gettempdir()) > 60 else None)

@@ -50,6 +50,12 @@ class Tenant:
     stop_ordered_at: float | None = None
 
 
+def probe_gpus(verdict: str) -> str:
+    """Completes the verdict of a probe that has passed so far. The node reads the number at its end."""
+    gpus = find_gpus()
+    return verdict if gpus is None else f"{verdict}; GPUs: {len(gpus)}"
+
+
 def digest(command: list[str]) -> str:
     return hashlib.sha256("\0".join(command).encode()).hexdigest()[:16]
 

@@ -41,6 +41,7 @@ extension Doctor {
     }
 
     static let meshPortAdvice = "start the node, or set nodeAddress or proxy in the backend"
+    static let gpuCountAdvice = "lower gpus, or make options and setup give the job that many on one host"
     static let noLogAdvice =
         "check that the home directory and any output file in options exist on compute nodes, "
         + "and that ~/.bash_profile does not exec another shell"
@@ -69,6 +70,7 @@ extension Doctor {
         case .passed(let verdict): return .ok("job", "\(model): \(verdict)")
         case .cancelled(let reason):
             return .fail("job", "\(model): \(reason)", "correct backend.options, or try again later")
+        case .tooFewGPUs(let reason): return .fail("job", "\(model): \(reason)", gpuCountAdvice)
         case .noLog(let ending): return .fail("job", "\(model): its job \(ending), and wrote no log", noLogAdvice)
         case .failed(let verdict):
             let advice = verdict.contains(mesh.host) ? meshPortAdvice : "correct backend.setup or backend.command"

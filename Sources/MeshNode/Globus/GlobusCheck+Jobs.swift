@@ -41,6 +41,7 @@ extension GlobusCheck {
         switch outcome {
         case .passed(let verdict): return "\(verdict); this site can use both styles"
         case .cancelled(let reason): throw CheckFailure(reason, advice: "--timeout-seconds waits longer")
+        case .tooFewGPUs(let reason): throw CheckFailure(reason, advice: Doctor.gpuCountAdvice)
         case .noLog(let ending): throw CheckFailure("its job \(ending), and wrote no log", advice: Doctor.noLogAdvice)
         case .failed(let verdict) where verdict.contains(mesh.host):
             throw CheckFailure(

@@ -40,6 +40,8 @@ package struct JobRecipe: Codable, Equatable, Sendable {
     package var command: [String] = []
     /// A shared job has these instead, by model.
     package var commands: [String: [String]]?
+    /// How many GPUs a shared job is declared to have.
+    package var gpus: Int?
     /// The part of a GPU's memory that the servers of a shared job divide; nil for the job's default.
     package var gpuMemoryFraction: Double?
     /// Arguments of `sbatch` or `qsub`.
