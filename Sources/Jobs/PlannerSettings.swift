@@ -47,6 +47,7 @@ extension Planner.Settings {
         var parts = [[setup ?? ""], backend.recipe.command, backend.recipe.options, address + more]
         // Settings that are unset add nothing, so that the jobs of earlier releases keep their digests.
         if let fraction = backend.recipe.gpuMemoryFraction { parts.append(["gpuMemoryFraction", "\(fraction)"]) }
+        if let check = backend.recipe.gpuCheck { parts.append(["gpuCheck", check]) }
         recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
     }
 

@@ -138,3 +138,19 @@ def test_a_shared_job_says_that_it_needs_a_newer_function(site):
     register(site.node.configuration)
     assert problem not in site.status()
     wait_for("the shared job answers", lambda: site.node.chat("shared").is_success, SECONDS)
+
+
+@pytest.mark.parametrize("release", ["28bc51b4"])
+def test_a_shared_job_needs_a_newer_function_only_for_gpu_settings(site, tmp_path):
+    old = site.register_as_released()
+
+    def share(fields):
+        fields.update(models=[SHARED_MODEL], sharedJobs=[SHARED_JOB])
+        fields["globusCompute"].update(requestsPerTenSeconds=500)
+
+    change(site.node.configuration, share)
+    site.node.start(PROGRAM)
+    wait_for("the shared job answers", lambda: site.node.chat("shared").is_success, SECONDS)
+    change(tmp_path / "cluster/a100.json", lambda fields: fields.update(gpuCheck="true"))
+    assert "gpuCheck needs a newer meshnode_jobs" in site.check().stdout
+    assert site.registrations() == len(old)

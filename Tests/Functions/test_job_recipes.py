@@ -15,7 +15,7 @@ def recipe(folder, fields):
 
 
 def test_only_a_setting_that_is_set_changes_the_digest(tmp_path):
-    changes = [{}, {"gpuMemoryFraction": 0.8}, {"gpuMemoryFraction": 1}]
+    changes = [{}, {"gpuMemoryFraction": 0.8}, {"gpuMemoryFraction": 1}, {"gpuCheck": "a"}, {"gpuCheck": "b"}]
     digests = [recipe(tmp_path, SHARED | change).digest() for change in changes]
     assert digests[0] == hashlib.sha256(b'["", {"m": ["server", "{socket}"]}, []]').hexdigest()
     assert len(set(digests)) == len(changes)
@@ -23,6 +23,7 @@ def test_only_a_setting_that_is_set_changes_the_digest(tmp_path):
 
 @pytest.mark.parametrize("fields, words", [
     *[(SHARED | {"gpuMemoryFraction": value}, "a number from 0.1 to 1") for value in (0, 90, "0.9", True, None)],
+    (SHARED | {"gpuCheck": ["true"]}, "a string as gpuCheck"),
     ({"command": ["server", "{socket}"], "gpuMemoryFraction": 1}, "is no shared job's")])
 def test_a_bad_setting_is_named(tmp_path, fields, words):
     with pytest.raises(Refusal, match=words):

@@ -168,6 +168,19 @@ def test_a_local_job_ends_before_the_next_and_goes_with_its_last_model(tmp_path)
         assert sites.running() == {}
 
 
+@pytest.mark.slow
+def test_a_changed_gpu_setting_replaces_the_job(tmp_path):
+    with SharedSites(tmp_path, [tenant(tmp_path, "a", servers={"min": 1})]) as sites:
+        sites.answer("a")
+        sites.gpu.reload(sharedJobs=[{**sites.job, "gpuMemoryFraction": 0.75}])
+        wait_for("the new share", lambda: [start["share"] for start in sites.starts()] == [0.9, 0.75], SECONDS)
+        check = "echo 'ECC error'\n[ $CUDA_VISIBLE_DEVICES = 0 ]"
+        sites.gpu.reload(sharedJobs=[{**sites.job, "gpuMemoryFraction": 0.75, "gpuCheck": check}])
+        checked = run("doctor", "--config", sites.gpu.path, "--submit", environment={"HOME": str(tmp_path)})
+        assert "GPU 1 fails gpuCheck: exit code 1: ECC error" in " ".join(checked.stdout.split())
+        wait_for("a third job", lambda: len({start["job"] for start in sites.starts()}) == 3, SECONDS)
+
+
 def test_a_cancelled_job_finishes_its_requests_and_is_replaced(tmp_path):
     with SharedSites(tmp_path, [tenant(tmp_path, "a")]) as sites, concurrent.futures.ThreadPoolExecutor() as users:
         held = users.submit(sites.answer, "a", f"hold {tmp_path}")
@@ -237,7 +250,8 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, name) for name in ("a", "b", "unknown")]
     commands = {entry["id"]: entry["backend"].pop("command") for entry in models}
     del commands["unknown"]
-    (tmp_path / "gpus.json").write_text(json.dumps({"commands": commands, "gpuMemoryFraction": 0.5}))
+    recipe = {"commands": commands, "gpuMemoryFraction": 0.5, "gpuCheck": "echo $CUDA_VISIBLE_DEVICES >>~/checked"}
+    (tmp_path / "gpus.json").write_text(json.dumps(recipe))
     environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path), "MESHNODE_JOBS": str(tmp_path),
                    "MESHNODE_SCHEDULER": "pbs"}
     (tmp_path / "secret").touch(0o600)
@@ -249,6 +263,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
                          endpoint=ENDPOINT, gpus=1) as sites:
             assert [sites.answer(name) for name in "ab"] == ["a Hello.", "b Hello."]
             assert [start["share"] for start in sites.starts()] == [0.5, 0.5]
+            assert (tmp_path / "checked").read_text().split().count("0") >= 2
             assert "its job has no command for it" in sites.gpu.ask(name="unknown").text
 
 
@@ -259,6 +274,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
     ({}, [{"command": []}], "has no backend.command"),
     ({}, [{"gpus": 0.6}] * 3, "take 2 such jobs; raise max or gpus, or lower a min"),
     ({"gpuMemoryFraction": 90}, [{}], "a number from 0.1 to 1"),
+    ({"scheduler": "globusCompute", "endpoint": ENDPOINT, "gpuCheck": "true"}, [{}], "unknown key"),
     ({"max": 2}, [{}], "a second local job would have the same GPUs"),
     ({"options": ["-p", "gpu"]}, [{}], "unknown key")])
 def test_bad_settings_are_named(tmp_path, job, backends, words):

@@ -53,6 +53,7 @@ package struct SharedJobSettings: Equatable, Sendable {
         if scheduler != .globusCompute {
             table.list("commandEnvironment", &commandEnvironment, atMost: 64) { $0.environmentVariable() }
             table.number("gpuMemoryFraction", &backend.recipe.gpuMemoryFraction, in: 0.1...1)
+            table.text("gpuCheck", &backend.recipe.gpuCheck) { $0.script(length: 1...65_536, allowed: "shell commands") }
         }
         backend.visitAttachment(table)
         if scheduler == .local, max > 1 {

@@ -41,6 +41,8 @@ extension JobRecipe {
     fileprivate var gpuJSON: String {
         JSONWriter.object {
             if let gpuMemoryFraction { $0.field("memory_fraction", gpuMemoryFraction) }
+            if let gpuCheck { $0.field("check", gpuCheck) }
+            $0.field("count", gpus)
         }
     }
 
@@ -62,6 +64,10 @@ enum JobScript {
     private static let sharingModules = """
         # module: gpus
         \(String(cString: job_gpus_module))
+        # module: background
+        \(String(cString: job_background_module))
+        # module: gpu_checks
+        \(String(cString: job_gpu_checks_module))
         # module: share
         \(String(cString: job_share_program))
         """

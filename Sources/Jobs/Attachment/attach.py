@@ -710,7 +710,7 @@ def main() -> int:
         verdict = probe(settings, setup, list(command.values()) if isinstance(command, dict) else [command])
         if isinstance(command, dict) and verdict.startswith("probe passed"):
             share = load_sharing()
-            verdict = share.probe_gpus(verdict)
+            verdict = share.probe_gpus(verdict, share.GPUSettings(**gpu_fields), log)
         log.say(verdict)
         return 0
     # The path of a socket must be short, which a job's TMPDIR may not be.

@@ -26,6 +26,10 @@ NO_GPU = ("", "-1", "NoDevFiles")
 class GPUSettings:
     #: Scales `{gpuShare}`, because a server takes more memory than its option says.
     memory_fraction: float = 0.9
+    #: Shell commands that fail for a faulty GPU.
+    check: str = ""
+    #: How many GPUs the job is declared to have. An endpoint's recipe does not say.
+    count: int | None = None
 
 
 def find_gpus() -> list[str] | None:

@@ -19,6 +19,8 @@ from dataclasses import asdict, dataclass
 from typing import NoReturn
 
 from attach import Job, Log, Node, Refused, Setup, descendants
+from background import adopt_orphans, send_signal
+from gpu_checks import GPUChecks, printable
 from gpus import GPUSettings, find_gpus, name_gpus, restrict_to
 
 #: Shares of a GPU are counted in thousandths.
@@ -27,7 +29,6 @@ REPORT_SECONDS = 0.5
 POLL_SECONDS = 0.05
 #: A keeper that has not ended this long after the order to stop is killed.
 STOP_SECONDS = 15.0
-PR_SET_CHILD_SUBREAPER = 36
 
 
 @dataclass
@@ -50,28 +51,22 @@ class Tenant:
     stop_ordered_at: float | None = None
 
 
-def probe_gpus(verdict: str) -> str:
+def probe_gpus(verdict: str, settings: GPUSettings, log: Log) -> str:
     """Completes the verdict of a probe that has passed so far. The node reads the number at its end."""
     gpus = find_gpus()
+    checks = GPUChecks(settings, gpus, log, processes=set())
+    checks.start_all()
+    while checks.pending:
+        time.sleep(POLL_SECONDS)
+        checks.poll(time.monotonic())
+    if checks.faulty:
+        gpu = min(checks.faulty)
+        return f"probe failed: GPU {gpu} fails gpuCheck: {checks.faulty[gpu]}"
     return verdict if gpus is None else f"{verdict}; GPUs: {len(gpus)}"
 
 
 def digest(command: list[str]) -> str:
     return hashlib.sha256("\0".join(command).encode()).hexdigest()[:16]
-
-
-def adopt_orphans() -> bool:
-    """Makes this process the parent of descendants that lose theirs, so that none gets out of sight."""
-    try:
-        import ctypes
-        return bool(ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0)
-    except (ImportError, OSError, AttributeError):
-        return False
-
-
-def send_signal(pid: int, number: int) -> None:
-    with contextlib.suppress(OSError):
-        os.kill(pid, number)
 
 
 class SharedJob(Job):
@@ -85,8 +80,11 @@ class SharedJob(Job):
         self.tenants: dict[str, Tenant] = {}
         #: How the servers have ended that are still ordered.
         self.ended: dict[str, str] = {}
-        #: What `setup` has left running.
+        #: What `setup` has left running, and the job's own tasks.
         self.helpers = set(descendants(os.getpid()))
+        self.checks = GPUChecks(gpu_settings, self.gpus, log, self.helpers)
+        #: When each order first had room.
+        self.had_room_at: dict[str, float] = {}
 
     def serve(self, folder: str) -> int:
         status = self.introduce()
@@ -95,12 +93,25 @@ class SharedJob(Job):
         if not adopt_orphans():
             self.log.say("this Python has no ctypes, so the processes that a crashed server leaves cannot be found")
         try:
-            return self.follow_node(folder)
+            status = self.check_all_gpus()
+            return self.follow_node(folder) if status is None else status
         finally:
+            self.checks.stop()
             while self.tenants:
                 self.stop_all_but(set())
                 self.collect_ended()
                 time.sleep(POLL_SECONDS)
+
+    def check_all_gpus(self) -> int | None:
+        """Returns the exit code if the job is not to go on. Without an inventory, it gets no orders meanwhile."""
+        self.checks.start_all()
+        while self.checks.pending:
+            time.sleep(REPORT_SECONDS)
+            self.checks.poll(time.monotonic())
+            stop = self.report("ending" if self.warnings else "loading")
+            if stop or self.warnings:
+                return self.stop(stop)
+        return None
 
     def follow_node(self, folder: str) -> int:
         reported_at = 0.0
@@ -111,6 +122,9 @@ class SharedJob(Job):
                 for tenant in self.tenants.values():
                     if tenant.ending is None:
                         send_signal(tenant.keeper, signal.SIGTERM)
+            # The signal that ends a job also ends its checks, which says nothing of the GPUs.
+            if not self.warnings:
+                self.checks.poll(time.monotonic())
             if self.collect_ended() or time.monotonic() - reported_at >= REPORT_SECONDS:
                 stop = self.report("ending" if is_ending else "listening", inventory=self.inventory())
                 if stop or is_ending and not self.tenants or self.warnings > 1:
@@ -122,19 +136,23 @@ class SharedJob(Job):
             time.sleep(POLL_SECONDS)
 
     def inventory(self) -> dict[str, object]:
+        names = {} if self.gpus is None else {"names": [printable(name) for name in self.gpus]}
         return {"gpus": None if self.gpus is None else len(self.gpus), "commands": self.digests, "ended": self.ended,
-                "servers": [asdict(tenant.order) for tenant in self.tenants.values()]}
+                "servers": [asdict(tenant.order) for tenant in self.tenants.values()],
+                "faulty": {str(gpu): reason for gpu, reason in self.checks.faulty.items()}, **names}
 
     def carry_out(self, orders: list[Order], folder: str) -> None:
         names = {order.name for order in orders}
         self.ended = {name: ending for name, ending in self.ended.items() if name in names}
+        self.had_room_at = {name: moment for name, moment in self.had_room_at.items() if name in names}
         self.stop_all_but(names)
         for order in orders:
             if order.name in self.tenants or order.name in self.ended or self.warnings:
                 continue
             if problem := self.problem_with(order):
                 self.ended[order.name] = problem
-            elif self.has_room_for(order):
+            elif self.has_room_for(order) and self.require_checks(order):
+                self.checks.on_used(order.gpus)
                 self.start(order, folder)
 
     def problem_with(self, order: Order) -> str | None:
@@ -143,7 +161,13 @@ class SharedJob(Job):
         has_gpus = all(gpu >= 0 and (self.gpus is None or gpu < len(self.gpus)) for gpu in order.gpus)
         if not has_gpus or not 0 < order.share <= WHOLE or not re.fullmatch("[A-Za-z0-9-]+", order.name):
             return "its order is invalid"
-        return None
+        return next((f"GPU {gpu} has failed its check" for gpu in order.gpus if gpu in self.checks.faulty), None)
+
+    def require_checks(self, order: Order) -> bool:
+        """Returns whether its GPUs have passed. One that is in use is not checked, which could disturb its servers."""
+        used = {gpu for tenant in self.tenants.values() for gpu in tenant.order.gpus}
+        ordered_at = self.had_room_at.setdefault(order.name, time.monotonic())
+        return self.checks.require([gpu for gpu in order.gpus if gpu not in used], ordered_at)
 
     def has_room_for(self, order: Order) -> bool:
         """The node plans the same, but only the job knows for sure which processes are left."""

@@ -126,7 +126,7 @@ package final class GlobusLauncher: Launcher {
         if error.hasSuffix(#"has the unknown field "commands""#) {
             throw LaunchError("a shared job needs a newer meshnode_jobs: run meshnode globus register")
         }
-        for key in ["gpuMemoryFraction"] where error.hasSuffix(#"has the unknown field "\#(key)""#) {
+        for key in ["gpuCheck", "gpuMemoryFraction"] where error.hasSuffix(#"has the unknown field "\#(key)""#) {
             throw LaunchError("\(key) needs a newer meshnode_jobs: run meshnode globus register")
         }
         let reason = result["errorOutput"]?.text.flatMap { SchedulerText.reason(inErrorOutput: $0.utf8) }

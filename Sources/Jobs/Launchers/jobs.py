@@ -5,7 +5,7 @@ file `MODEL.json` of the folder that the endpoint's variable MESHNODE_JOBS names
     {"setup": "<bash>", "command": ["vllm", "serve", "...", "{socket}"], "options": ["--gpus=4"],
      "walltimeSeconds": 3600}
 A shared job has the file `NAME.json`, in which "commands": {"MODEL": [...]} takes the place of "command".
-It may also have "gpuMemoryFraction".
+It may also have "gpuMemoryFraction" and "gpuCheck".
 MESHNODE_SCHEDULER is `slurm` or `pbs`.
 
 The orders, each with {"version": 1}, and their results:
@@ -55,7 +55,7 @@ HOST_OPTIONS = ("--nodelist", "-w", "--nodefile", "-F", "--exclude", "-x")
 PBS_DEFAULTS = (("-o", "/dev/null"), ("-j", "oe"), ("-k", "doe"), ("-S", "/bin/bash"), ("-f",))
 ERROR_OUTPUT_CHARACTERS = 8192
 #: A shared job's settings for its GPUs, each with its name in the job's program.
-GPU_SETTINGS = {"gpuMemoryFraction": "memory_fraction"}
+GPU_SETTINGS = {"gpuMemoryFraction": "memory_fraction", "gpuCheck": "check"}
 MIN_MEMORY_FRACTION = 0.1
 
 
@@ -148,6 +148,8 @@ class Recipe:
         fraction = self.gpu_settings.get("memory_fraction", 1)
         if type(fraction) not in (int, float) or not MIN_MEMORY_FRACTION <= fraction <= 1:
             return f"needs a number from {MIN_MEMORY_FRACTION} to 1 as gpuMemoryFraction"
+        if not isinstance(self.gpu_settings.get("check", ""), str):
+            return "needs a string as gpuCheck"
         return None
 
     def digest(self) -> str:

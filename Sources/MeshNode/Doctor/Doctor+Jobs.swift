@@ -72,6 +72,8 @@ extension Doctor {
             return .fail("job", "\(model): \(reason)", "correct backend.options, or try again later")
         case .tooFewGPUs(let reason): return .fail("job", "\(model): \(reason)", gpuCountAdvice)
         case .noLog(let ending): return .fail("job", "\(model): its job \(ending), and wrote no log", noLogAdvice)
+        case .failed(let verdict) where verdict.contains("fails gpuCheck"):
+            return .fail("job", "\(model): \(verdict)", "correct gpuCheck, or report the GPU to the host's administrators")
         case .failed(let verdict):
             let advice = verdict.contains(mesh.host) ? meshPortAdvice : "correct backend.setup or backend.command"
             return .fail("job", "\(model): \(verdict)", advice)

@@ -44,6 +44,8 @@ package struct JobRecipe: Codable, Equatable, Sendable {
     package var gpus: Int?
     /// The part of a GPU's memory that the servers of a shared job divide; nil for the job's default.
     package var gpuMemoryFraction: Double?
+    /// Shell commands that a shared job runs for one GPU, and that fail if it is faulty.
+    package var gpuCheck: String?
     /// Arguments of `sbatch` or `qsub`.
     package var options: [String] = []
     package var walltimeSeconds = 14_400

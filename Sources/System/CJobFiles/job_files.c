@@ -8,6 +8,14 @@ const char *const job_gpus_module = (const char *)(const unsigned char[]) {
     #embed "../../Jobs/Attachment/gpus.py" suffix(, 0)
 };
 
+const char *const job_background_module = (const char *)(const unsigned char[]) {
+    #embed "../../Jobs/Attachment/background.py" suffix(, 0)
+};
+
+const char *const job_gpu_checks_module = (const char *)(const unsigned char[]) {
+    #embed "../../Jobs/Attachment/gpu_checks.py" suffix(, 0)
+};
+
 const char *const job_share_program = (const char *)(const unsigned char[]) {
     #embed "../../Jobs/Attachment/share.py" suffix(, 0)
 };
