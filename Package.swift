@@ -117,7 +117,7 @@ let package = Package(
         capability("FirstAPI"),
         capability(
             "Jobs", ["CJobFiles"],
-            exclude: ["attach", "gpus", "background", "gpu_checks", "share"].map { "Attachment/\($0).py" }
+            exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share"].map { "Attachment/\($0).py" }
                 + ["Launchers/jobs.py"]),
         capability("Operations", ["Findings", "Console"]),
         capability("Quotas"),

@@ -68,6 +68,8 @@ enum JobScript {
         \(String(cString: job_background_module))
         # module: gpu_checks
         \(String(cString: job_gpu_checks_module))
+        # module: strays
+        \(String(cString: job_strays_module))
         # module: share
         \(String(cString: job_share_program))
         """

@@ -22,6 +22,7 @@ from attach import Job, Log, Node, Refused, Setup, descendants
 from background import adopt_orphans, send_signal
 from gpu_checks import GPUChecks, printable
 from gpus import GPUSettings, find_gpus, name_gpus, restrict_to
+from strays import Strays
 
 #: Shares of a GPU are counted in thousandths.
 WHOLE = 1000
@@ -29,6 +30,8 @@ REPORT_SECONDS = 0.5
 POLL_SECONDS = 0.05
 #: A keeper that has not ended this long after the order to stop is killed.
 STOP_SECONDS = 15.0
+#: A job that ends waits this long for a scheduler or a container's daemon to stop its servers.
+EXIT_SECONDS = 60.0
 
 
 @dataclass
@@ -46,6 +49,7 @@ class Tenant:
 
     order: Order
     keeper: int
+    strays: Strays
     #: How its keeper has ended; None while that runs.
     ending: str | None = None
     stop_ordered_at: float | None = None
@@ -97,7 +101,8 @@ class SharedJob(Job):
             return self.follow_node(folder) if status is None else status
         finally:
             self.checks.stop()
-            while self.tenants:
+            deadline = time.monotonic() + EXIT_SECONDS
+            while self.tenants and (time.monotonic() < deadline or descendants(os.getpid(), without=self.helpers)):
                 self.stop_all_but(set())
                 self.collect_ended()
                 time.sleep(POLL_SECONDS)
@@ -181,17 +186,18 @@ class SharedJob(Job):
 
     def start(self, order: Order, folder: str) -> None:
         gpus = name_gpus(self.gpus, order.gpus)
+        strays = Strays(order.model, self.commands[order.model], folder, self.log)
         try:
             keeper = os.fork()
         except OSError as error:
             self.ended[order.name] = f"it cannot be started: {error.strerror}"
             return
         if keeper == 0:
-            self.keep(order, gpus, folder)
-        self.tenants[order.name] = Tenant(order, keeper)
+            self.keep(order, gpus, strays, folder)
+        self.tenants[order.name] = Tenant(order, keeper, strays)
         self.log.say(f"starting {order.model} on GPUs {gpus}")
 
-    def keep(self, order: Order, gpus: str, job_folder: str) -> NoReturn:
+    def keep(self, order: Order, gpus: str, strays: Strays, job_folder: str) -> NoReturn:
         """Runs in the keeper's process."""
         status = 1
         with contextlib.suppress(OSError):
@@ -208,7 +214,7 @@ class SharedJob(Job):
             job.warnings = max(job.warnings, self.warnings)
             folder = tempfile.mkdtemp(dir=job_folder)
             try:
-                status = job.run(command, folder)
+                status = job.run(strays.prepare(command), folder)
             finally:
                 shutil.rmtree(folder, ignore_errors=True)
         except Refused as error:
@@ -227,6 +233,7 @@ class SharedJob(Job):
                 continue
             if tenant.stop_ordered_at is None:
                 tenant.stop_ordered_at = now
+                tenant.strays.look_for_srun(tenant.keeper)
                 send_signal(tenant.keeper, signal.SIGTERM)
             elif now - tenant.stop_ordered_at > STOP_SECONDS:
                 send_signal(tenant.keeper, signal.SIGKILL)
@@ -243,9 +250,10 @@ class SharedJob(Job):
             send_signal(pid, signal.SIGKILL)
         if leftovers:
             return False
-        for tenant in ended:
+        gone = [tenant for tenant in ended if tenant.strays.stop(self.helpers, time.monotonic())]
+        for tenant in gone:
             self.forget(tenant)
-        return True
+        return bool(gone)
 
     def reap(self) -> None:
         with contextlib.suppress(ChildProcessError):

@@ -16,6 +16,10 @@ const char *const job_gpu_checks_module = (const char *)(const unsigned char[]) 
     #embed "../../Jobs/Attachment/gpu_checks.py" suffix(, 0)
 };
 
+const char *const job_strays_module = (const char *)(const unsigned char[]) {
+    #embed "../../Jobs/Attachment/strays.py" suffix(, 0)
+};
+
 const char *const job_share_program = (const char *)(const unsigned char[]) {
     #embed "../../Jobs/Attachment/share.py" suffix(, 0)
 };
