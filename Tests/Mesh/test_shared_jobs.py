@@ -285,3 +285,26 @@ def test_bad_settings_are_named(tmp_path, job, backends, words):
     path.write_text(json.dumps({"sharedJobs": [{"name": "gpus", "scheduler": "local", "gpus": 2, **job}],
                                 "models": models}))
     assert words in run("check", path).stderr
+
+
+def test_check_warns_of_servers_that_may_escape_their_job(tmp_path):
+    docker = ["docker", "run", "-e", "CUDA_VISIBLE_DEVICES"]
+    cases = [
+        (1, ["vllm", "serve", "-e"], None), (2, ["srun"], None), (1, docker, None), (1, ["env", "A=b", *docker], None),
+        (1, ["apptainer", "exec", "--nv"], None),
+        (1, ["sh", "-c", 'apptainer exec -e --env "CUDA_VISIBLE_DEVICES=${CUDA_VISIBLE_DEVICES}"'], None),
+        (1, ["sh", "-c", "cd /w;/usr/bin/srun vllm"], "uses srun"), (2, ["mpiexec"], "uses mpiexec"),
+        (1, ["ssh", "gpu01"], "uses ssh"), (1, ["apptainer", "exec", "--cleanenv"], "drops the GPU variables"),
+        (1, ["sh", "-c", " ".join(docker)], "hides the container's id"),
+        (1, [*docker, "--cidfile=id"], "hides the container's id"),
+        (1, ["podman", "run", "-e", "CUDA_VISIBLE_DEVICES=0"], "no GPU variable")]
+    models = [{"id": f"m{index}",
+               "backend": {"kind": "job", "sharedJob": "gpus", "gpus": gpus, "command": [*command, "{socket}"]}}
+              for index, (gpus, command, _) in enumerate(cases)]
+    with SharedSites(tmp_path, []) as sites:
+        sites.gpu.path.write_text(json.dumps({**sites.gpu.settings, "models": models}))
+        checked = run("check", sites.gpu.path)
+    assert checked.returncode == 0, checked.stderr
+    for index, (_, command, words) in enumerate(cases):
+        lines = [line for line in checked.stderr.splitlines() if f"models[{index}].backend.command" in line]
+        assert len(lines) == bool(words) and all(words in line for line in lines), command

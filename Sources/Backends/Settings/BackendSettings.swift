@@ -48,7 +48,9 @@ package struct BackendSettings: CapabilitySettings {
         return changed + old.filter { before in before.isBehindGlobus && !new.contains { $0.id == before.id } }
     }
 
-    package var warnings: [String] {
+    package var warnings: [String] { batchWarnings + sharedJobWarnings }
+
+    private var batchWarnings: [String] {
         models.enumerated().compactMap { index, model in
             guard case .globusCompute(let globus) = model.backend, let batch = globus.batch, batch.directories.isEmpty else {
                 return nil

@@ -35,6 +35,16 @@ extension NodeConfiguration {
 }
 
 extension BackendSettings {
+    var sharedJobWarnings: [String] {
+        models.enumerated().flatMap { index, model -> [String] in
+            guard let backend = model.job, let job = sharedJobs.first(where: { $0.name == backend.sharedJob }) else {
+                return []
+            }
+            return ServerCommand(backend.recipe.command).warnings(hasAllGPUs: backend.gpus >= Double(job.gpus))
+                .map { "models[\(index)].backend.command (model \(model.id)) \($0)" }
+        }
+    }
+
     /// Checks the models against their shared jobs.
     func checkSharedJobs(_ fields: ConfigurationFields) {
         for model in models {
