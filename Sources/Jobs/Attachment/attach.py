@@ -38,6 +38,8 @@ PROTOCOL = "meshnode-attach/1"
 REPORT_SECONDS = 2.0
 RETRY_SECONDS = 0.25
 TIMEOUT_SECONDS = 10.0
+#: How long a job that ends waits for the connections that it is opening.
+LAST_DIALS_SECONDS = 2.0
 #: How many spare connections are kept, and how many are opened at once, outside a burst.
 SPARE_CONNECTIONS = 16
 DIALS = 4
@@ -353,7 +355,8 @@ class SpareDialer:
 
     def __init__(self, node: Node, deliver: Callable[[ssl.SSLSocket], None]) -> None:
         self.node, self.deliver = node, deliver
-        self.lock = threading.Lock()
+        self.lock = threading.Condition(threading.Lock())
+        self.stopped = threading.Event()
         self.wanted = SPARE_CONNECTIONS
         self.surge = 0
         self.dials = 0
@@ -361,6 +364,8 @@ class SpareDialer:
 
     def start_dials(self) -> None:
         with self.lock:
+            if self.stopped.is_set():
+                return
             while self.dials < min(DIALS + self.surge, self.wanted + self.surge - self.spares):
                 try:
                     threading.Thread(target=self.dial, daemon=True).start()
@@ -376,13 +381,20 @@ class SpareDialer:
         except OSError:
             with self.lock:
                 self.surge //= 2
-            time.sleep(2 * RETRY_SECONDS)
+            self.stopped.wait(2 * RETRY_SECONDS)
         with self.lock:
             self.dials -= 1
             self.spares += connection is not None
+            self.lock.notify()
         if connection:
             self.deliver(connection)
         self.start_dials()
+
+    def stop(self) -> None:
+        """Lets the handshakes finish that have begun. The node would log one that is cut as a failure."""
+        self.stopped.set()
+        with self.lock:
+            self.lock.wait_for(lambda: self.dials == 0, LAST_DIALS_SECONDS)
 
     def on_used(self) -> None:
         with self.lock:
@@ -623,6 +635,8 @@ class Job:
             return self.supervise(server)
         finally:
             server.stop()
+            if self.relay:
+                self.relay.dialer.stop()
 
     def stop(self, reason: str | None) -> int:
         self.log.say(f"stopping: {reason or 'a signal came'}")
