@@ -20,6 +20,7 @@ extension JobsCapability {
             "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
             "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
             "forOtherSites": .boolean, "purpose": .maybe(.text), "gpus": .maybe(.integer), "gpuHours": .number,
+            "foundGpus": .maybe(.integer),
         ]
         let problem: Schema = [
             "kind": .enumeration(JobProblem.Kind.self), "job": .maybe(.text), "what": .text, "advice": .text,
@@ -198,6 +199,8 @@ private struct JobRow {
     let server: AttachedServer?
     let now: Double
     var purpose: String?
+    /// How many GPUs a shared job has found on its first host.
+    var foundGPUs: Int?
 
     static func all(of state: JobModel.State, now: Double) -> [JobRow] {
         let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
@@ -211,10 +214,12 @@ private struct JobRow {
                 name: name, state: phase, reason: "\(manual.actor) attaches it by hand", job: nil, hosts: manual.host,
                 server: server, now: now)
         }
+        let inventories = state.inventories
         return state.planner.memory.jobs.map {
             JobRow(
                 name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
-                server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now))
+                server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now),
+                foundGPUs: inventories[$0.name]?.gpus)
         } + manual
     }
 
@@ -236,6 +241,7 @@ private struct JobRow {
         item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
         item.field("nodeHours", job?.hours.nodes ?? 0)
         item.field("gpus", job?.assignment?.gpus.count ?? job?.gpus)
+        item.field("foundGpus", foundGPUs)
         item.field("gpuHours", job?.hours.gpus ?? 0)
         item.field("forOtherSites", job?.isForGuests ?? false)
     }

@@ -128,6 +128,8 @@ def test_a_job_with_fewer_gpus_than_declared_uses_those_that_it_has(tmp_path):
                      setup="export CUDA_VISIBLE_DEVICES=GPU-5e1f") as sites:
         sites.answer("a")
         assert sites.await_problem("gpus")["what"].endswith("has 1 GPUs, not 2")
+        listed = sites.gpu.command("jobs").stdout
+        assert "GPU 0: a" in listed and "GPU 1:" not in listed
         wait_for("status says so", lambda: "has 1 GPUs, not 2" in sites.entry.command("status", "--json").stdout,
                  SECONDS)
         sites.answer("b")

@@ -66,7 +66,7 @@ package enum JobsCommand {
             /// What is on each GPU, and who waits.
             var lines: [String] {
                 let held = jobs.filter { !$0.isOver && $0.hosts != nil }.flatMap { job in
-                    (0..<gpus).map { gpu in
+                    (0..<job.usableGPUs(declared: gpus)).map { gpu in
                         let models = turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
                         return
                             "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
@@ -97,7 +97,10 @@ package enum JobsCommand {
             var slots: Int?
             var nodeHours: Double
             var gpus: Int?
+            var foundGpus: Int?
             var gpuHours: Double?
+
+            func usableGPUs(declared: Int) -> Int { max(min(declared, gpus ?? declared, foundGpus ?? declared), 0) }
 
             var isOver: Bool { state == "ended" || state == "failed" }
             var time: String {
