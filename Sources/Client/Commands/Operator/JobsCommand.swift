@@ -43,6 +43,11 @@ package enum JobsCommand {
                 var model: String
                 var waitedSeconds: Int
                 var reason: String?
+
+                var text: String {
+                    let time = waitedSeconds > 0 ? duration(waitedSeconds) : "less than 1 s"
+                    return "\(model) has waited \(time)" + (reason.map { ": \($0)" } ?? "")
+                }
             }
 
             var name: String
@@ -72,7 +77,7 @@ package enum JobsCommand {
                             "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
                     }
                 }
-                return held + waiting.map { "\($0.model) has waited \(duration($0.waitedSeconds)): \($0.reason ?? "")" }
+                return held + waiting.map(\.text)
             }
         }
 
