@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import signal
+import subprocess
 
 import pytest
 from test_pbs import pbs  # noqa: F401
@@ -201,6 +202,18 @@ def test_a_shared_job_takes_its_most_models(tmp_path):
         assert sites.answer(models[-1]["id"]).endswith("Hello.")
         sites.gpu.path.write_text(json.dumps({**sites.gpu.settings, "models": [*models, tenant(tmp_path, "more")]}))
         assert "has 257 models; allowed: at most 256" in run("check", sites.gpu.path).stderr
+
+
+def test_arguments_do_not_skip_a_shared_jobs_setup(tmp_path, pbs):  # noqa: F811
+    (pbs / "qsub").unlink()
+    (pbs / "qsub").touch(0o755)
+    (pbs / "qsub").write_text("#!/bin/sh\ncat >~/new && mv ~/new ~/script && echo 1.pbs01\n")
+    environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path)}
+    models = [tenant(tmp_path, "a", servers={"min": 1})]
+    with SharedSites(tmp_path, models, environment, scheduler="pbs", setup="exec touch ~/prepared"):
+        wait_for("the script", (tmp_path / "script").exists, SECONDS)
+    subprocess.run(["bash", tmp_path / "script", "--port", "1"], env=environment, check=True, timeout=SECONDS)
+    assert (tmp_path / "prepared").exists()
 
 
 def test_a_successor_brings_the_models_up_before_it_takes_over(tmp_path, pbs):  # noqa: F811

@@ -74,6 +74,11 @@ enum JobScript {
         \(String(cString: job_share_program))
         """
 
+    /// Arguments replace a model's server and its setup. They mean nothing to a shared job, whose commands are an object.
+    private static func argumentHandling(command: String) -> String {
+        command.hasPrefix("{") ? "" : #"[ $# -eq 0 ] || meshnode_attach finished 0 "$@""#
+    }
+
     /// - Parameters:
     ///   - contact: JSON on one line.
     ///   - command: the same.
@@ -103,7 +108,7 @@ enum JobScript {
         \(sharingModules)END_OF_SHARING
         \(String(cString: job_attach_program))END_OF_PROGRAM
         }
-        [ $# -eq 0 ] || meshnode_attach finished 0 "$@"
+        \(argumentHandling(command: command))
         # If setup exits the shell, as under `set -e`, report its exit code to the node.
         trap 'meshnode_status=$?; set +eux; meshnode_attach aborted $meshnode_status >/dev/null' EXIT
         trap 'trap - EXIT; exit 143' TERM
