@@ -67,6 +67,14 @@ groups:
           summary: "More than one in twenty requests for {{ $labels.model }} fail"
           runbook: docs/monitoring.md#meshnoderequestsfail
 
+      - alert: MeshNodeUsersWait
+        expr: count by (model) (meshnode_finding{alert="usersWait"}) >= scalar(count(meshnode_findings)) / 2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Users of {{ $labels.model }} wait much longer than they were told"
+          runbook: docs/monitoring.md#meshnodeuserswait
+
       - alert: MeshNodeSiteFails
         expr: count by (site) (meshnode_finding{alert="siteFails"}) >= scalar(count(meshnode_findings)) / 2
         for: 5m

@@ -213,6 +213,9 @@ tests:
       - { series: 'meshnode_finding{instance="b1",alert="modelLost",model="m"}', values: '1x60' }
       - { series: 'meshnode_finding{instance="a1",alert="requestsFail",model="r"}', values: '1x60' }
       - { series: 'meshnode_finding{instance="b1",alert="requestsFail",model="r"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="a1",alert="usersWait",model="w"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="b1",alert="usersWait",model="w"}', values: '1x60' }
+      - { series: 'meshnode_finding{instance="c1",alert="usersWait",model="m"}', values: '1x60' }
       - { series: 'meshnode_finding{instance="a1",alert="siteFails",site="e"}', values: '1x60' }
       - { series: 'meshnode_finding{instance="b1",alert="siteFails",site="e"}', values: '1x60' }
     alert_rule_test:
@@ -238,6 +241,14 @@ tests:
             exp_annotations:
               summary: "More than one in twenty requests for r fail"
               runbook: docs/monitoring.md#meshnoderequestsfail
+      - { eval_time: 4m, alertname: MeshNodeUsersWait }
+      - eval_time: 20m
+        alertname: MeshNodeUsersWait
+        exp_alerts:
+          - exp_labels: { model: w, severity: critical }
+            exp_annotations:
+              summary: "Users of w wait much longer than they were told"
+              runbook: docs/monitoring.md#meshnodeuserswait
       - eval_time: 20m
         alertname: MeshNodeSiteFails
         exp_alerts:
@@ -267,6 +278,7 @@ tests:
       - { eval_time: 50m, alertname: MeshNodeCertificateExpires }
       - { eval_time: 50m, alertname: MeshNodeModelAway }
       - { eval_time: 50m, alertname: MeshNodeRequestsFail }
+      - { eval_time: 50m, alertname: MeshNodeUsersWait }
       - { eval_time: 50m, alertname: MeshNodeStreamsBreak }
       - { eval_time: 50m, alertname: MeshNodeQueueLong }
       - { eval_time: 50m, alertname: MeshNodeFirstTokenSlow }
