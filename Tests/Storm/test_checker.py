@@ -16,6 +16,7 @@ from storm.history import (
     Kind,
     Leak,
     LineResult,
+    Load,
     Nature,
     Outcome,
     Place,
@@ -120,6 +121,7 @@ INTERRUPTED = request(words=words("r1", 0), end_marks=0, error_code="upstream_lo
 BETA_IS_DOWN = fault(Kind.KILL, "beta")
 NOBODY_SERVES = [BETA_IS_DOWN, fault(Kind.PAUSE, "gamma")]
 CUT = request(words=words("r1", 0), end_marks=0, connection_error="ReadError")
+NO_TURN = [failure(), request(model="red", allowed_sites=["delta"]), edit("executions", site="delta")]
 GIVEN_UP = edit("results", words=[], error="502")
 DIFFERENT_BOOKS = edit("books", 1, served={"alpha": [1, 0, 10, 4]})
 
@@ -143,6 +145,8 @@ BROKEN = [
     ("healthy_sites_answer", [INTERRUPTED, fault(Kind.RELOAD, "beta")]),
     ("healthy_sites_answer", [INTERRUPTED, fault(Kind.FULL_DISK, "alpha")]),
     ("healthy_sites_answer", [INTERRUPTED, fault(Kind.SERVER_DIES, "beta", model="pooled", server="pooled-1")]),
+    ("healthy_sites_answer", [*NO_TURN, fault(Kind.SERVER_DIES, "delta", model="shared")]),
+    ("healthy_sites_answer", [*NO_TURN, request(model="tasks"), fault(Kind.JOB_PAUSE, "delta", model="shared")]),
     ("batches_complete", [edit("batches", status="in_progress", ended=NEVER)]),
     ("batches_complete", [edit("batches", status="expired")]),
     ("each_line_has_one_result", [lambda history: history.results.pop()]),
@@ -207,6 +211,7 @@ ALLOWED = {
     "a model behind Globus still counts as failed": [
         failure(), request(model="tasks", allowed_sites=["delta"]), lambda history: history.executions.clear(),
         fault(Kind.SERVER_DIES, "delta", 70, 74, model="tasks")],
+    "a swapped model pauses with its job": [*NO_TURN, fault(Kind.JOB_PAUSE, "delta", model="shared")],
     "a short deadline passes": [failure(504, "deadline_exceeded"), request(deadline_seconds=2)],
     "a paused node is late": [request(ended=170), fault(Kind.PAUSE, "alpha", 150, 170)],
     "a busy machine is late": [request(ended=170), stall(10, 169)],
@@ -266,6 +271,12 @@ def test_an_allowed_history_passes(name):
 
 def test_every_rule_has_a_history_that_breaks_it():
     assert {rule for rule, _ in BROKEN} == {rule.__name__ for rule in checker.RULES}
+
+
+def test_only_another_model_in_the_same_job_counts_as_a_swap():
+    loads = [Load("1", "shared", 0), Load("1", "red", 1), Load("2", "green", 2), Load("1", "red", 3),
+             Load("1", "blue", 4), Load("1", "shared", 5), Load("2", "red", 6), Load("3", "green", 7)]
+    assert "shared jobs: 2 swaps; 0 of 1 " in report.summary(changed([*NO_TURN, add("loads", *loads)]))
 
 
 def test_many_faults_do_not_push_the_prompt_out_of_a_timeline():

@@ -22,6 +22,14 @@ REQUESTS_PER_SECOND = 5
 MAX_IN_FLIGHT = 32
 #: Each request for `tasks` starts a Python.
 MODEL_WEIGHTS = {"shared": 10, "pooled": 10, "single": 3, "tasks": 1, "unknown": 0.5}
+#: The mean pause of each client of a swapped model. Some pauses leave the model idle, and others keep it busy.
+SWAPPED_GAP_SECONDS = 2
+#: A site's own users wait for a turn. The first estimate for that is four times `EXPECTED_LOAD_SECONDS`: another
+#: model's load and turn, and the own load. A node rightly refuses a shorter deadline at once.
+OWNER_DEADLINE_SECONDS = 120
+#: Guests have no right to a turn, so they take only what is there.
+GUEST_DEADLINE_SECONDS = 2
+GUEST_SHARE = 0.3
 #: As in OpenAI's SDK.
 SDK_RETRIES = 2
 CHAT, MESSAGES = "/v1/chat/completions", "/v1/messages"
@@ -65,6 +73,7 @@ def read_message(request: Request, data: str, is_whole_body: bool) -> None:
 class Clients:
     def __init__(self, recorder: Recorder, nodes: dict[str, Node], seed: int) -> None:
         self.recorder, self.nodes = recorder, nodes
+        self.seed = seed
         self.chance = random.Random(f"clients {seed}")
         self.numbers = itertools.count(1)
         self.tasks: list[asyncio.Task[None]] = []
@@ -83,6 +92,19 @@ class Clients:
             else:
                 work.close()
             await asyncio.sleep(self.chance.expovariate(REQUESTS_PER_SECOND))
+
+    async def keep_asking(self, offer: topology.Offer, until: float) -> None:
+        """Sends one request at a time to a swapped model, so that its waits displace no other requests."""
+        chance = random.Random(f"clients of {offer.model} {self.seed}")
+        guests = [site for site in topology.SITES if site != offer.site]
+        while self.recorder.now() < until:
+            is_guest = chance.random() < GUEST_SHARE
+            entry = chance.choice(guests) if is_guest else offer.site
+            request = self.new_request(chance.choice(topology.USERS), entry, offer.model, tokens=chance.randint(2, 6))
+            request.is_stream = chance.random() < 0.7
+            request.deadline_seconds = GUEST_DEADLINE_SECONDS if is_guest else OWNER_DEADLINE_SECONDS
+            await self.send(request, {})
+            await asyncio.sleep(min(chance.expovariate(1 / SWAPPED_GAP_SECONDS), until - self.recorder.now()))
 
     def draw_request(self) -> Coroutine[Any, Any, None]:
         chance = self.chance

@@ -19,8 +19,8 @@ from .inference import Server
 from .jobs import Cluster
 from .machine import Machine
 from .node import Node
-from .settings import Settings, model_entry, shared_job
-from .topology import DATA_MARK, OFFERS, SITES, Offer
+from .settings import PINNED_SHARE, Settings, model_entry, shared_job, swapped_model_entry
+from .topology import DATA_MARK, OFFERS, SITES, SWAPPED_OFFERS, Offer
 
 #: A node keeps this many usage statements, and no setting lowers the number.
 STATEMENT_COUNT = 100_000
@@ -45,6 +45,7 @@ class Federation:
         """`programs` has the program that each site begins with. `stack` ends all that is started."""
         self.recorder, self.folder, self.stack = recorder, folder, stack
         self.shares_jobs = shares_jobs
+        self.swapped_offers = SWAPPED_OFFERS if shares_jobs else ()
         stack.callback(release_ports)
         self.machine = Machine(stack)
         compile_preload(folder / "preload.so")
@@ -61,6 +62,10 @@ class Federation:
         host = await self.machine.start_name_server(self.folder)
         for offer in OFFERS:
             self.nodes[offer.site].settings["models"].append(model_entry(offer, await self.start_backend(offer, host)))
+        for offer in self.swapped_offers:
+            command = self.cluster.server_command(offer.model)
+            self.nodes[offer.site].settings["models"].append(swapped_model_entry(offer, command))
+            self.servers[offer.site, offer.model] = self.cluster.servers[offer.model]
         for node in self.nodes.values():
             self.machine.mount_disk(node.disk)
             self.stack.push_async_callback(node.client.aclose)
@@ -88,12 +93,12 @@ class Federation:
             self.cluster = Cluster(self.recorder, offer, self.folder / "cluster", self.clock.environment)
             self.stack.push_async_callback(self.cluster.cancel_jobs)
             self.run_in_background(self.cluster.follow_jobs())
-            self.servers[offer.site, offer.model] = self.cluster.servers
+            self.servers[offer.site, offer.model] = self.cluster.servers[offer.model]
             node.environment["PATH"] = f"{self.cluster.commands}:{node.environment['PATH']}"
             if not self.shares_jobs:
-                return {"command": self.cluster.server_command}
+                return {"command": self.cluster.server_command(offer.model)}
             node.settings["sharedJobs"] = [shared_job(offer)]
-            return {"command": self.cluster.server_command, "sharedJob": "gpus"}
+            return {"command": self.cluster.server_command(offer.model), "sharedJob": "gpus", "gpus": PINNED_SHARE}
         servers = [Server(self.recorder, offer.site, offer.model, f"{offer.model}-{number + 1}", free_port())
                    for number in range(offer.servers)]
         self.servers[offer.site, offer.model] = servers

@@ -286,6 +286,16 @@ class Job:
 
 
 @dataclass
+class Load:
+    """The life of a server that a job has started during the storm."""
+
+    job: str
+    model: str
+    began: float
+    ended: float = NEVER
+
+
+@dataclass
 class Leak:
     """A prompt, an answer or a token in a file that must have none."""
 
@@ -312,6 +322,7 @@ class History:
     recoveries: list[Recovery] = field(default_factory=list)
     books: list[Books] = field(default_factory=list)
     jobs: list[Job] = field(default_factory=list)
+    loads: list[Load] = field(default_factory=list)
     leaks: list[Leak] = field(default_factory=list)
 
     @property

@@ -44,6 +44,13 @@ async def await_service(federation: Federation, clients: Clients) -> list[Recove
     return list(await asyncio.gather(*(repeat(federation.recorder, *probe) for probe in probes.items())))
 
 
+async def await_turns(federation: Federation, clients: Clients) -> list[Recovery]:
+    """Waits until every swapped model has answered. They do not fit together, so that takes a swap."""
+    return list(await asyncio.gather(*(
+        repeat(federation.recorder, f"{offer.model} gets a turn at {offer.site}",
+               functools.partial(ask, clients, offer.site, offer)) for offer in federation.swapped_offers)))
+
+
 async def repeat(recorder: Recorder, what: str, probe: Callable[[], Awaitable[str]]) -> Recovery:
     """Calls `probe` until it names no problem."""
     recovery = Recovery(what, recorder.now())
@@ -70,7 +77,9 @@ async def ask(clients: Clients, entry: str, offer: topology.Offer) -> str:
 
 
 async def missing_servers(node: Node) -> str:
-    gauges = await node.gauges("meshnode_pool_server_up")
+    # A swapped model's server must not count in place of a missing one.
+    gauges = {name: value for name, value in (await node.gauges("meshnode_pool_server_up")).items()
+              if not any(f'model="{model}"' in name for model in topology.SWAPPED_MODELS)}
     expected = sum(offer.servers for offer in topology.OFFERS if offer.site == node.site and offer.servers > 1)
     return "" if sum(gauges.values()) >= expected else f"{sum(gauges.values()):.0f} of {expected} are up"
 

@@ -1,8 +1,9 @@
-"""A cluster: the emulation's stand-in for Slurm, and a server of the storm in each of its jobs."""
+"""A cluster: the emulation's stand-in for Slurm, and the storm's servers in its jobs."""
 
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import os
 import pathlib
@@ -14,16 +15,16 @@ from collections.abc import Iterator
 
 from testkit.processes import is_running
 
-from .history import NEVER, Job, Recorder
+from .history import NEVER, Job, Load, Recorder
 from .inference import Server
 from .node import Node
 from .topology import Offer
 
 SCHEDULER = pathlib.Path(__file__).resolve().parents[3] / "Sources/Emulation/Globus/scheduler.py"
 POLL_SECONDS = 0.25
-#: Stands in for a server's process. It says where the storm is to listen, which job it is in, and which
-#: process attaches it.
-ANNOUNCE = 'echo "$SLURM_JOBID $PPID $1" >"$2/$$.new" && mv "$2/$$.new" "$2/$$.job" && exec sleep infinity'
+#: Stands in for a server's process. It says where the storm is to listen, which job it is in, which
+#: process attaches it, and its model.
+ANNOUNCE = 'echo "$SLURM_JOBID $PPID $3 $1" >"$2/$$.new" && mv "$2/$$.new" "$2/$$.job" && exec sleep infinity'
 #: Runs a command of the scheduler, with the faults whose files exist.
 WRAPPER = """#!/bin/sh
 cd {folder}
@@ -40,11 +41,11 @@ class Cluster:
     def __init__(self, recorder: Recorder, offer: Offer, folder: pathlib.Path, environment: dict[str, str]) -> None:
         """Jobs run with `environment` added to theirs."""
         self.recorder, self.offer, self.folder = recorder, offer, folder
-        #: The servers of the running jobs, oldest first.
-        self.servers: list[Server] = []
+        #: The servers of the running jobs by their model, oldest first.
+        self.servers: dict[str, list[Server]] = collections.defaultdict(list)
         #: For each server, the process that stands in for it and the one that attaches it.
         self.pids: dict[Server, tuple[int, int]] = {}
-        self.job_ids: dict[Server, str] = {}
+        self.loads: dict[Server, Load] = {}
         self.commands = folder / "bin"
         self.commands.mkdir(parents=True)
         (self.commands / "python3").symlink_to(os.path.realpath(sys.executable))
@@ -56,29 +57,34 @@ class Cluster:
                 WRAPPER.format(folder=shlex.quote(str(folder)), name=name, command=command))
             (self.commands / name).chmod(0o755)
 
-    @property
-    def server_command(self) -> list[str]:
-        return ["sh", "-c", ANNOUNCE, "server", "{socket}", str(self.folder)]
+    def server_command(self, model: str) -> list[str]:
+        return ["sh", "-c", ANNOUNCE, "server", "{socket}", str(self.folder), model]
 
     async def follow_jobs(self) -> None:
         while True:
             for path in self.folder.glob("*.job"):
-                job, attacher, socket = path.read_text().strip().split(" ", 2)
-                path.unlink()
-                server = Server(self.recorder, self.offer.site, self.offer.model, f"job-{path.stem}", socket)
-                # Its job may have ended already.
-                with contextlib.suppress(FileNotFoundError):
-                    await server.listen()
-                    self.servers.append(server)
-                    self.pids[server] = (int(path.stem), int(attacher))
-                    self.job_ids[server] = job
-            for server in [server for server in self.servers if not is_running(self.pids[server][0])]:
-                server.close(f"the end of {server.name}")
-                self.servers.remove(server)
+                await self.start_server(path)
+            for servers in self.servers.values():
+                for server in [server for server in servers if not is_running(self.pids[server][0])]:
+                    server.close(f"the end of {server.name}")
+                    servers.remove(server)
+                    self.loads[server].ended = self.recorder.now()
             await asyncio.sleep(POLL_SECONDS)
 
+    async def start_server(self, announcement: pathlib.Path) -> None:
+        fields = dict(zip(("job", "attacher", "model", "socket"), announcement.read_text().strip().split(" ", 3)))
+        announcement.unlink()
+        server = Server(self.recorder, self.offer.site, fields["model"], f"job-{announcement.stem}", fields["socket"])
+        # Its job may have ended already.
+        with contextlib.suppress(FileNotFoundError):
+            await server.listen()
+            self.servers[server.model].append(server)
+            self.pids[server] = (int(announcement.stem), int(fields["attacher"]))
+            self.loads[server] = Load(fields["job"], server.model, self.recorder.now())
+            self.recorder.history.loads.append(self.loads[server])
+
     def signal_job(self, server: Server, number: signal.Signals) -> None:
-        if server in self.servers:
+        if server in self.servers[server.model]:
             with contextlib.suppress(ProcessLookupError):
                 # A shared job has a second process, which starts the one that attaches.
                 os.killpg(os.getpgid(self.pids[server][1]), number)
@@ -91,7 +97,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def suspended(self, server: Server) -> Iterator[None]:
-        with self.flag(f"{self.job_ids[server]}.suspended"):
+        with self.flag(f"{self.loads[server].job}.suspended"):
             self.signal_job(server, signal.SIGSTOP)
             yield
             self.signal_job(server, signal.SIGCONT)

@@ -7,6 +7,7 @@ import collections
 from .history import NEVER, Fault, History, Place, Request, Resources
 from .rules.evidence import Violation
 from .rules.resources import long_lives
+from .topology import SWAPPED_MODELS
 
 #: How many violations of one rule are named. Only the first gets a timeline.
 MAX_VIOLATIONS = 4
@@ -28,6 +29,7 @@ def summary(history: History) -> str:
         f"{sum(stall.seconds for stall in history.stalls):.0f} s of waiting for a processor",
         f"  errors: {', '.join(f'{count} {code}' for code, count in errors.most_common()) or 'none'}",
         describe_labelled_work(history),
+        *describe_swaps(history),
         *map(describe_life, long_lives(history))])
 
 
@@ -36,6 +38,25 @@ def describe_labelled_work(history: History) -> str:
     refused = sum(call.error_code == "data_policy_refused" for call in history.calls)
     return (f"  labelled work: {len(history.data)} pieces of data, {sum(data.is_stored for data in history.data)} "
             f"stored, {len(ran)} seen by servers; {refused} of {len(history.calls)} calls refused for their label")
+
+
+def count_swaps(history: History) -> int:
+    """How often a model has taken the place of another in the same job."""
+    last_models: dict[str, str] = {}
+    swaps = 0
+    for load in history.loads:
+        if load.model in SWAPPED_MODELS:
+            swaps += last_models.get(load.job, load.model) != load.model
+            last_models[load.job] = load.model
+    return swaps
+
+
+def describe_swaps(history: History) -> list[str]:
+    requests = [request for request in history.requests if request.model in SWAPPED_MODELS]
+    if not requests:
+        return []
+    return [f"  shared jobs: {count_swaps(history)} swaps; {sum(request.is_answered for request in requests)} of "
+            f"{len(requests)} requests for swapped models answered"]
 
 
 def describe_life(samples: list[Resources]) -> str:

@@ -70,17 +70,20 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     federation.run_in_background(monitor.watch_resources())
     running_batches = [asyncio.create_task(batches.keep_running("single", lines=500, tokens=4)),
                        asyncio.create_task(batches.keep_running("shared", lines=150, tokens=10))]
+    swapped_clients = [asyncio.create_task(clients.keep_asking(offer, until=seconds))
+                       for offer in federation.swapped_offers]
     await asyncio.gather(clients.keep_sending(until=seconds), labelled_work.keep_sending(until=seconds),
                          faults.run(steps))
 
     batches.calm_at = recorder.now()
     for server in federation.all_servers():
         server.token_seconds = CALM_TOKEN_SECONDS
+    turns = asyncio.create_task(inspection.await_turns(federation, clients))
     # A fatal prompt is a fault for as long as it may be tried again.
     await finish(faults.followers, inspection.PATIENCE_SECONDS)
-    recorder.history.recoveries = await inspection.await_service(federation, clients)
+    recorder.history.recoveries = await inspection.await_service(federation, clients) + await turns
     has_recovered = recorder.history.has_recovered
-    await asyncio.gather(finish(clients.tasks, inspection.PATIENCE_SECONDS if has_recovered else 0),
+    await asyncio.gather(finish(clients.tasks + swapped_clients, inspection.PATIENCE_SECONDS if has_recovered else 0),
                          finish(running_batches, BATCH_SECONDS if has_recovered else 0))
     await finish(labelled_work.tasks, 0)
 

@@ -14,6 +14,11 @@ YEAR_SECONDS = 365 * 86_400
 JOB_SETTINGS = {"scheduler": "slurm", "walltimeSeconds": YEAR_SECONDS, "orphanSeconds": 86_400}
 #: A change of these replaces the jobs.
 SETUPS: list[object] = [": one", ": two"]
+#: The shares of a shared job's only GPU.
+PINNED_SHARE = 0.6
+SWAPPED_SHARE = 0.4
+#: The first estimate for a swapped model. A load fails after three times this, which outlasts the pause of a job.
+EXPECTED_LOAD_SECONDS = 20
 
 
 def token_entry(user: str) -> Settings:
@@ -55,8 +60,15 @@ def model_entry(offer: Offer, backend: Settings) -> Settings:
     return entry
 
 
+def swapped_model_entry(offer: Offer, command: list[str]) -> Settings:
+    entry = model_entry(offer, {"command": command, "sharedJob": "gpus", "gpus": SWAPPED_SHARE})
+    entry["servers"]["min"] = 0
+    entry["start"]["expectedSeconds"] = EXPECTED_LOAD_SECONDS
+    return entry
+
+
 def shared_job(offer: Offer) -> Settings:
-    """Each job has room for one server, so that the faults and rules of jobs apply as they are."""
+    """Each job has room for one pinned server, so that the faults and rules of jobs apply as they are."""
     return {"name": "gpus", "gpus": 1, "max": offer.servers, **JOB_SETTINGS}
 
 
@@ -92,7 +104,10 @@ def model_changes(offer: Offer, backend: Settings) -> dict[str, list[object]]:
 def change(settings: Settings, site: str, chance: random.Random) -> list[str]:
     """Changes a few settings in place, and returns their names. The node keeps offering what it did."""
     changed = assign(settings, node_changes(settings), chance)
-    for entry in settings["models"]:
+    # A seed draws the same changes with and without the swapped models.
+    swapped = [entry for entry in settings["models"] if entry["id"] in topology.SWAPPED_MODELS]
+    others = [entry for entry in settings["models"] if entry not in swapped]
+    for entry in others:
         if chance.random() < 0.7:
             changes = model_changes(topology.offer_of(site, entry["id"]), entry["backend"])
             changed += [f"{entry['id']}.{path}" for path in assign(entry, changes, chance)]
@@ -100,7 +115,8 @@ def change(settings: Settings, site: str, chance: random.Random) -> list[str]:
         if chance.random() < 0.3:
             job["setup"] = next(setup for setup in SETUPS if setup != job.get("setup"))
             changed.append("sharedJobs")
-    chance.shuffle(settings["models"])
+    chance.shuffle(others)
+    settings["models"] = others + swapped
     return changed
 
 

@@ -29,6 +29,9 @@ OFFERS = (
     Offer("delta", "shared", "job", servers=2, slots_per_server=4),
     Offer("delta", "tasks", "globusCompute", servers=1, slots_per_server=4),
 )
+#: Only storms with shared jobs have these. Each of the two jobs has room for one of them beside its pinned server.
+SWAPPED_MODELS = ("red", "green", "blue")
+SWAPPED_OFFERS = tuple(Offer("delta", model, "job", servers=1, slots_per_server=4) for model in SWAPPED_MODELS)
 
 OPERATOR = "operator"
 #: These send interactive requests, without any limit.
@@ -77,15 +80,15 @@ def token_of(user: str) -> str:
 
 
 def offer_of(site: str, model: str) -> Offer:
-    return next(offer for offer in OFFERS if (offer.site, offer.model) == (site, model))
+    return next(offer for offer in OFFERS + SWAPPED_OFFERS if (offer.site, offer.model) == (site, model))
 
 
 def sites_of(model: str) -> list[str]:
-    return [offer.site for offer in OFFERS if offer.model == model]
+    return [offer.site for offer in OFFERS + SWAPPED_OFFERS if offer.model == model]
 
 
 def slots_of_models_at(site: str) -> int:
-    """The slots that the models of a site have in the whole federation."""
+    """The slots that the models of a site have in the whole federation, without the swapped ones."""
     return sum(offer.servers * offer.slots_per_server for offer in OFFERS if site in sites_of(offer.model))
 
 

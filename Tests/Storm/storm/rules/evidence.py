@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from ..history import NEVER, Execution, Fault, History, Kind
+from ..topology import SWAPPED_MODELS
 
 #: While a node has one of these, it may lose its clients' connections and its memory of requests.
 DOWN = {Kind.KILL, Kind.RESTART, Kind.UPGRADE}
@@ -16,6 +17,8 @@ SLOWED = {Kind.PAUSE, Kind.CPU_QUOTA}
 HARMLESS = {Kind.RELOAD, Kind.OLD_RELEASE, Kind.FULL_DISK, Kind.SLOW_DISK}
 #: These are at all sites, whichever the plan has named.
 EVERYWHERE = {Kind.DAYS_PASS, Kind.SILENT_NAME_SERVER}
+#: These hit a whole job or its scheduler, and so the swapped models beside the one that the plan has named.
+WHOLE_JOB = {Kind.JOB_PAUSE, Kind.JOB_SUSPENSION, Kind.EMPTY_LISTING, Kind.SCHEDULER_DOWN}
 HARMFUL = set(Kind) - HARMLESS
 
 
@@ -44,7 +47,8 @@ class Evidence:
         return [fault for fault in self.history.faults
                 if fault.began <= ended and began <= fault.ended and fault.kind in kinds
                 and (fault.kind in EVERYWHERE or (fault.site in sites or fault.peer in sites)
-                     and (model is None or fault.model in ("", model)))]
+                     and (model is None or fault.model in ("", model)
+                          or model in SWAPPED_MODELS and fault.kind in WHOLE_JOB))]
 
     def stalled_seconds(self, began: float, ended: float) -> float:
         """How long the machine kept someone waiting in that time. Every limit of time grows by this."""
