@@ -11,6 +11,7 @@ from storm.history import (
     Execution,
     Exit,
     Fault,
+    HealthSample,
     History,
     Job,
     Kind,
@@ -27,6 +28,7 @@ from storm.history import (
     Stall,
 )
 from storm.labels import describe_data
+from storm.monitor import add_finding
 from storm.rules.resources import GROWTH_MARGINS
 from storm.topology import LABEL, LIMITED_USER, ON_SITE_LABEL, REQUESTS_PER_MINUTE, answer_word
 
@@ -115,6 +117,32 @@ def seen(place, site, mark="d1"):
     return add("sightings", Sighting(mark, place, site, "somewhere", 101))
 
 
+def refused(seconds, message="no site is running red", began=200, **fields):
+    """A refusal at alpha every five seconds. With its short deadline, no request is owed an answer."""
+    fields = {"status": 503, "error_code": "refused", "deadline_seconds": 2, "allowed_sites": ["delta"], **fields}
+    return add("requests", *(Request(f"w{at}", "ada", "alpha", "red", 3, began=at, ended=at, error_message=message,
+                                     **fields) for at in range(began, began + seconds + 1, 5)))
+
+
+def starting(seconds, estimate=None, **fields):
+    told = f" and is expected in {estimate} s" if estimate else ": its start time is unknown"
+    return refused(seconds, f"red is being started at site delta{told}", **fields)
+
+
+def health(*findings, site="alpha", times=range(200, 1200, 3)):
+    samples = [HealthSample(site, at, at + 0.1) for at in times]
+    for sample in samples:
+        for finding in findings:
+            add_finding(sample, {"what": "", **finding})
+    return add("health", *samples)
+
+
+def site_fails(models):
+    return {"name": "site", "site": "delta", "what": f"delta failed 9 of 9 attempts for {models} in the last 15 min"}
+
+
+USERS_WAIT = {"name": "wait", "alert": "usersWait", "model": "red"}
+NODE_LOST = {"name": "node", "alert": "nodeLost", "site": "delta"}
 STORED = [sent(ON_SITE_LABEL), edit("data", is_stored=True)]
 FATAL = [request(nature=Nature.FATAL), failure(422, "request_crashed_servers")]
 INTERRUPTED = request(words=words("r1", 0), end_marks=0, error_code="upstream_lost")
@@ -166,6 +194,19 @@ BROKEN = [
     ("connections_match_slots", [edit("connections", count=300), fault(Kind.CPU_QUOTA, "gamma")]),
     ("no_wait_at_a_hung_server", hang(30)),
     ("no_wait_at_a_hung_server", hang(30, Kind.ENGINE_HANGS)),
+    *(("long_refusals_have_a_finding", changes) for changes in [
+        [refused(15), health()],
+        [refused(15), health({**USERS_WAIT, "model": "shared"}, {**NODE_LOST, "site": "beta"}, {"name": "disk"})],
+        [refused(15), health(), health(USERS_WAIT, site="beta")],
+        [refused(15), health(), fault(Kind.KILL, "delta", 199, 230)],
+        [refused(40), health(), fault(Kind.KILL, "alpha", 206, 209)],
+        [refused(60), health(USERS_WAIT, times=range(200, 230)), health(times=range(230, 260))],
+        [refused(15), health(site_fails("blue, shared"))],
+        [starting(80, 14), health()],
+        [starting(80, 14, status=200), health()],
+        [starting(80, 14), health(), add("loads", Load("1", "blue", 230))],
+        [starting(455, 300), health()],
+        [starting(905), health()]]),
     ("jobs_outlast_an_empty_listing", [add("jobs", Job("1", False, 30, "failed", "it ended")),
                                        fault(Kind.EMPTY_LISTING, "delta")]),
     ("jobs_are_neither_lost_nor_doubled", [add("jobs", Job("1", True, 30))]),
@@ -228,6 +269,31 @@ ALLOWED = {
     "both servers hang": [*hang(30), fault(Kind.ENGINE_HANGS, "beta", 200, 240, model="shared", server="shared-2")],
     "the node of a hung server is paused": [*hang(30), fault(Kind.PAUSE, "beta", 205, 225)],
     "a busy machine leaves a hung server late": [*hang(30), stall(15, 225)],
+    "failures have a finding": [refused(60), health({"name": "request", "model": "red"})],
+    "a late start has a finding": [starting(200, 14), health(times=range(200, 276)),
+                                   health(USERS_WAIT, times=range(276, 500))],
+    "a finding names several models": [refused(60), health(site_fails("blue, red"))],
+    "a finding cuts its list of models short": [refused(60), health(site_fails("blue, green, shared and 2 more"))],
+    "a model is lost with its node": [refused(60), health(NODE_LOST)],
+    "refusals are brief": [refused(5), refused(5, began=300), health()],
+    "answers come between refusals": [refused(15), health(), request(model="red", began=206, ended=207)],
+    "one sample lacks a finding": [refused(60), health(times=[230])],
+    "another node lacks a finding": [refused(60), health(site="beta")],
+    "a start is a little late": [starting(70, 14), health()],
+    "a long start is late by less than half": [starting(445, 300), health()],
+    "a start has no estimate": [starting(895), health()],
+    "a model has a turn between refusals": [starting(80, 14), health(), add("loads", Load("1", "red", 231, 234))],
+    "a model runs at last": [starting(80, 14), health(), add("executions", Execution("r2", "delta", "red", "", 281))],
+    **{f"a node forgets its refusals: {kind.value}": [refused(15), starting(80, 14, began=170), health(),
+                                                      fault(kind, "alpha", 206, 209)]
+       for kind in (Kind.KILL, Kind.RESTART, Kind.UPGRADE)},
+    "a paused node notices a late start late": [starting(80, 14), health(), fault(Kind.PAUSE, "alpha", 260, 280)],
+    "a busy machine notices a late start late": [starting(80, 14), health(), stall(20, 270)],
+    "the last release has no finding": [refused(60), health(), fault(Kind.OLD_RELEASE, "alpha", 0, 300)],
+    **{f"a refusal is the user's own: {status}": [refused(60, status=status), health()]
+       for status in (400, 403, 404, 429, 504)},
+    "a policy leaves no site": [refused(60, allowed_sites=[]), health()],
+    "a fatal prompt is refused": [refused(60, nature=Nature.FATAL), health()],
     "data stays at its site": [*STORED, *(seen(place, "gamma") for place in Place)],
     "data that may leave is read elsewhere": [sent(LABEL), seen(Place.SERVER, "beta"), seen(Place.RESPONSE, "alpha"),
                                               seen(Place.WRITE, "delta")],

@@ -236,6 +236,20 @@ class Resources:
 
 
 @dataclass
+class HealthSample:
+    """The findings in one response of a node's /mesh/health."""
+
+    site: str
+    began: float
+    ended: float
+    #: The text of each finding.
+    findings: list[str] = field(default_factory=list)
+    #: The models that they are about, and the sites whose node they report as lost.
+    models: list[str] = field(default_factory=list)
+    lost_sites: list[str] = field(default_factory=list)
+
+
+@dataclass
 class Exit:
     """A node ended although the storm had not asked it to, or ended badly."""
 
@@ -318,6 +332,7 @@ class History:
     stalls: list[Stall] = field(default_factory=list)
     connections: list[Connections] = field(default_factory=list)
     resources: list[Resources] = field(default_factory=list)
+    health: list[HealthSample] = field(default_factory=list)
     exits: list[Exit] = field(default_factory=list)
     recoveries: list[Recovery] = field(default_factory=list)
     books: list[Books] = field(default_factory=list)

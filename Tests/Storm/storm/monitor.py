@@ -1,4 +1,4 @@
-"""Measures from outside while a storm runs: the nodes' connections and resources, and how busy the machine is."""
+"""Measures while a storm runs: the nodes' connections, resources and findings, and how busy the machine is."""
 
 from __future__ import annotations
 
@@ -7,17 +7,25 @@ import collections
 import contextlib
 import os
 import pathlib
+import re
 import socket
 import sqlite3
 import sys
+from typing import Any
+
+import httpx
 
 from testkit.processes import private_bytes
 
-from .history import Connections, Recorder, Resources, Stall
+from .history import Connections, HealthSample, Recorder, Resources, Stall
 from .node import Node
+from .topology import OFFERS, SWAPPED_OFFERS
 
 SAMPLE_SECONDS = 1
 RESOURCE_SECONDS = 10
+HEALTH_SECONDS = 3
+#: The finding about a site that fails for several models names them only in its text, which cuts a long list short.
+FAILING_MODELS = re.compile(r"attempts for (.*?)( and \d+ more)? in the last")
 #: Shorter waits for a processor within one sample are normal.
 STALL_SECONDS = 0.2
 #: ESTABLISHED and SYN_SENT in /proc/net/tcp.
@@ -48,6 +56,18 @@ def measure(node: Node, pid: int) -> dict[str, float]:
         "database rows": sum(sum(tables.values()) for tables in rows.values()),
         "usage statements": statements,
         "write-ahead log, MB": max((path.stat().st_size for path in state.glob("*-wal")), default=0) / 1e6}
+
+
+def add_finding(sample: HealthSample, finding: dict[str, Any]) -> None:
+    sample.findings.append(finding["what"])
+    if finding.get("model"):
+        sample.models.append(finding["model"])
+    elif found := FAILING_MODELS.search(finding["what"]):
+        sample.models += found[1].split(", ")
+        if found[2]:
+            sample.models += [offer.model for offer in OFFERS + SWAPPED_OFFERS if offer.site == finding["site"]]
+    elif finding["name"] == "node" and (finding.get("alert") == "nodeLost" or "was lost" in finding["what"]):
+        sample.lost_sites.append(finding["site"])
 
 
 class Monitor:
@@ -86,6 +106,18 @@ class Monitor:
                                      for _, local, remote, state, _ in rows if state in OPEN_STATES)
         self.recorder.history.connections += [Connections(self.recorder.now(), site, peer, count)
                                               for (site, peer), count in counts.items() if site and peer]
+
+    async def watch_health(self, node: Node) -> None:
+        while True:
+            await asyncio.sleep(HEALTH_SECONDS)
+            began = self.recorder.now()
+            # The node may be down or paused.
+            with contextlib.suppress(httpx.HTTPError):
+                health = await node.read("/mesh/health")
+                sample = HealthSample(node.site, began, self.recorder.now())
+                for finding in health.get("findings", []):
+                    add_finding(sample, finding)
+                self.recorder.history.health.append(sample)
 
     async def watch_resources(self) -> None:
         while True:

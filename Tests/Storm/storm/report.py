@@ -5,7 +5,8 @@ from __future__ import annotations
 import collections
 
 from .history import NEVER, Fault, History, Place, Request, Resources
-from .rules.evidence import Violation
+from .rules.evidence import Evidence, Violation
+from .rules.findings import due_findings
 from .rules.resources import long_lives
 from .topology import SWAPPED_MODELS
 
@@ -30,6 +31,7 @@ def summary(history: History) -> str:
         f"  errors: {', '.join(f'{count} {code}' for code, count in errors.most_common()) or 'none'}",
         describe_labelled_work(history),
         *describe_swaps(history),
+        f"  health: {len(history.health)} samples; {len(list(due_findings(Evidence(history))))} findings were due",
         *map(describe_life, long_lives(history))])
 
 

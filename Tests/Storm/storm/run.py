@@ -68,6 +68,8 @@ async def blow(federation: Federation, steps: list[plan.Step], seed: int, second
     monitor = Monitor(recorder, nodes)
     federation.run_in_background(monitor.watch_load())
     federation.run_in_background(monitor.watch_resources())
+    for node in nodes.values():
+        federation.run_in_background(monitor.watch_health(node))
     running_batches = [asyncio.create_task(batches.keep_running("single", lines=500, tokens=4)),
                        asyncio.create_task(batches.keep_running("shared", lines=150, tokens=10))]
     swapped_clients = [asyncio.create_task(clients.keep_asking(offer, until=seconds))
