@@ -143,6 +143,8 @@ struct PlacementRound {
         let readyAt = server.run?.readyAt ?? max(assignment.since + claim.loadSeconds, now)
         let turnEnd = Turn.end(readyAt: readyAt, usedAt: claim.usage.usedAt, loadSeconds: claim.loadSeconds)
         tenant.turnSeconds = tenant.load?.mayBeAbandoned == true ? 0 : max(turnEnd - now, 0)
+        tenant.fullTurnSeconds = readyAt + Thresholds.turnSeconds(loadSeconds: claim.loadSeconds) - now
+        tenant.pauseSeconds = Thresholds.pauseSeconds(loadSeconds: claim.loadSeconds)
         return tenant
     }
 
@@ -235,8 +237,10 @@ struct PlacementRound {
         var reason = "it waits for the GPUs of \(FederationPlan.list(awaited.map(\.model)))"
         if !late.isEmpty { reason += "; the load of \(FederationPlan.list(late.map(\.model))) is late" }
         if waiter.isUrgent { lateLoads += late.filter { $0.turnSeconds > 0 }.map { (loading: $0, waiting: claim.model) } }
-        wait(server, of: index, seconds: vacancy.turnSeconds, reason)
-        backlogSeconds = max(backlogSeconds, vacancy.turnSeconds) + turnOnAllGPUs(of: claim, waiter.need)
+        let seconds = victims.map { $0.expectedTurnSeconds(awaitedSince: server.submittedAt) }.reduce(
+            vacancy.turnSeconds, max)
+        wait(server, of: index, seconds: seconds, reason)
+        backlogSeconds = max(backlogSeconds, seconds) + turnOnAllGPUs(of: claim, waiter.need)
     }
 
     private mutating func waitForJob(

@@ -11,6 +11,9 @@ struct Tenant {
     var usage = ModelUsage()
     /// How long it is until it may be evicted. For one that is leaving, until it is expected to be gone.
     var turnSeconds = 0.0
+    /// The same if its requests do not pause, and how long a pause ends its turn.
+    var fullTurnSeconds = 0.0
+    var pauseSeconds = 0.0
     /// What it is likely to cost to load it again, as a rank.
     var value = 0.0
     /// The time that its users would wait for it again. 0 if it has had none lately.
@@ -22,6 +25,11 @@ struct Tenant {
 
     /// Whether a load on one of its GPUs must wait for it. A server takes all memory that changes while it loads for its own.
     var blocksLoads: Bool { isStopping || load?.isExclusive == true }
+
+    /// What to tell a waiter. If the tenant's requests have gone on for longer than a pause since it came, the turn will probably be used up.
+    func expectedTurnSeconds(awaitedSince since: Double) -> Double {
+        turnSeconds > 0 && usage.usedAt > since + pauseSeconds ? max(fullTurnSeconds, turnSeconds) : turnSeconds
+    }
 
     /// Among tenants whose turns end equally soon, an idle one makes room first.
     var delaySeconds: Double {
