@@ -49,6 +49,11 @@ struct Allocation {
     /// The GPUs that get servers.
     var soundGPUs: [Int] { (0..<gpuCount).filter { faults.leftOut[$0] == nil } }
 
+    /// The number of sound GPUs that nobody has or waits for.
+    var emptyGPUs: Int {
+        (0..<gpuCount).count { faults.leftOut[$0] == nil && reserved[$0] == 0 && share(of: $0, where: { _ in true }) == 0 }
+    }
+
     /// The GPUs on which a server would fit if only the pinned ones were there.
     func gpusBesidePinned(for need: GPUNeed) -> [Int] {
         soundGPUs.filter { share(of: $0, where: \.isPinned) + need.share <= GPUNeed.whole }
@@ -207,5 +212,15 @@ struct Allocation {
             reservedLoadSeconds[gpu, default: 0] += waiter.loadSeconds
         }
         for index in vacancy.victims { tenants[index].isLeaving = true }
+    }
+}
+
+extension [Allocation] {
+    /// Among equals, it is in a job that stays, and in the fullest, so that others can empty.
+    func bestVacancy(for waiter: Waiter, at places: [Int], now: Double) -> (place: Int, vacancy: Vacancy)? {
+        func preference(_ place: Int) -> (Int, Int) { (self[place].run.needsSuccessor ? 1 : 0, -self[place].held) }
+        return places.sorted { preference($0) < preference($1) }
+            .compactMap { place in self[place].vacancy(for: waiter, now: now).map { (place: place, vacancy: $0) } }
+            .min { $0.vacancy.rank < $1.vacancy.rank }
     }
 }

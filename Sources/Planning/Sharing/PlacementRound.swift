@@ -23,8 +23,6 @@ struct PlacementRound {
     private let earlierLeavingSince: [String: Double]
     /// For how long the waiters so far are expected to keep all GPUs.
     private var backlogSeconds = 0.0
-    /// Models of one size share a forecast.
-    private var forecasts: [ForecastKey: Forecast] = [:]
 
     init(_ claims: [GPUClaim], _ allocations: [Allocation], jobs: Planner, leavingSince: [String: Double], now: Double) {
         self.claims = claims
@@ -60,9 +58,10 @@ struct PlacementRound {
         for entry in waiting { serve(entry.waiter, entry.server, of: entry.claim, jobStatus: status) }
         divideCosts()
         let besideLoad = Set(allocations.flatMap(\.besideLoad))
+        var forecaster = Forecaster(allocations, jobs: jobs, jobStatus: status, backlogSeconds: backlogSeconds, now: now)
         for index in claims.indices {
             grants[index].outlook.besideLoad = besideLoad
-            setOutlook(of: index, jobStatus: status)
+            forecaster.complete(&grants[index].outlook, for: claims[index])
         }
     }
 
@@ -197,28 +196,15 @@ struct PlacementRound {
             isUrgent: priority != .spare && !claim.isServed, loadSeconds: claim.loadSeconds, history: claim.history)
     }
 
-    private func options(for claim: GPUClaim, need: GPUNeed) -> StartOptions {
-        StartOptions(claim, need: need, among: allocations, isExclusive: jobs.settings.isExclusive, now: now)
-    }
-
-    /// Among equals, it is in a job that stays, and in the fullest, so that others can empty.
-    private func bestVacancy(for waiter: Waiter, at places: [Int]) -> (place: Int, vacancy: Vacancy)? {
-        func preference(_ place: Int) -> (Int, Int) {
-            (allocations[place].run.needsSuccessor ? 1 : 0, -allocations[place].held)
-        }
-        return places.sorted { preference($0) < preference($1) }
-            .compactMap { place in allocations[place].vacancy(for: waiter, now: now).map { (place: place, vacancy: $0) } }
-            .min { $0.vacancy.rank < $1.vacancy.rank }
-    }
-
     private mutating func serve(_ waiter: Waiter, _ server: Job, of index: Int, jobStatus: Planner.Status) {
         let claim = claims[index]
-        let options = options(for: claim, need: waiter.need)
+        let options = StartOptions(
+            claim, need: waiter.need, among: allocations, isExclusive: jobs.settings.isExclusive, now: now)
         let places = options.places
         guard !places.isEmpty else { return waitForJob(waiter, server, of: index, options, jobStatus: jobStatus) }
         var waiter = waiter
         waiter.need = options.need
-        let found = bestVacancy(for: waiter, at: places)
+        let found = allocations.bestVacancy(for: waiter, at: places, now: now)
         if waiter.priority != .spare, found?.vacancy.isFree != true {
             delayedModels += 1
             if server.submittedAt - claim.usage.evictedAt < Thresholds.inUseSeconds { shortOfGPUs.formUnion(places) }
@@ -254,7 +240,7 @@ struct PlacementRound {
         }
         let open = allocations.filter(\.isOpen)
         if !options.defective.isEmpty {
-            reason = "\(Self.tooFewSoundGPUs); \(reason)"
+            reason = "\(Forecaster.tooFewSoundGPUs); \(reason)"
             if waiter.priority != .spare { shortOfGPUs.formUnion(options.defective) }
         } else if !open.isEmpty, !open.contains(where: { $0.hasCommand(of: claim) }) {
             reason = "no running job has its command; \(reason)"
@@ -286,14 +272,11 @@ struct PlacementRound {
             return wait(server, of: index, seconds: nil, reason)
         }
         guard waiter.priority <= .own || backlogSeconds > 0 else {
-            return wait(server, of: index, seconds: nil, Self.inUseByOthers)
+            return wait(server, of: index, seconds: nil, Forecaster.inUseByOthers)
         }
         wait(server, of: index, seconds: backlogSeconds, "other models have their turn first")
         backlogSeconds += turnOnAllGPUs(of: claim, waiter.need)
     }
-
-    private static let inUseByOthers = "its GPUs are in use by models that come first"
-    private static let tooFewSoundGPUs = "no running job has enough sound GPUs for it"
 
     /// For how long a model's load and turn would keep all open GPUs.
     private func turnOnAllGPUs(of claim: GPUClaim, _ need: GPUNeed) -> Double {
@@ -319,70 +302,5 @@ struct PlacementRound {
         var report = report(of: server, in: claims[index], .queued(.deferred, startsInSeconds: seconds))
         report.reason = reason
         grants[index].reports.append(report)
-    }
-
-    // MARK: Models that may be asked for
-
-    private mutating func setOutlook(of index: Int, jobStatus: Planner.Status) {
-        let claim = claims[index]
-        guard let options = claim.need.map({ options(for: claim, need: $0) }) else { return }
-        let need = options.need
-        let places = options.places
-        guard !places.isEmpty else {
-            grants[index].outlook.obstacle = obstacle(of: claim, options, jobStatus: jobStatus)
-            grants[index].outlook.waitSeconds = Self.coarse(jobStatus.etaSeconds ?? jobs.startSeconds ?? 0)
-            return
-        }
-        grants[index].outlook.newestJobAt = places.reduce(-.infinity) { max($0, allocations[$1].run.readyAt ?? $0) }
-        grants[index].outlook.hasOtherGPUs = places.reduce(0) { $0 + allocations[$1].gpuCount } > need.count
-        guard !claim.servers.contains(where: \.isPlanned) else { return }
-        let key = ForecastKey(need: need, places: places)
-        let forecast = forecasts[key] ?? forecast(for: need, at: places)
-        forecasts[key] = forecast
-        grants[index].outlook.waitSeconds = Self.coarse(forecast.waitSeconds)
-        // A site that may add a job does so once it swaps, and then has room for all.
-        let mayAddJob = jobs.memory.demanded < jobs.settings.servers.max
-        if !mayAddJob { grants[index].outlook.displacedSeconds = Self.coarse(forecast.displacedSeconds) }
-        // Guests may well wait for a turn that the site's own users are about to ask for, or for another job.
-        let isWorthWaiting = claim.usage.isUsedByOwners(now: now) || mayAddJob
-        if !forecast.hasRoomForGuests, !isWorthWaiting { grants[index].outlook.refusalOfGuests = Self.inUseByOthers }
-    }
-
-    private struct ForecastKey: Hashable {
-        let need: GPUNeed
-        let places: [Int]
-    }
-
-    private struct Forecast {
-        let waitSeconds: Double
-        let displacedSeconds: Double
-        let hasRoomForGuests: Bool
-    }
-
-    private func forecast(for need: GPUNeed, at places: [Int]) -> Forecast {
-        let forOwner = bestVacancy(for: Waiter(model: "", need: need, priority: .own), at: places)
-        let guest = Waiter(model: "", need: need, priority: .guest)
-        let victims = forOwner.map { found in found.vacancy.victims.map { allocations[found.place].tenants[$0] } } ?? []
-        return Forecast(
-            waitSeconds: forOwner?.vacancy.turnSeconds ?? backlogSeconds,
-            displacedSeconds: victims.reduce(0) { $0 + $1.reloadSeconds },
-            hasRoomForGuests: places.contains { allocations[$0].hasRoomInTime(for: guest, now: now) })
-    }
-
-    /// Why a model that no job can start now will not get one either.
-    private func obstacle(of claim: GPUClaim, _ options: StartOptions, jobStatus: Planner.Status) -> Planner.Status? {
-        if jobs.settings.isExclusive, !options.defective.isEmpty {
-            return Planner.Status(state: .failed, reason: Self.tooFewSoundGPUs)
-        }
-        if jobStatus.state >= .failed { return jobStatus }
-        let current = allocations.filter { $0.job.isPlanned && $0.job.isCurrent(under: jobs.settings) }.compactMap(
-            \.inventory)
-        guard !current.isEmpty, current.allSatisfy({ $0.commands[claim.model] == nil }) else { return nil }
-        return Planner.Status(state: .failed, reason: "its job has no command for it: add one to the endpoint's recipe")
-    }
-
-    /// Every change of an offer is gossiped.
-    private static func coarse(_ seconds: Double) -> Double {
-        (seconds / Thresholds.offerStepSeconds).rounded() * Thresholds.offerStepSeconds
     }
 }
