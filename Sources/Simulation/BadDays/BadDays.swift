@@ -21,7 +21,7 @@ package struct BadDays: Sendable, Equatable {
 
     package let name: String
     package let scheduler: Scheduler
-    /// The number of faults in one day.
+    /// The number of faults in one day. A shared job gets a third more, of its own kinds.
     package var faults = 30
     /// Whether several models share the jobs.
     package var isShared = false
@@ -48,6 +48,13 @@ struct DayScript {
         case hold, launchFailure, unrunnable, suspension, requeue, cancellation, crash, hang
         // Hosts and nodes.
         case brokenHost, nodeCrash, reload, clockStep, partition
+        // Shared jobs.
+        case faultyGPU, hungLoads, frozenDrain, fullPartition, changedModel, removedModel
+
+        static let ofSharedJobs: [Fault] = [
+            .faultyGPU, .hungLoads, .frozenDrain, .fullPartition, .changedModel, .removedModel,
+        ]
+        static let ofAllJobs = allCases.filter { !ofSharedJobs.contains($0) }
 
         /// How long it lasts, in seconds.
         var duration: ClosedRange<Double> {
@@ -55,8 +62,8 @@ struct DayScript {
             case .emptyListing: 10...150
             case .nodeCrash: 2...120
             case .lateListing, .doubledListing, .lostAnswers, .lostSubmissions: 30...900
-            case .submitLimit, .runLimit: 3600...14_400
-            case .launchFailure, .requeue, .cancellation, .crash, .hang, .reload, .clockStep: 0...0
+            case .submitLimit, .runLimit, .faultyGPU, .frozenDrain, .fullPartition: 3600...14_400
+            case .launchFailure, .requeue, .cancellation, .crash, .hang, .reload, .clockStep, .changedModel: 0...0
             default: 20...3600
             }
         }
@@ -66,6 +73,8 @@ struct DayScript {
         let fault: Fault
         let begins: Double
         let ends: Double
+        /// The index of the model that it strikes, if it strikes one.
+        var model = 0
     }
 
     /// Users who keep a number of requests in flight.
@@ -84,6 +93,8 @@ struct DayScript {
     static let epoch = 86_400.0 * 20_000 + 43_200
     static let slots = 8
     static let sharedGPUs = 4
+    /// The GPUs of each model that shares the jobs.
+    static let sizes = [0.5, 0.25, 0.5, 1, 2, 3]
     static let queueSeconds = 5.0...240.0
     static let setupSeconds = 2.0...30.0
     static let loadSeconds = 60.0...150.0
@@ -93,7 +104,7 @@ struct DayScript {
     var random: SeededGenerator
     var settings = Planner.Settings()
     /// The settings of the models that share the jobs; empty if the jobs are one model's.
-    private(set) var tenants: [Planner.Settings] = []
+    var tenants: [Planner.Settings] = []
     let nodeCount: Int
     let nodesPerJob: Int
     /// Whether the scheduler lists jobs that have ended.
@@ -115,7 +126,10 @@ struct DayScript {
         for requester in [Requester.own, .guest] {
             for _ in 0..<Int.random(in: 0...5, using: &random) { drawSession(of: requester) }
         }
-        if days.isShared { drawTenants() }
+        guard days.isShared else { return }
+        drawTenants()
+        for _ in 0..<days.faults / 3 { drawIncidentOfSharedJob() }
+        incidents.sort { $0.begins < $1.begins }
     }
 
     /// The first model may be pinned. Every other fits beside it, and one takes all the rest.
@@ -123,13 +137,37 @@ struct DayScript {
         settings.servers.min = 0
         settings.servers.schedule = []
         settings.guestBudget = GuestBudget()
-        tenants = [0.5, 0.25, 0.5, 1, 2, 3].map {
-            SimulatedTenants.settings(gpus: $0, loadSeconds: Self.loadSeconds.upperBound)
-        }
+        tenants = Self.sizes.map { SimulatedTenants.settings(gpus: $0, loadSeconds: Self.loadSeconds.upperBound) }
         for index in tenants.indices { tenants[index].idleSeconds = settings.idleSeconds }
         tenants[0].servers.min = Int.random(in: 0...1, using: &random)
         for _ in tenants.indices { drawSession(of: .own) }
         for index in sessions.indices { sessions[index].model = Int.random(in: tenants.indices, using: &random) }
+        for index in tenants.indices where random.unit() < 0.5 { tenants[index].expectedSeconds = nil }
+    }
+
+    /// It strikes while there are users. Some faults bring their own, who make them show.
+    private mutating func drawIncidentOfSharedJob() {
+        guard let fault = Fault.ofSharedJobs.randomElement(using: &random),
+            let session = sessions.randomElement(using: &random)
+        else { return }
+        let begins = min(random.within(session.time.lowerBound...session.time.upperBound), Self.calmAt)
+        let ends = min(begins + random.within(fault.duration), Self.calmAt)
+        let other = Int.random(in: tenants.indices, using: &random)
+        // The largest model does the most harm when it hangs.
+        let model =
+            fault == .hungLoads && random.unit() < 0.5 ? tenants.count - 1 : Int.random(in: tenants.indices, using: &random)
+        incidents.append(Incident(fault: fault, begins: begins, ends: ends, model: model))
+        switch fault {
+        case .hungLoads:
+            drawVisit(to: model, at: begins, seconds: 10...60)
+            drawVisit(to: other, at: begins + 60, seconds: 1800...3600)
+        case .changedModel, .faultyGPU: drawVisit(to: model, at: begins, seconds: 300...7200)
+        default: break
+        }
+    }
+
+    private mutating func drawVisit(to model: Int, at begins: Double, seconds: ClosedRange<Double>) {
+        sessions.append(Session(requester: .own, time: begins..<begins + random.within(seconds), requests: 1, model: model))
     }
 
     private mutating func drawSettings() {
@@ -151,7 +189,7 @@ struct DayScript {
     }
 
     private mutating func drawIncident() {
-        guard let fault = Fault.allCases.randomElement(using: &random) else { return }
+        guard let fault = Fault.ofAllJobs.randomElement(using: &random) else { return }
         // Half of the faults come soon after another, because faults together find more than each alone.
         let other = random.unit() < 0.5 ? incidents.randomElement(using: &random) : nil
         let begins = min(other.map { $0.begins + random.within(0...200) } ?? random.within(0...Self.calmAt), Self.calmAt)

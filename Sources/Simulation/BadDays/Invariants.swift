@@ -3,7 +3,7 @@ import Planning
 /// What must hold on a bad day. Each rule compares what a planner does with what is really the case, and returns a violation.
 struct Invariants {
     /// How long something may go unnoticed although the scheduler is honest and the node is up: one long step, and a minute.
-    private static let reactionSeconds = SimulatedSite.longStepSeconds + 60
+    static let reactionSeconds = SimulatedSite.longStepSeconds + 60
     /// How far a run's hours may be off.
     private static let hoursToleranceSeconds = 2 * SimulatedSite.longStepSeconds
     /// The longest start in which nothing goes wrong. Each of its three parts may end within a long step.
@@ -11,7 +11,7 @@ struct Invariants {
         DayScript.queueSeconds.upperBound + DayScript.setupSeconds.upperBound + DayScript.loadSeconds.upperBound
         + 3 * SimulatedSite.longStepSeconds
     /// A model's load, its turn of twice that, and its end.
-    private static let longestTurnSeconds =
+    static let longestTurnSeconds =
         3 * (DayScript.loadSeconds.upperBound + SimulatedSite.longStepSeconds) + reactionSeconds
     /// What the manual allows after a failed job, and after a rejected submission.
     private static let longestPauseSeconds = 3600.0
@@ -30,6 +30,8 @@ struct Invariants {
     /// For each node: the day of its budget, and the node-seconds that only guests have used on it.
     private var guestUse: [(day: Int, seconds: Double)]
     private var ownRequestAt = -Double.infinity
+    private var waits = WaitRules()
+    private var gpus = GPURules()
 
     init(nodes: Int) { guestUse = Array(repeating: (0, 0), count: nodes) }
 
@@ -76,8 +78,10 @@ struct Invariants {
     /// The servers that the site needs in any case.
     private func neededServers(in site: SimulatedSite) -> Int {
         let hasBudget = site.script.settings.guestBudget.nodeHours != nil
-        let isUsed = site.sessions.contains { $0.requester == .own || !hasBudget }
-        let isPinned = site.script.tenants.contains { $0.servers.min > 0 }
+        let isUsed = site.sessions.contains {
+            ($0.requester == .own || !hasBudget) && !gpus.keepsFailing($0.model, in: site)
+        }
+        let isPinned = site.pinnedModels.contains { !gpus.keepsFailing($0, in: site) }
         return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed || isPinned ? 1 : 0)
     }
 
@@ -87,13 +91,13 @@ struct Invariants {
         let isInTouch = isCalm(site) && site.now - calmSince > Self.reactionSeconds
         let good = site.scheduler.jobs.filter { job in
             let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime && !hasMissedStart
-            guard job.isUsable, isYoung, job.node == node || isInTouch else { return false }
+            guard job.isUsable, !job.servers.hasFailedStart, isYoung, job.node == node || isInTouch else { return false }
             // A job that the planner has given up is cancelled as soon as the scheduler allows.
             guard let record = site.nodes[job.node].job(named: job.name), record.release == nil else { return false }
             // Without an id, and missing from listings, a job cannot be told from one that never arrived.
             if record.hasEnded, job.isUnconfirmed { return false }
             // A late listing may still show it suspended, or its last run's end.
-            return record.recipe == site.script.settings.recipe
+            return job.version.includes(site.version)
                 && (isInTouch || job.runs == 0
                     || record.state != .suspended
                         && record.state != .ending && !record.hasEnded)
@@ -104,7 +108,7 @@ struct Invariants {
 
     /// A pinned model never makes room.
     func release(of model: Int, reason: String, at node: Int, in site: SimulatedSite) -> String? {
-        site.script.tenants[model].servers.min > 0 && reason.hasPrefix("it makes room")
+        site.pinnedModels.contains(model) && reason.hasPrefix("it makes room")
             ? "pinned model \(model) is evicted" : nil
     }
 
@@ -121,6 +125,12 @@ struct Invariants {
             calmSince = site.now
             if site.scheduler.jobs.contains(where: { !$0.hasEnded && !$0.hasServed }) { hasMissedStart = true }
         }
+        // Nothing tells a wait for the site's own hosts from a long queue.
+        if site.scheduler.has(.fullPartition, now: site.now), site.scheduler.jobs.contains(where: { $0.state == .queued }) {
+            hasMissedStart = true
+        }
+        gpus.observe(site)
+        if let violation = waits.afterStep(in: site) { return violation }
         var conditions: [String: Double] = [:]
         for (condition, limit) in isCalm ? lastingConditions(in: site) : [] {
             let began = since[condition] ?? site.now
@@ -139,17 +149,19 @@ struct Invariants {
 
     /// After the last fault, no model of the site's own users starves.
     private func lastingConditionsOfTenants(in site: SimulatedSite) -> [(String, Double)] {
-        guard !site.script.tenants.isEmpty, site.now > DayScript.calmAt else { return [] }
+        guard site.now > DayScript.calmAt else { return [] }
         guard site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) else { return [] }
-        let pinned = site.script.tenants.indices.filter { site.script.tenants[$0].servers.min > 0 }
-        let wanted = Set(site.sessions.filter { $0.requester == .own }.map(\.model) + pinned)
+        let wanted = Set(site.sessions.filter { $0.requester == .own }.map(\.model) + site.pinnedModels).filter {
+            !gpus.keepsFailing($0, in: site)
+        }
         let limit = 3 * Self.longestStartSeconds + Double(wanted.count) * Self.longestTurnSeconds
         return wanted.filter { !site.isAnswering(model: $0) }.map { ("model \($0) has no turn", limit) }
     }
 
     /// What is wrong now, each with the seconds for which that may last.
     private func lastingConditions(in site: SimulatedSite) -> [(String, Double)] {
-        var conditions = lastingConditionsOfTenants(in: site)
+        var conditions =
+            site.script.tenants.isEmpty ? [] : lastingConditionsOfTenants(in: site) + gpus.lastingConditions(in: site)
         for job in site.scheduler.jobs where !job.hasEnded && !job.isEnding {
             let record = site.nodes[job.node].job(named: job.name)
             if record?.hasEnded ?? true {

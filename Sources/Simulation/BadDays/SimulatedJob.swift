@@ -49,7 +49,9 @@ struct SimulatedJob {
     var orphanedSeconds = 0.0
     var hasServed = false
     /// The servers of its current run, if it is shared.
-    var servers = SimulatedHost()
+    var servers = SimulatedHost(commands: [:])
+    /// What it was submitted with.
+    let version: SiteVersion
     /// Whether its node never got the answer to its submission.
     var isUnconfirmed = true
 

@@ -39,13 +39,17 @@ struct SimulatedScheduler {
 
     // MARK: Commands
 
-    mutating func submit(_ job: Job, from node: Int, walltime: Double, now: Double) -> Result<String, LaunchError> {
+    mutating func submit(_ job: Job, _ version: SiteVersion, from node: Int, walltime: Double, now: Double) -> Result<
+        String, LaunchError
+    > {
         if has(.schedulerDown, now: now) || has(.rejections, now: now) { return .failure(LaunchError("rejected")) }
         if has(.submitLimit, now: now), jobs.contains(where: { !$0.hasEnded }) { return .failure(LaunchError("limit")) }
         if has(.lostSubmissions, now: now) { return .failure(LaunchError("timed out")) }
         submissions += 1
         let eligibleAt = now + random.within(DayScript.queueSeconds)
-        jobs.append(SimulatedJob(id: submissions, submitted: job, node: node, walltime: walltime, eligibleAt: eligibleAt))
+        jobs.append(
+            SimulatedJob(
+                id: submissions, submitted: job, node: node, walltime: walltime, eligibleAt: eligibleAt, version: version))
         return has(.lostAnswers, now: now) ? .failure(LaunchError("timed out")) : .success("\(submissions)")
     }
 
@@ -118,11 +122,12 @@ struct SimulatedScheduler {
         let isAtLimit = has(.runLimit, now: now) && jobs.contains { $0.state != .queued && !$0.hasEnded }
         jobs[index].cause = has(.reservation, now: now) ? .deferred : isAtLimit ? .limit : .ordinary
         guard jobs[index].cause == .ordinary, now >= jobs[index].eligibleAt else { return }
+        if has(.fullPartition, now: now), jobs.contains(where: { $0.state != .queued && !$0.hasEnded }) { return }
         let avoided = kind == .slurm ? jobs[index].submitted.constraints.avoidedHosts : []
         jobs[index].host = Self.hosts.filter { !avoided.contains($0) }.randomElement(using: &random) ?? ""
         jobs[index].state = .running
         jobs[index].process = .setup(random.within(DayScript.setupSeconds))
-        jobs[index].servers = SimulatedHost()
+        jobs[index].servers = SimulatedHost(commands: jobs[index].version.commands)
         jobs[index].runs += 1
         jobs[index].startedAt = now
         jobs[index].runSeconds = 0

@@ -25,7 +25,15 @@ extension SimulatedSite {
         }
         let stopSeconds = script.random.within(Self.stopSeconds)
         let loadSeconds = script.random.within(DayScript.loadSeconds)
-        scheduler.jobs[index].servers.carryOut(orders, stopSeconds: stopSeconds, now: now) { loadSeconds }
+        scheduler.jobs[index].servers.carryOut(orders, stopSeconds: stopSeconds, now: now) { [sharedFaults, now] order in
+            now < sharedFaults.hangsUntil[order.model] ?? 0 ? .infinity : loadSeconds
+        }
+        let faulty = sharedFaults.faultyGPUs(on: job.host, now: now)
+        for (position, server) in scheduler.jobs[index].servers.servers.enumerated() {
+            if server.order.gpus.contains(where: faulty.contains) {
+                scheduler.jobs[index].servers.crash(position, goneAt: now + stopSeconds)
+            }
+        }
     }
 
     /// - Returns: false if the job has no server of its own to lose.
@@ -33,7 +41,7 @@ extension SimulatedSite {
         guard let server = scheduler.jobs[index].servers.servers.indices.randomElement(using: &script.random) else {
             return false
         }
-        scheduler.jobs[index].servers.stop(server, at: now + script.random.within(Self.stopSeconds))
+        scheduler.jobs[index].servers.crash(server, goneAt: now + script.random.within(Self.stopSeconds))
         return true
     }
 
@@ -44,11 +52,12 @@ extension SimulatedSite {
         let hosts = Dictionary(ready.map { ($0.name, $0.servers) }) { first, _ in first }
         let sessions = sessions
         let directives = tenants.step(jobs: planner, hosts: hosts, hostTime: now, now: time(at: index)) {
-            [tenants, situation] model in
+            [tenants, situation, sharedFaults] model in
             var own = Planner.Situation()
             own.calendarOffsetSeconds = situation.calendarOffsetSeconds
             own.delayReason = situation.delayReason
-            own.withdrawalReason = situation.withdrawalReason
+            own.withdrawalReason =
+                sharedFaults.removedUntil[model] == nil ? situation.withdrawalReason : "its model was removed"
             for session in sessions where session.model == model && !tenants.openServers(of: model).isEmpty {
                 own.load.running += session.requests
                 own.load.arrivals.add(session.requester)
@@ -60,7 +69,9 @@ extension SimulatedSite {
         for (model, directive) in directives.enumerated().flatMap({ model, all in all.map { (model, $0) } }) {
             guard case .report(let event, let server, let reason) = directive else { continue }
             noteEvent("node \(index): server \(server.id ?? server.name) \(event.rawValue): \(reason)")
-            if event == .released { check { $0.release(of: model, reason: reason, at: index, in: $1) } }
+            guard event == .released else { continue }
+            check { $0.release(of: model, reason: reason, at: index, in: $1) }
+            if scheduler.has(.frozenDrain, now: now), server.run?.readyAt != nil { freeze(server.name) }
         }
         if directives.contains(where: { !$0.isEmpty }) { save(index) }
     }

@@ -30,6 +30,10 @@ struct SimulatedSite {
     var script: DayScript
     var scheduler: SimulatedScheduler
     var nodes: [Node]
+    var version = SiteVersion()
+    var sharedFaults = SharedFaults()
+    /// The users who are there now.
+    private(set) var sessions: [DayScript.Session] = []
     private(set) var now = 0.0
     /// How far the machines' clocks have been set ahead.
     private(set) var clockStep = 0.0
@@ -55,10 +59,10 @@ struct SimulatedSite {
         nodes = (0..<script.nodeCount).map { Node(stored: Planner.Memory(prefix: "n\($0)-")) }
         invariants = Invariants(nodes: script.nodeCount)
         outcome = BadDays.Outcome(seed: script.seed)
+        for model in script.tenants.indices { changeCommand(of: model) }
     }
 
     var calendarTime: Double { DayScript.epoch + now + clockStep }
-    var sessions: [DayScript.Session] { script.sessions.filter { $0.time.contains(now) } }
     func time(at node: Int) -> Double { nodes[node].clockBase + now }
 
     mutating func run() -> BadDays.Outcome {
@@ -69,6 +73,8 @@ struct SimulatedSite {
             let before = scheduler.jobs.map(\.state)
             scheduler.advance(seconds: seconds, now: now)
             beginIncidents()
+            sessions = script.sessions.filter { $0.time.contains(now) && !isRemoved(model: $0.model) }
+            restoreModels()
             for index in nodes.indices { nodes[index].reporting = [] }
             for index in scheduler.jobs.indices { runProcess(index, seconds: seconds) }
             if before != scheduler.jobs.map(\.state) { noteEvent(isTraced ? scheduler.summary : "") }
@@ -84,6 +90,7 @@ struct SimulatedSite {
     private var stepSeconds: Double {
         let isUnsettled = scheduler.jobs.contains {
             $0.process == .hung || $0.process == .attaching && $0.orphanedSeconds < 30
+                || $0.isServing && $0.servers.servers.contains(where: \.isFrozen)
         }
         let isBudgetLow = nodes.contains { node in
             guard let budget = script.settings.guestBudget.nodeHours, let memory = node.planner?.memory else { return false }
@@ -142,7 +149,13 @@ struct SimulatedSite {
         case (.crash, _, let index?): if !crashServer(in: index) { crash(index) }
         case (.hang, _, let index?): if scheduler.jobs[index].isServing { scheduler.jobs[index].process = .hung }
         case (.nodeCrash, _, _): crashNode(Int.random(in: nodes.indices, using: &script.random), until: incident.ends)
-        case (.reload, _, _): reload()
+        case (.reload, _, _):
+            version.base = nextIncident
+            reload()
+        case (.faultyGPU, _, let index?): breakGPU(on: scheduler.jobs[index].host, until: incident.ends)
+        case (.hungLoads, _, _): sharedFaults.hangsUntil[SimulatedTenants.name(of: incident.model)] = incident.ends
+        case (.changedModel, _, _): if !isRemoved(model: incident.model) { changeCommand(of: incident.model) }
+        case (.removedModel, _, _): remove(model: incident.model, until: incident.ends)
         case (.clockStep, _, _): clockStep += script.random.within(-10_800...10_800).rounded()
         default: scheduler.faultEnds[incident.fault] = max(scheduler.faultEnds[incident.fault] ?? 0, incident.ends)
         }
@@ -171,8 +184,9 @@ struct SimulatedSite {
         nodes[index].startsAt = max(until, now + 1)
     }
 
-    private mutating func reload() {
-        script.settings.recipe = "\(nextIncident)"
+    mutating func reload() {
+        script.settings.recipe = "\(version.base)"
+        if !script.tenants.isEmpty { reloadTenants() }
         for index in nodes.indices { nodes[index].planner?.onSettings(script.settings) }
     }
 
@@ -363,7 +377,7 @@ struct SimulatedSite {
             switch directive {
             case .submit(let job):
                 let walltime = Double(script.settings.walltimeSeconds ?? 0)
-                let result = scheduler.submit(job, from: index, walltime: walltime, now: now)
+                let result = scheduler.submit(job, version, from: index, walltime: walltime, now: now)
                 nodes[index].answers.append((job.name, result))
                 noteEvent("node \(index) submits job \((try? result.get()) ?? "in vain"): \(job.reason)")
             case .cancel(let job):

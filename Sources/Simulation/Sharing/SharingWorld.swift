@@ -10,7 +10,7 @@ struct SharingWorld {
         let id: Int
         let name: String
         let startsAt: Double
-        var host = SimulatedHost()
+        var host: SimulatedHost
     }
 
     private struct Site {
@@ -112,7 +112,7 @@ struct SharingWorld {
             let name = site.jobs[position].name
             let loads = site.jobs[position].host.loads
             let orders = site.tenants.placement.orders[name]?.servers
-            site.jobs[position].host.carryOut(orders, stopSeconds: Self.stopSeconds, now: now) {
+            site.jobs[position].host.carryOut(orders, stopSeconds: Self.stopSeconds, now: now) { _ in
                 random.within(declared.loadSeconds)
             }
             hosts[name] = site.jobs[position].host
@@ -148,8 +148,10 @@ struct SharingWorld {
             switch directive {
             case .submit(let job):
                 submissions += 1
+                let host = SimulatedHost(commands: Dictionary(uniqueKeysWithValues: site.tenants.names.map { ($0, "") }))
                 site.jobs.append(
-                    RunningJob(id: submissions, name: job.name, startsAt: now + random.within(declared.queueSeconds)))
+                    RunningJob(
+                        id: submissions, name: job.name, startsAt: now + random.within(declared.queueSeconds), host: host))
                 _ = site.planner.onSubmitted(job.name, .success("\(submissions)"), now: clock)
             case .cancel(let job):
                 site.jobs.removeAll { $0.name == job.name }
