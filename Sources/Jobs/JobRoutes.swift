@@ -20,7 +20,7 @@ extension JobsCapability {
             "hosts": .maybe(.text), "nodes": .integer, "submitted": .maybe(.time), "startsInSeconds": .maybe(.integer),
             "secondsLeft": .maybe(.integer), "running": .maybe(.integer), "slots": .maybe(.integer), "nodeHours": .number,
             "forOtherSites": .boolean, "purpose": .maybe(.text), "gpus": .maybe(.integer), "gpuHours": .number,
-            "foundGpus": .maybe(.integer),
+            "foundGpus": .maybe(.integer), "faultyGpus": [.integer],
         ]
         let problem: Schema = [
             "kind": .enumeration(JobProblem.Kind.self), "job": .maybe(.text), "what": .text, "advice": .text,
@@ -201,6 +201,10 @@ private struct JobRow {
     var purpose: String?
     /// How many GPUs a shared job has found on its first host.
     var foundGPUs: Int?
+    /// The positions of those that it leaves out.
+    var faultyGPUs: [Int] = []
+    /// Whether its model's estimate has passed.
+    var isLate = false
 
     static func all(of state: JobModel.State, now: Double) -> [JobRow] {
         let manual = state.attachments.sorted { $0.key < $1.key }.compactMap { name, attachment -> JobRow? in
@@ -214,12 +218,15 @@ private struct JobRow {
                 name: name, state: phase, reason: "\(manual.actor) attaches it by hand", job: nil, hosts: manual.host,
                 server: server, now: now)
         }
+        let status = state.planner.status(now: now)
+        let isLate = status.state == .queued && status.etaSeconds == 0
         let inventories = state.inventories
         return state.planner.memory.jobs.map {
             JobRow(
                 name: $0.name, state: $0.state, reason: $0.reason, job: $0, hosts: $0.run?.hosts,
                 server: state.servers[$0.name], now: now, purpose: state.planner.purpose(of: $0, now: now),
-                foundGPUs: inventories[$0.name]?.gpus)
+                foundGPUs: inventories[$0.name]?.gpus, faultyGPUs: state.sharing?.placement.faultyGPUs[$0.name] ?? [],
+                isLate: isLate)
         } + manual
     }
 
@@ -235,13 +242,15 @@ private struct JobRow {
         item.field("hosts", hosts)
         item.field("nodes", job?.nodes ?? 1)
         item.field("submitted", job.map { Timestamp.text(seconds: Int($0.submittedAt + JobClock.calendarOffsetSeconds)) })
-        item.field("startsInSeconds", seconds(until: job?.wait?.startsAt))
+        item.field("startsInSeconds", isLate ? nil : seconds(until: job?.wait?.startsAt))
         item.field("secondsLeft", seconds(until: job?.run?.endsAt))
         item.field("running", member?.running)
         item.field("slots", member.flatMap { server?.pool.slots(of: $0) })
         item.field("nodeHours", job?.hours.nodes ?? 0)
         item.field("gpus", job?.assignment?.gpus.count ?? job?.gpus)
         item.field("foundGpus", foundGPUs)
+        item.key("faultyGpus")
+        item.value(json: "\(faultyGPUs)")
         item.field("gpuHours", job?.hours.gpus ?? 0)
         item.field("forOtherSites", job?.isForGuests ?? false)
     }

@@ -9,6 +9,8 @@ package struct Placement: Sendable {
     /// For the shared job's planner.
     package var demand: JobDemand { jobCount.demand }
     package private(set) var problems: [JobProblem] = []
+    /// The positions of the GPUs that each job leaves out, by its name.
+    package private(set) var faultyGPUs: [String: [Int]] = [:]
     /// The models that wait for their first server.
     package private(set) var waitingModels: [String] = []
     private var jobCount = JobCount()
@@ -43,6 +45,10 @@ package struct Placement: Sendable {
         jobCount.follow(round, gpusPerJob: gpus)
         problems = findProblems(after: round)
         waitingModels = claims.filter { !$0.isServed && $0.servers.contains(where: \.isLive) }.map(\.model)
+        faultyGPUs = [:]
+        for allocation in allocations where !allocation.faults.leftOut.isEmpty {
+            faultyGPUs[allocation.job.name] = allocation.faults.leftOut.keys.sorted()
+        }
         return round.grants
     }
 
@@ -50,7 +56,7 @@ package struct Placement: Sendable {
         var problems = round.allocations.filter { $0.gpuCount < gpus }.map {
             JobProblem(kind: .gpus, job: $0.job.name, text: "job \($0.label) has \($0.gpuCount) GPUs, not \(gpus)")
         }
-        problems += round.allocations.compactMap(faultyGPUs)
+        problems += round.allocations.compactMap(faultProblem)
         if !round.crowdedOut.isEmpty, demand.count >= round.jobs.settings.servers.max {
             let text = "no job has room for \(round.crowdedOut.joined(separator: ", ")) beside its pinned models"
             problems.append(JobProblem(kind: .crowded, job: nil, text: text))
@@ -72,7 +78,7 @@ package struct Placement: Sendable {
         return problems
     }
 
-    private func faultyGPUs(of allocation: Allocation) -> JobProblem? {
+    private func faultProblem(of allocation: Allocation) -> JobProblem? {
         guard allocation.job.isLive, !allocation.faults.leftOut.isEmpty else { return nil }
         let gpus = allocation.faults.leftOut.sorted { $0.key < $1.key }.map { gpu, reason in
             "GPU \(allocation.inventory?.names?.dropFirst(gpu).first ?? "\(gpu)") (\(reason))"

@@ -72,7 +72,8 @@ package enum JobsCommand {
             var lines: [String] {
                 let held = jobs.filter { !$0.isOver && $0.hosts != nil }.flatMap { job in
                     (0..<job.usableGPUs(declared: gpus)).map { gpu in
-                        let models = turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
+                        var models = turns.filter { $0.job == job.name && $0.to == nil && $0.gpus.contains(gpu) }.map(\.text)
+                        if job.faultyGpus?.contains(gpu) == true { models.append("faulty") }
                         return
                             "job \(job.id ?? job.name) GPU \(gpu): \(models.isEmpty ? "free" : models.joined(separator: ", "))"
                     }
@@ -103,6 +104,7 @@ package enum JobsCommand {
             var nodeHours: Double
             var gpus: Int?
             var foundGpus: Int?
+            var faultyGpus: [Int]?
             var gpuHours: Double?
 
             func usableGPUs(declared: Int) -> Int { max(min(declared, gpus ?? declared, foundGpus ?? declared), 0) }
