@@ -57,8 +57,9 @@ class Slurm(contextlib.ExitStack):
     #: The options of a job with two GPUs.
     gpu_options = ("--gpus=2",)
 
-    def __init__(self):
+    def __init__(self, gpus_per_node: int = 2):
         super().__init__()
+        self.gpus_per_node = gpus_per_node
         self.folder = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(prefix="slurm-")))
         self.folder.chmod(0o755)
         self.daemons: dict[str, subprocess.Popen] = {}
@@ -84,13 +85,14 @@ class Slurm(contextlib.ExitStack):
         # Slurm resolves no name, not even a number, unless the machine has an address other than 127.0.0.1.
         subprocess.run(["ip", "address", "replace", "127.0.0.2/8", "dev", "lo"], env={"PATH": PATH}, check=True)
         nodes = "\n".join(
-            f"NodeName={node} NodeAddr=127.0.0.1 Port={free_port()} CPUs=4 RealMemory=2000 Gres=gpu:2"
+            f"NodeName={node} NodeAddr=127.0.0.1 Port={free_port()} CPUs=4 RealMemory=2000 "
+            f"Gres=gpu:{self.gpus_per_node}"
             for node in NODES)
         (self.folder / "slurm.conf").write_text(CONFIGURATION.format(
             host=socket.gethostname().partition(".")[0], port=free_port(), folder=self.folder, nodes=nodes))
-        for index in range(2):
+        for index in range(self.gpus_per_node):
             os.mknod(self.folder / f"gpu{index}", stat.S_IFCHR | 0o666, os.makedev(1, 3 + 2 * index))
-        (self.folder / "gres.conf").write_text(f"Name=gpu File={self.folder}/gpu[0-1]\n")
+        (self.folder / "gres.conf").write_text(f"Name=gpu File={self.folder}/gpu[0-{self.gpus_per_node - 1}]\n")
         (self.folder / "munge.key").touch(0o600)
         (self.folder / "munge.key").write_bytes(os.urandom(128))
         for name in ["state", *NODES]:
