@@ -17,7 +17,8 @@ REAL_MODEL = "smollm2-135m-instruct"
 REAL_START_SECONDS = 90
 SITES = ["alpha", "beta", "gamma"]
 
-# Every `httpx.get` reads the certificates of the whole web: 20 ms of a processor that the nodes could use, thousands of times.
+# Every `httpx.get` reads the certificates of the whole web: 20 ms of a processor that the nodes could use, thousands of
+# times.
 httpx._transports.default.create_ssl_context = functools.cache(httpx.create_ssl_context)
 
 
@@ -29,13 +30,14 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-# Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all` runs them.
-# The last file to begin decides when all workers are done, so these begin first, in this order.
+# Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all`
+# runs them. The last file to begin decides when all workers are done, so these begin first, in this order.
 SLOW_FILES = [f"test_{name}.py" for name in """
-    ways_and_rules memory continue openapi outbound real_model server_habits connect patience globus_faults owners_first simulate returning
-    quoted_names joining batches user_page table_page snippets guides share join_in_use console ordinary_use setup observability distance globus_commands gossip_hosts
-    globus_jobs rotation connect_network globus findings state revocation start_commands bad_days clients first_batches terminal
-    trust proxy service provenance blocks variants vouching browser_calls""".split()]
+    late_starts ways_and_rules memory continue openapi outbound real_model server_habits connect patience globus_faults
+    owners_first simulate returning quoted_names joining batches user_page table_page snippets guides share join_in_use
+    console ordinary_use setup observability distance globus_commands gossip_hosts globus_jobs rotation connect_network
+    globus findings state revocation start_commands bad_days clients first_batches terminal trust proxy service
+    provenance blocks variants vouching browser_calls""".split()]
 
 
 @pytest.hookimpl(tryfirst=True)
