@@ -197,9 +197,11 @@ package enum Thresholds {
     static let immediateRetries = 2
     /// A GPU is tried again this long after the last failure on it.
     static let gpuRetrySeconds = 1800.0
-    /// A model that has no other GPUs to try gets another job after this many failures on the same ones.
+    /// A model that has no other GPUs to try gets another job after this many failures. A new model's must be on the same GPUs.
     static let failuresOfProvenModel = 2
     static let failuresOfNewModel = 3
+    /// In a job where nothing answers, this many are enough, whichever GPUs are left.
+    static let failuresOnBrokenHost = 4
     /// The time between two replacements of jobs for their GPUs. The next host may be no better, or the same.
     static let replacementSpacingSeconds = 900.0
 

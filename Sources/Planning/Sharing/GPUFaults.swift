@@ -16,6 +16,8 @@ struct GPUFaults {
     private(set) var leftOut: [Int: String] = [:]
     /// When a model last loaded on each GPU.
     private var loadedAt: [Int: Double] = [:]
+    /// The number of models whose last start has failed here.
+    private var failingModels = 0
 
     init() {}
 
@@ -25,6 +27,7 @@ struct GPUFaults {
         }
         let troubled = claims.filter { $0.history.entries.contains { $0.outcome != .loaded && $0.isIn(allocation) } }
         guard !troubled.isEmpty else { return }
+        failingModels = troubled.compactMap(\.history.entries.last).count { $0.outcome == .failed && $0.isIn(allocation) }
         for claim in claims {
             for entry in claim.history.entries where entry.outcome == .loaded && entry.isIn(allocation) {
                 for gpu in entry.gpus { loadedAt[gpu] = max(loadedAt[gpu] ?? entry.at, entry.at) }
@@ -86,13 +89,21 @@ struct GPUFaults {
         return evidence.sorted { $0.value == $1.value ? $0.key < $1.key : $0.value > $1.value }.map(\.key)
     }
 
-    /// Whether only another host can show if a model works: it has failed repeatedly on all GPUs that it can have here, and in no other job.
+    /// Whether a start has failed, and none has ever succeeded.
+    var hasOnlyFailures: Bool { failingModels > 0 && loadedAt.isEmpty }
+
+    /// Whether only another host can show if a model works: it keeps failing here, and has failed in no other job.
     func needsOtherHost(_ claim: GPUClaim, in allocation: Allocation) -> Bool {
         let failures = claim.history.sinceLastLoad.filter { $0.outcome == .failed }
         guard let need = claim.need, let last = failures.last, !unclearedGPUs(of: last).isEmpty,
-            failures.allSatisfy({ $0.isIn(allocation) }),
-            Set(failures.flatMap(\.gpus)).isSuperset(of: allocation.gpusBesidePinned(for: need))
+            failures.allSatisfy({ $0.isIn(allocation) })
         else { return false }
-        return last.count >= (claim.history.hasWorked ? Thresholds.failuresOfProvenModel : Thresholds.failuresOfNewModel)
+        let count = failures.reduce(0) { $0 + $1.count }
+        let hasWorked = claim.history.hasWorked
+        // With the backoff, trying each GPU of a broken host would take hours.
+        let isHostDown = (hasWorked || failingModels > 1) && allocation.tenants.allSatisfy { $0.isLeaving || $0.load != nil }
+        if isHostDown, count >= Thresholds.failuresOnBrokenHost { return true }
+        guard Set(failures.flatMap(\.gpus)).isSuperset(of: allocation.gpusBesidePinned(for: need)) else { return false }
+        return hasWorked ? count >= Thresholds.failuresOfProvenModel : last.count >= Thresholds.failuresOfNewModel
     }
 }

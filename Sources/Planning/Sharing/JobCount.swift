@@ -81,8 +81,9 @@ struct JobCount: Sendable {
         for (place, allocation) in round.allocations.enumerated() where allocation.isOpen {
             let name = allocation.job.name
             if let claim = troubled.first(where: { allocation.faults.needsOtherHost($0, in: allocation) }) {
-                demand.defects[name] = "fails to start \(claim.model) on any of its GPUs"
+                demand.defects[name] = "fails to start \(claim.model)"
             }
+            if allocation.faults.hasOnlyFailures, allocation.tenants.isEmpty { demand.withFaults.insert(name) }
             guard !allocation.faults.leftOut.isEmpty else { continue }
             demand.withFaults.insert(name)
             if round.shortOfGPUs.contains(place) { demand.defects[name] = "has too few sound GPUs" }

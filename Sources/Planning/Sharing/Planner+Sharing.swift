@@ -60,7 +60,7 @@ package struct JobDemand: Sendable {
     var loadSeconds = 0.0
     /// The shares that servers hold in each job that has any, by its name.
     package var held: [String: Int] = [:]
-    /// The names of the jobs that leave out a GPU.
+    /// The names of the jobs that leave out a GPU, or in which every start has failed.
     var withFaults: Set<String> = []
     /// Why jobs should be replaced for their GPUs, by name.
     var defects: [String: String] = [:]
