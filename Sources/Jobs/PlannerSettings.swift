@@ -25,10 +25,7 @@ extension Planner.Settings {
         let sizes = tenants.sorted { $0.model.id < $1.model.id }.map { "\($0.model.id) \($0.backend.gpus)" }
         self.init(
             job.backend, endpointRecipe: endpointRecipe, more: [job.backend.recipe.commandJSON, "\(job.gpus)"] + sizes)
-        var models: [String: JobContents.Model] = [:]
-        for entry in tenants { models[entry.model.id] = JobContents.Model(Self(entry, endpointRecipe: nil)) }
-        let base = Self(job.backend, endpointRecipe: endpointRecipe, more: ["\(job.gpus)"])
-        contents = JobContents(base: base.recipe, models: models)
+        contents = Self.contents(of: job, tenants: tenants, endpointRecipe: endpointRecipe)
         servers.max = job.max
         setupSeconds =
             job.setupSeconds ?? Thresholds.setupTimeout(expectedSeconds: tenants.compactMap(\.start.expectedSeconds))
@@ -49,6 +46,20 @@ extension Planner.Settings {
         if let fraction = backend.recipe.gpuMemoryFraction { parts.append(["gpuMemoryFraction", "\(fraction)"]) }
         if let check = backend.recipe.gpuCheck { parts.append(["gpuCheck", check]) }
         recipe = Attachment.digest(parts.map { $0.map(shellQuoted).joined() }.joined(separator: " "))
+    }
+
+    private static func contents(of job: SharedJobSettings, tenants: [JobModelEntry], endpointRecipe: RecipeSummary?)
+        -> JobContents
+    {
+        var models: [String: JobContents.Model] = [:]
+        for entry in tenants {
+            var model = JobContents.Model(Self(entry, endpointRecipe: nil))
+            model?.endpointCommand = endpointRecipe?.commands[entry.model.id]
+            models[entry.model.id] = model
+        }
+        let withoutCommands = endpointRecipe.map { RecipeSummary(digest: $0.base ?? $0.digest, walltimeSeconds: nil) }
+        return JobContents(
+            base: Self(job.backend, endpointRecipe: withoutCommands, more: ["\(job.gpus)"]).recipe, models: models)
     }
 
     /// As `share.py` computes it.

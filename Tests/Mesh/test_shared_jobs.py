@@ -281,6 +281,15 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
             assert (tmp_path / "checked").read_text().split().count("0") >= 2
             assert "its job has no command for it" in sites.gpu.ask(name="unknown").text
 
+            # A removal replaces no job. A node that starts reads the recipe at once.
+            del commands["a"]
+            (tmp_path / "gpus.json").write_text(json.dumps(recipe))
+            sites.gpu.reload(models=models[1:2])
+            sites.gpu.kill()
+            sites.gpu.start()
+            sites.gpu.await_jobs("serving", name="b")
+            assert sites.answer("b") == "b Hello." and len(sites.shared()["jobs"]) == 1
+
 
 @pytest.mark.parametrize("job, backends, words", [
     ({}, [{"gpus": 3}], 'the model "m0" needs 3 GPUs, and a job of gpus has 2'),

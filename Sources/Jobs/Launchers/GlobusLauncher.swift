@@ -97,7 +97,13 @@ package final class GlobusLauncher: Launcher {
         listing.recipe = { model in
             let label = EndpointTemplates.label(of: model)
             guard let digest = result["recipes"]?[label]?.text else { return nil }
-            return RecipeSummary(digest: digest, walltimeSeconds: Self.seconds(result["walltimes"]?[label]))
+            var summary = RecipeSummary(digest: digest, walltimeSeconds: Self.seconds(result["walltimes"]?[label]))
+            let parts = result["parts"]?[label]
+            summary.base = parts?["base"]?.text
+            for pair in parts?["commands"]?.pairs ?? [] {
+                if let id = pair.key.text { summary.commands[id] = pair.value.text }
+            }
+            return summary
         }
         return listing
     }

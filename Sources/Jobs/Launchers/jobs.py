@@ -10,7 +10,8 @@ MESHNODE_SCHEDULER is `slurm` or `pbs`.
 
 The orders, each with {"version": 1}, and their results:
     {"action": "list", "followed": "ID ID"}
-        {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>}}
+        {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>},
+         "parts": {"NAME": {"base": "<digest>", "commands": {"MODEL": "<digest>"}}}}
     {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>,
      "minWalltimeSeconds", "maxWalltimeSeconds", "avoid": "<hosts>"}                                       {"output"}
     {"action": "rehearse", "model"}                                                     {"output", "walltimeSeconds"}
@@ -69,6 +70,10 @@ class Refusal(Exception):
 
 def clock_text(seconds: int) -> str:
     return f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+
+
+def digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()
 
 
 def field(order: dict[str, Any], key: str, pattern: str) -> str:
@@ -154,8 +159,13 @@ class Recipe:
 
     def digest(self) -> str:
         # Settings that are unset add nothing, so that the jobs of earlier releases keep their digests.
-        parts = [self.setup, self.command, self.options, *self.gpu_settings.items()]
-        return hashlib.sha256(json.dumps(parts).encode()).hexdigest()
+        return digest([self.setup, self.command, self.options, *self.gpu_settings.items()])
+
+    def parts(self) -> dict[str, object]:
+        """With a digest of each command, the node can keep a shared job that has more of them than it needs."""
+        commands = self.command if isinstance(self.command, dict) else {}
+        return {"base": digest([self.setup, self.options, *self.gpu_settings.items()]),
+                "commands": {model: digest(words) for model, words in commands.items()}}
 
 
 class LoginNode:
@@ -197,6 +207,7 @@ class LoginNode:
         head, jobs = self.jobs(" ".join(followed))
         return {"output": "\n".join([*head, *jobs.values()]), "scheduler": self.scheduler, "time": time.time(),
                 "recipes": {model: recipe.digest() for model, recipe in recipes.items()},
+                "parts": {name: recipe.parts() for name, recipe in recipes.items() if recipe.is_shared},
                 "walltimes": {model: recipe.walltime_seconds for model, recipe in recipes.items()}}
 
     def arguments(self, name: str, options: list[str], seconds: int, order: dict[str, Any]) -> str:

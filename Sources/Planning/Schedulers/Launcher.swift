@@ -68,6 +68,9 @@ package struct RecipeSummary: Equatable, Sendable {
     package var digest: String
     /// Nil if the endpoint runs the function of release 0.2.0.
     package var walltimeSeconds: Int?
+    /// For a shared job: the digests of its commands by model, and of all else. Functions up to release 0.3.0 report neither.
+    package var commands: [String: String] = [:]
+    package var base: String?
 
     package init(digest: String, walltimeSeconds: Int?) {
         self.digest = digest

@@ -4,12 +4,19 @@ package struct JobContents: Codable, Sendable, Equatable {
         /// A digest of its command and its size.
         let recipe: String
         let need: GPUNeed
+        /// A digest of its command, if an endpoint has fixed that.
+        package var endpointCommand: String?
 
         /// Nil unless the settings are those of a model in a shared job.
         package init?(_ settings: Planner.Settings) {
             guard let tenancy = settings.tenancy else { return nil }
             recipe = settings.recipe
             need = tenancy.need
+        }
+
+        /// A command may leave the endpoint's recipe before its model leaves the node's settings.
+        func serves(as wanted: Model) -> Bool {
+            recipe == wanted.recipe && endpointCommand == wanted.endpointCommand ?? endpointCommand
         }
     }
 
@@ -24,7 +31,7 @@ package struct JobContents: Codable, Sendable, Equatable {
     }
 
     func includes(_ other: JobContents) -> Bool {
-        base == other.base && other.models.allSatisfy { models[$0.key] == $0.value }
+        base == other.base && other.models.allSatisfy { models[$0.key]?.serves(as: $0.value) == true }
     }
 }
 
