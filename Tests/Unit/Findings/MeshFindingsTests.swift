@@ -32,6 +32,25 @@ private func findings(replacing old: String = "", with new: String = "") throws 
 @Suite struct MeshFindingsTests {
     @Test func healthyMeshHasNoFindings() throws { #expect(try findings().isEmpty) }
 
+    private func waits(site: String = "a", number: Int = 120) -> String {
+        """
+        "overdueWaits":[{"model":"m","site":"\(site)","reason":"it is queued","requests":\(number),"waitedSeconds":\(number),
+        "toldSeconds":14,"ageSeconds":\(number)}],"heldEntries"
+        """
+    }
+
+    @Test func aWaitAddsUpOverNodesAndTakesTheAdviceOfAKnownCause() throws {
+        let cause = #""jobProblems":[{"model":"@gpus","what":"job 7 is held","advice":"release it","waiting":["m"]}],"#
+        let finding = try #require(try findings(replacing: #""heldEntries""#, with: cause + waits()).first)
+        #expect(finding.what == "users of m have waited 2 min with 240 requests, and were told 14 s; at a, it is queued")
+        #expect(finding.advice == "job 7 is held: release it" && finding.alert == "usersWait")
+    }
+
+    @Test(arguments: [Int.max, .min]) func aPeerMayReportAnyWait(number: Int) throws {
+        #expect(try findings(replacing: #""heldEntries""#, with: waits(number: number)).count == 1)
+        #expect(try findings(replacing: #""heldEntries""#, with: waits(site: "nowhere", number: number)).isEmpty)
+    }
+
     @Test(
         "each problem is reported with advice",
         arguments: [
