@@ -33,7 +33,8 @@ struct GPUFaults {
                 for gpu in entry.gpus { loadedAt[gpu] = max(loadedAt[gpu] ?? entry.at, entry.at) }
             }
         }
-        blame(troubled.flatMap { failures(of: $0, in: allocation) }, now: now)
+        let smallest = claims.compactMap(\.need?.count).min() ?? 1
+        blame(troubled.flatMap { failures(of: $0, in: allocation) }, smallestModelGPUs: smallest, now: now)
     }
 
     private func unclearedGPUs(of entry: GPUHistory.Entry) -> [Int] {
@@ -53,7 +54,7 @@ struct GPUFaults {
     }
 
     /// Blames as few GPUs as explain the failures. A model that fails on GPUs 0 and 1 says nothing against 1 if others fail on 0 alone.
-    private mutating func blame(_ failures: [Failure], now: Double) {
+    private mutating func blame(_ failures: [Failure], smallestModelGPUs: Int, now: Double) {
         var unexplained = failures.filter { !$0.gpus.contains { leftOut[$0] != nil } }
         while true {
             let cases = Set(unexplained.flatMap(\.gpus))
@@ -62,6 +63,9 @@ struct GPUFaults {
             guard let most = cases.map(\.failures.count).max() else { return }
             for (gpu, failures) in cases where failures.count == most {
                 unexplained.removeAll { $0.gpus.contains(gpu) }
+                // Of GPUs that have only failed together, some may be sound, which a smaller model can show.
+                let together = failures[0].gpus.count { other in failures.allSatisfy { $0.gpus.contains(other) } }
+                guard together <= smallestModelGPUs else { continue }
                 guard failures.contains(where: { now - $0.at < Thresholds.gpuRetrySeconds }) else { continue }
                 leftOut[gpu] = "\(FederationPlan.list(Set(failures.map(\.model)).sorted())) have failed to start there"
             }
