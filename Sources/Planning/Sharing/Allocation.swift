@@ -27,6 +27,8 @@ struct Allocation {
     let gpuCount: Int
     var tenants: [Tenant] = []
     var faults = GPUFaults()
+    /// Whether nothing shows that another job would take long to come.
+    var isSuccessorNear = false
     /// The share of each GPU that is kept for earlier waiters, so that small servers never starve a large one.
     private var reserved: [Int]
     /// How long the loads of those waiters take on each GPU.

@@ -28,11 +28,14 @@ package struct Placement: Sendable {
     package mutating func plan(_ claims: [GPUClaim], jobs: Planner, inventories: [String: JobInventory], now: Double)
         -> [GPUGrant]
     {
+        let isSuccessorNear =
+            jobs.schedulerError == nil && jobs.memory.backoff.failure == nil && slowSuccessor(of: jobs, now: now) == nil
         let allocations = jobs.memory.jobs.compactMap { job in
             job.run.map { run in
                 var allocation = Allocation(
                     job, run, inventory: run.isReporting ? inventories[job.name] : nil, declaredGPUs: gpus)
                 allocation.faults = GPUFaults(of: allocation, claims, now: now)
+                allocation.isSuccessorNear = isSuccessorNear
                 return allocation
             }
         }
@@ -61,7 +64,7 @@ package struct Placement: Sendable {
             let text = "no job has room for \(round.crowdedOut.joined(separator: ", ")) beside its pinned models"
             problems.append(JobProblem(kind: .crowded, job: nil, text: text))
         }
-        if !round.awaitingCommands.isEmpty, let successor = slowSuccessor(in: round) {
+        if !round.awaitingCommands.isEmpty, let successor = slowSuccessor(of: round.jobs, now: round.now) {
             let models = FederationPlan.list(round.awaitingCommands)
             let text =
                 "no running job has the command of \(models), and job \(successor.id ?? successor.name) is still queued"
@@ -87,10 +90,10 @@ package struct Placement: Sendable {
         return JobProblem(kind: .faulty, job: allocation.job.name, text: text)
     }
 
-    private func slowSuccessor(in round: PlacementRound) -> Job? {
-        round.jobs.memory.jobs.first { job in
+    private func slowSuccessor(of jobs: Planner, now: Double) -> Job? {
+        jobs.memory.jobs.first { job in
             guard job.isLive, let wait = job.wait else { return false }
-            return max(round.now, wait.startsAt ?? 0) - wait.since >= Thresholds.slowSuccessorSeconds
+            return max(now, wait.startsAt ?? 0) - wait.since >= Thresholds.slowSuccessorSeconds
         }
     }
 }

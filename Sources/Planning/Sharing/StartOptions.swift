@@ -45,7 +45,7 @@ extension Allocation {
     fileprivate func earlierVersion(of claim: GPUClaim) -> JobContents.Model? {
         // A command that has never worked may be what the change corrects.
         let isBroken = claim.history.entries.last?.outcome == .failed && !claim.history.hasWorked
-        guard inventory?.commands[claim.model] != nil, !isBroken else { return nil }
+        guard inventory?.commands[claim.model] != nil, !(isBroken && isSuccessorNear) else { return nil }
         return job.contents?.models[claim.model]
     }
 }
