@@ -193,7 +193,7 @@ package enum Thresholds {
 
     /// The outcomes that are kept of each model's servers.
     static let maxGPUHistory = 16
-    /// After this many failed starts in a row, the next one on other GPUs waits for the backoff too.
+    /// This many failed starts on different GPUs are followed by another without a backoff.
     static let immediateRetries = 2
     /// A GPU is tried again this long after the last failure on it.
     static let gpuRetrySeconds = 1800.0

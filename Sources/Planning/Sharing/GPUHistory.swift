@@ -31,12 +31,19 @@ struct GPUHistory: Codable, Sendable, Equatable {
     /// Whether the model has loaded with the settings of its latest start.
     var hasWorked: Bool { entries.contains { $0.outcome == .loaded && $0.recipe == entries.last?.recipe } }
 
-    /// Whether trying other GPUs is worth another model's eviction. It is not after a single crash, or for a model that has never worked anywhere.
+    /// Whether trying other GPUs is worth another model's eviction. It is not after a single crash, or for a model that has never worked,
+    /// and has more failures than a faulty GPU explains.
     var justifiesEviction: Bool {
         let latest = sinceLastLoad
         if let last = latest.last, last.outcome == .doubtful { return last.count > 1 }
         guard !latest.isEmpty else { return entries.contains { $0.outcome == .failed } }
-        return hasWorked || latest.count <= Thresholds.immediateRetries
+        return hasWorked || Self.mayBeFaultOfGPUs(latest)
+    }
+
+    /// Whether failures are few, or one GPU explains them all.
+    private static func mayBeFaultOfGPUs(_ failures: some Collection<Entry>) -> Bool {
+        failures.count <= Thresholds.immediateRetries
+            || failures.flatMap(\.gpus).contains { gpu in failures.allSatisfy { $0.gpus.contains(gpu) } }
     }
 
     /// The entries since the model last loaded anywhere.
@@ -63,10 +70,10 @@ struct GPUHistory: Codable, Sendable, Equatable {
         for index in entries.indices { entries[index].at += offset }
     }
 
-    /// Whether the latest failed start may well be the fault of its GPUs: it is the first on those, and one of the first in its job.
+    /// Whether the latest failed start is the first on its GPUs, and may well be their fault.
     var suggestsOtherGPUs: Bool {
         guard let last = entries.last, last.outcome == .failed else { return false }
         let failures = sinceLastLoad.filter { $0.outcome == .failed && $0.job == last.job && $0.run == last.run }
-        return failures.count <= Thresholds.immediateRetries && last.count == 1
+        return last.count == 1 && failures.count < Thresholds.maxGPUHistory && Self.mayBeFaultOfGPUs(failures)
     }
 }

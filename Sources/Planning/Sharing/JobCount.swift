@@ -58,6 +58,9 @@ struct JobCount: Sendable {
     /// Whether requests are refused for a reason that passes. A running job then looks spare even if its models are wanted.
     private func isDemandHidden(_ round: PlacementRound) -> Bool {
         guard round.allocations.contains(where: \.job.isLive) else { return false }
+        // A successor will end the pause of the model for which it was submitted.
+        let isAsked = round.claims.contains { $0.history.hasTrouble && $0.usage.isInUse(now: round.now) }
+        if isAsked, round.allocations.contains(where: { $0.job.isLive && $0.run.defect != nil }) { return true }
         return round.claims.contains(where: \.isInShortPause) || round.jobs.status(now: round.now).state == .offline
     }
 

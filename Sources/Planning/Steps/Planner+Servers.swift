@@ -97,6 +97,8 @@ extension Planner {
         if run.startedAt >= createdAt - 1 { memory.loadSeconds.add(seconds) }
         memory.abandonedLoadSeconds = nil
         record(.loaded, of: memory.jobs[index], now: now)
+        // Its failed starts were the fault of other GPUs.
+        if settings.tenancy != nil, memory.backoff.failure?.stage == .start { memory.backoff.count = 0 }
         memory.backoff.failure = nil
         if memory.jobs.count(where: \.isServing) <= 1, memory.demanded > 0 {
             memory.usedAt = now
