@@ -64,11 +64,13 @@ struct GPURules {
             }
     }
 
-    /// Whether a running job has too few sound GPUs for a model beside the pinned one.
+    /// Whether a running job has too few sound GPUs for a model beside the pinned one. Guests may have none but the faulty.
     private func lacksGPUs(_ model: Int, in site: SimulatedSite) -> Bool {
         site.scheduler.jobs.contains { job in
             let faulty = job.isServing ? site.sharedFaults.faultyGPUs(on: job.host, now: site.now) : []
             guard !faulty.isEmpty else { return false }
+            let requesters = site.sessions.filter { $0.model == model }.map(\.requester)
+            if !requesters.isEmpty, !requesters.contains(.own) { return true }
             return Double(DayScript.sharedGPUs - Set(faulty).count - site.pinnedModels.count) < DayScript.sizes[model]
         }
     }

@@ -65,7 +65,7 @@ struct Invariants {
     private func isGivenUp(_ job: SimulatedJob, by event: Planner.Event, in site: SimulatedSite) -> Bool {
         guard job.isServing else { return false }
         if event == .failed || event == .ended { return true }
-        guard event == .released else { return false }
+        guard event == .released, !site.isUseless(job) else { return false }
         let others = site.scheduler.jobs.count { other in
             guard other.id != job.id, other.hasServed else { return false }
             // What the other node has published is a step old.
@@ -106,9 +106,9 @@ struct Invariants {
         return good.count < wanted ? nil : "a job is submitted beside \(good.map(\.id)), and \(wanted) are wanted"
     }
 
-    /// A pinned model never makes room.
+    /// A pinned model never makes room, except with a second server.
     func release(of model: Int, reason: String, at node: Int, in site: SimulatedSite) -> String? {
-        site.pinnedModels.contains(model) && reason.hasPrefix("it makes room")
+        site.pinnedModels.contains(model) && reason.hasPrefix("it makes room") && !site.isAnswering(model: model)
             ? "pinned model \(model) is evicted" : nil
     }
 

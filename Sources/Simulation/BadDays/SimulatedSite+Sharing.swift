@@ -8,6 +8,14 @@ extension SimulatedSite {
     /// Whether any node sends a model's requests to a server.
     func isAnswering(model: Int) -> Bool { nodes.contains { $0.tenants?.openServers(of: model).isEmpty == false } }
 
+    /// Whether a shared job is empty, and has the time or the command for none of the models that are asked for.
+    func isUseless(_ job: SimulatedJob) -> Bool {
+        guard !script.tenants.isEmpty, job.servers.servers.isEmpty else { return false }
+        let hasTime = job.walltime - job.runSeconds > DayScript.loadSeconds.upperBound + Self.longStepSeconds
+        let asked = (sessions.map(\.model) + pinnedModels).map(SimulatedTenants.name)
+        return !hasTime || asked.allSatisfy { job.version.commands[$0] == nil }
+    }
+
     mutating func sendRequestsToTenants() {
         for session in sessions where !isAnswering(model: session.model) {
             for index in nodes.indices where nodes[index].claim != nil {
