@@ -144,7 +144,8 @@ package struct Planner: Sendable {
 
         var directives = observeServers(seconds: seconds, now: now)
         countHours(seconds: elapsed, now: now)
-        followEstimate(now: now)
+        // In a shared job, each grant brings a new estimate.
+        if settings.tenancy == nil { followEstimate(now: now) }
 
         if let demand = situation.jobDemand {
             follow(demand, now: now)

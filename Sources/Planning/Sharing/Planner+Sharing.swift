@@ -145,6 +145,7 @@ extension Planner {
             setDemand(min(memory.demanded, remaining), reason)
             if remaining == 0 { usage.noteEviction(now: now) }
         }
+        followEstimate(now: now)
         return directives
     }
 
