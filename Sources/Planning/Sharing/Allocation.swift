@@ -94,7 +94,12 @@ struct Allocation {
         // It avoids as many of the GPUs on which it has failed as leave it enough.
         let possible = gpusInTime(for: waiter, now: now)
         let avoidable = suspects.filter(possible.contains).prefix(max(possible.count - waiter.need.count, 0))
-        var found = vacancy(for: waiter, among: soundGPUs.filter { !avoidable.contains($0) }, now: now)
+        var allowed = soundGPUs.filter { !avoidable.contains($0) }
+        if possible.count - avoidable.count == waiter.need.count {
+            let ranked = possible.filter { !suspects.contains($0) } + suspects.filter(possible.contains).reversed()
+            allowed = waiter.history.untriedGPUs(waiter.need.count, of: ranked, in: self) ?? allowed
+        }
+        var found = vacancy(for: waiter, among: allowed, now: now)
         if !waiter.history.justifiesEviction, found?.victims.isEmpty != true {
             found = vacancy(for: waiter, among: soundGPUs, now: now)
         }

@@ -66,6 +66,17 @@ struct GPUHistory: Codable, Sendable, Equatable {
         entries = (entries + [entry]).suffix(Thresholds.maxGPUHistory)
     }
 
+    /// The first combination of GPUs on which the model has not just failed. After 0,1 and 2,3, two faulty GPUs may still leave it 0,2.
+    func untriedGPUs(_ count: Int, of ranked: [Int], in allocation: Allocation) -> [Int]? {
+        let tried = sinceLastLoad.filter { $0.isIn(allocation) }.map(\.gpus)
+        func complete(_ chosen: [Int], from rest: ArraySlice<Int>) -> [Int]? {
+            guard chosen.count < count else { return tried.contains(chosen.sorted()) ? nil : chosen }
+            guard let next = rest.first, chosen.count + rest.count >= count else { return nil }
+            return complete(chosen + [next], from: rest.dropFirst()) ?? complete(chosen, from: rest.dropFirst())
+        }
+        return complete([], from: ranked[...])
+    }
+
     mutating func shiftTimes(by offset: Double) {
         for index in entries.indices { entries[index].at += offset }
     }

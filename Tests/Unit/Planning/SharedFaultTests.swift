@@ -17,6 +17,14 @@ struct FaultyGPUTests {
         #expect(host.isServed("a"))
     }
 
+    @Test(arguments: [[0, 2], [0, 3], [1, 2], [1, 3]] as [Set<Int>]) func aModelOfTwoFindsTheOnlySoundPair(faulty: Set<Int>)
+    {
+        var host = VirtualHost(["a": 2])
+        host.faultyGPUs = faulty
+        host.ask("a", patienceSeconds: 300)
+        #expect(host.isServed("a"))
+    }
+
     @Test func aFreeGPUThatHasFailedDoesNotSpareAnIdleModel() {
         var host = VirtualHost(gpus: 2, ["idle": 1, "a": 1])
         host.faultyGPUs = [1]
