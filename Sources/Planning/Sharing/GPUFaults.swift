@@ -10,6 +10,8 @@ struct GPUFaults {
         let gpus: [Int]
         let at: Double
         let hasLoadedElsewhere: Bool
+        /// Other models' failures up to this time may have had the same cause, and not the GPU.
+        let recoveredAt: Double?
     }
 
     /// Why GPUs get no servers, by their positions.
@@ -34,22 +36,28 @@ struct GPUFaults {
             }
         }
         let smallest = claims.compactMap(\.need?.count).min() ?? 1
-        blame(troubled.flatMap { failures(of: $0, in: allocation) }, smallestModelGPUs: smallest, now: now)
+        let overcome = troubled.flatMap { $0.history.entries.dropLast($0.history.sinceLastLoad.count) }
+        let accused = Set(overcome.filter { $0.outcome == .failed && $0.isIn(allocation) }.flatMap(unclearedGPUs))
+        blame(troubled.flatMap { failures(of: $0, in: allocation, accused: accused) }, smallestModelGPUs: smallest, now: now)
     }
 
     private func unclearedGPUs(of entry: GPUHistory.Entry) -> [Int] {
         entry.gpus.filter { loadedAt[$0] ?? -.infinity < entry.at }
     }
 
-    private func failures(of claim: GPUClaim, in allocation: Allocation) -> [Failure] {
+    /// - Parameter accused: the GPUs on which models have failed that then loaded elsewhere. Failing there says nothing against a model.
+    private func failures(of claim: GPUClaim, in allocation: Allocation, accused: Set<Int>) -> [Failure] {
         let inRow = claim.history.sinceLastLoad.filter { $0.outcome == .failed }
         return claim.history.entries.compactMap { entry in
             guard entry.outcome == .failed, entry.isIn(allocation) else { return nil }
             let hasLoadedElsewhere = !inRow.contains(entry)
-            let hasFailedElsewhere = inRow.contains { !$0.isIn(allocation) || !$0.gpus.contains(where: entry.gpus.contains) }
+            let hasFailedElsewhere = inRow.contains {
+                !$0.isIn(allocation) || accused.union(entry.gpus).isDisjoint(with: $0.gpus)
+            }
             guard hasLoadedElsewhere || !hasFailedElsewhere else { return nil }
             return Failure(
-                model: claim.model, gpus: unclearedGPUs(of: entry), at: entry.at, hasLoadedElsewhere: hasLoadedElsewhere)
+                model: claim.model, gpus: unclearedGPUs(of: entry), at: entry.at, hasLoadedElsewhere: hasLoadedElsewhere,
+                recoveredAt: entry.recoveredAt)
         }
     }
 
@@ -73,7 +81,9 @@ struct GPUFaults {
     }
 
     private static func isConvincing(_ failures: [Failure]) -> Bool {
-        failures.contains(where: \.hasLoadedElsewhere) && failures.contains { $0.model != failures[0].model }
+        failures.filter(\.hasLoadedElsewhere).contains { witness in
+            failures.contains { $0.model != witness.model && $0.at > witness.recoveredAt ?? -.infinity }
+        }
     }
 
     // MARK: One model's view

@@ -18,6 +18,8 @@ struct GPUHistory: Codable, Sendable, Equatable {
         var at: Double
         /// How often it has had this outcome there.
         var count = 1
+        /// For a failure: when the model loaded at last, if only after a pause. An outage, as of a file system, may have lasted until then.
+        var recoveredAt: Double?
 
         func isIn(_ allocation: Allocation) -> Bool { run == allocation.run.number && job == allocation.job.name }
     }
@@ -62,6 +64,9 @@ struct GPUHistory: Codable, Sendable, Equatable {
         // Failed starts count only in a row.
         let earlier = outcome == .failed ? sinceLastLoad : entries[...]
         entry.count += earlier.last { isSamePlace($0) && $0.outcome == outcome }?.count ?? 0
+        if outcome == .loaded, !suggestsOtherGPUs {
+            for index in sinceLastLoad.indices { entries[index].recoveredAt = now }
+        }
         entries.removeAll { isSamePlace($0) && ($0.outcome == outcome || outcome == .loaded && $0.outcome == .failed) }
         entries = (entries + [entry]).suffix(Thresholds.maxGPUHistory)
     }
@@ -78,7 +83,10 @@ struct GPUHistory: Codable, Sendable, Equatable {
     }
 
     mutating func shiftTimes(by offset: Double) {
-        for index in entries.indices { entries[index].at += offset }
+        for index in entries.indices {
+            entries[index].at += offset
+            entries[index].recoveredAt? += offset
+        }
     }
 
     /// Whether the latest failed start is the first on its GPUs, and may well be their fault.

@@ -64,6 +64,26 @@ struct FaultyGPUTests {
         #expect(host.gpus(of: "sound") == [[0]] && host.gpus(of: "a").count < 10)
     }
 
+    @Test(arguments: [2, 4], [20, 200]) func anOutageThatPassesCondemnsNothing(gpus: Int, seconds: Int) {
+        var host = VirtualHost(gpus: gpus, ["a": 0.5, "b": 0.5])
+        host.brokenModels = ["a", "b"]
+        host.asked = ["a", "b"]
+        host.run(seconds)
+        host.brokenModels = []
+        host.run(300)
+        #expect(host.isServed("a") && host.isServed("b") && host.leftOut == [])
+    }
+
+    @Test func aJobWithOneSoundGPUServesInTurnsAndIsReplaced() {
+        var host = VirtualHost(["a": 1, "b": 1])
+        host.faultyGPUs = [0, 1, 2]
+        host.ask("a", patienceSeconds: 100)
+        host.ask("b", patienceSeconds: 100)
+        #expect(host.isServed("b") && host.leftOut == [0, 1, 2])
+        host.ask("a", patienceSeconds: 2)
+        #expect(host.isReplaced)
+    }
+
     @Test func aHostOnWhichNoModelStartsIsReplaced() {
         var host = VirtualHost(["a": 1, "b": 1])
         host.faultyGPUs = [0, 1, 2, 3]
