@@ -14,7 +14,7 @@ import Trust
 package final class JobsCapability: Capability {
     package let node: NodeContext
     private let host: any ServerHost
-    private let meshAddress: HostAndPort
+    private let meshAddress: Locked<HostAndPort>
     private let onNodeTime: @Sendable ([ScheduledJob]) -> Void
     /// Including removed models that still have jobs, and sorted by id.
     private let known = Locked<[JobModel]>([])
@@ -31,7 +31,7 @@ package final class JobsCapability: Capability {
         _ node: NodeContext, host: any ServerHost, meshURL: String, onNodeTime: @escaping @Sendable ([ScheduledJob]) -> Void
     ) {
         (self.node, self.host, self.onNodeTime) = (node, host, onNodeTime)
-        meshAddress = HostAndPort(meshURL: meshURL) ?? HostAndPort(host: "localhost", port: 0)
+        meshAddress = Locked(HostAndPort(meshURL: meshURL) ?? HostAndPort(host: "localhost", port: 0))
         store = JobStore(directory: node.environment.configuration.stateDirectory, log: node.environment.log)
         // Jobs may report as soon as the mesh port is open.
         let models = store.records.map(model)
@@ -52,7 +52,7 @@ package final class JobsCapability: Capability {
             node.trust.current.issuers.first?.pem
             ?? (bundle.roots + bundle.siteRoots[configuration.site, default: []]).flatMap(\.pem)
         return NodeContact(
-            address: meshAddress,
+            address: meshAddress.withLock { $0 },
             uri: "spiffe://\(configuration.federation)/site/\(configuration.site)/node/\(configuration.node)",
             issuer: String(decoding: issuer, as: UTF8.self))
     }
@@ -84,6 +84,9 @@ package final class JobsCapability: Capability {
 
     package func prepareReload(_ next: NodeConfiguration) throws(CommandFailure) -> () -> Void {
         {
+            if let address = next.advertise.mesh.flatMap({ HostAndPort(meshURL: $0) }) {
+                self.meshAddress.withLock { $0 = address }
+            }
             self.configure()
             self.start()
         }

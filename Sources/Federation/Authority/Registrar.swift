@@ -18,8 +18,12 @@ final class Registrar: Enrolment {
     private let store: InviteStore
     /// The mesh as this node sees it.
     let mesh: @Sendable () -> MeshView
-    /// The address of this node's mesh port, as `HOST:PORT`.
-    private let address: String
+    /// The address of this node's mesh port at its start, as `HOST:PORT`.
+    private let initialAddress: String
+    /// The same now: a reload can open the port to the network.
+    private var address: String {
+        mesh()[me]?.identity.flatMap { HostAndPort(meshURL: $0.mesh)?.description } ?? initialAddress
+    }
     /// Distributes a statement signed here to all nodes.
     private let publish: @Sendable ([UInt8]) async -> Void
     private let recordEvent: FederationEventRecorder
@@ -33,7 +37,7 @@ final class Registrar: Enrolment {
         self.authority = authority
         self.ledger = ledger
         self.store = store
-        self.address = address
+        initialAddress = address
         self.mesh = mesh
         self.publish = publish
         self.recordEvent = recordEvent

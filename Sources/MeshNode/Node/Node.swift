@@ -52,6 +52,7 @@ final class Node {
     private let api: NodeAPI
     private let mesh: MeshShell
     private let ports: Ports
+    private let meshService: HTTPService
     private let capabilities: [any Capability]
     private let reloads = ReloadRequests()
     /// The active configuration.
@@ -87,7 +88,7 @@ final class Node {
         let server = APIServer(api, registry)
         let meshPort = parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes)
         for capability in capabilities { capability.start() }
-        let meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
+        meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
         let deadline = api.readiness.startedAt + (ports.sockets.areInherited ? Readiness.settlingNanoseconds : 1_000_000_000)
         ports.openAPI(server, of: api) {
@@ -162,6 +163,8 @@ final class Node {
             let next = change.next
             var steps = [try ports.prepareReload(next), try environment.prepareReload()]
             for capability in capabilities { steps.append(try capability.prepareReload(next)) }
+            // This comes last of all that can fail, because it cannot be undone.
+            if next.listen.mesh != configuration.listen.mesh { try widenMesh(to: next) }
             // A log level that an operator set at run time is preserved, unless the file changes the level.
             if next.log.level != configuration.log.level { log.level = LogLevel(next.log.level) }
             log.setFormat(isJSON: next.log.format == .json)
@@ -174,6 +177,12 @@ final class Node {
             log.error("not reloaded: the previous configuration stays active")
             return .failure(error)
         }
+    }
+
+    private func widenMesh(to next: NodeConfiguration) throws(CommandFailure) {
+        try ports.widenMesh(to: next.listen.mesh, for: meshService)
+        guard let url = next.advertise.mesh else { return }
+        Task { [mesh] in await mesh.update { $0.mesh = url } }
     }
 
     private func report(_ change: ConfigurationChange) -> ReloadOutcome {

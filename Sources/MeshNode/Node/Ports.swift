@@ -69,6 +69,14 @@ struct Ports: Sendable {
         return service
     }
 
+    /// Accepts other nodes and jobs at a wider address too, for as long as the node runs.
+    func widenMesh(to address: ListenAddress, for service: HTTPService) throws(CommandFailure) {
+        do throws(TransportError) {
+            let socket = try ListeningSocket.bind(besideOwn: try address.socketAddress, count: environment.workers.count)
+            open([([socket], service)], once: { true })
+        } catch { throw CommandFailure(exitCode: 1, message: error.message) }
+    }
+
     /// Starts accepting client connections as soon as `condition` is true. Until then they wait in the kernel's backlog.
     func openAPI(_ server: APIServer, of api: NodeAPI, once condition: @escaping @Sendable () -> Bool) {
         // A certificate that the node issues is for the network. Its own machine needs none.

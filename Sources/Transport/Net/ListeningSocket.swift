@@ -21,6 +21,11 @@ public struct ListeningSocket: Sendable {
             throw TransportError(.system, "cannot listen on \(address): \(systemMessage())")
         }
         close(probe)
+        return try bind(besideOwn: bound, count: count)
+    }
+
+    /// Like `bind`, for a port on which this process may be listening already, at a narrower address.
+    public static func bind(besideOwn bound: SocketAddress, count: Int) throws(TransportError) -> ListeningSocket {
         var descriptors: [Int32] = []
         for _ in 0..<count {
             do throws(TransportError) {
