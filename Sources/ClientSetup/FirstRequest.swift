@@ -13,7 +13,7 @@ package struct FirstRequest: Sendable {
 
     /// The capability, as the catalog names it, or `task` and an endpoint.
     package let ability: String
-    let path: String
+    package let path: String
     /// The body without `model`.
     private let fields: [Setting]
     /// The method of OpenAI's Python package, if it has one, and what to print of `answer`.
@@ -124,7 +124,7 @@ package struct FirstRequest: Sendable {
 
     var isChat: Bool { path == Self.all[0].path }
 
-    func body(model: String) -> SettingValue { .object([Setting("model", .text(model))] + fields) }
+    package func body(model: String) -> SettingValue { .object([Setting("model", .text(model))] + fields) }
 
     /// The lines that follow those which define `client` and `model`.
     func python(node: String) -> String {
@@ -169,7 +169,7 @@ extension SettingValue {
         func list(_ items: [String]) -> String { "list(\(items.joined(separator: ", ")))" }
         func name(_ key: String) -> String { key == "function" ? "`function`" : key }
         return switch self {
-        case .text, .integer: inline
+        case .text, .integer, .number: inline
         case .boolean(let flag): flag ? "TRUE" : "FALSE"
         case .texts(let texts): list(texts.map { Quoting.json($0) })
         case .object(let settings): list(settings.map { "\(name($0.key)) = \($0.value.inR)" })

@@ -8,7 +8,7 @@ package struct JSONSettings {
     private var indentUnit = "  "
 
     /// - Throws: if the text is not a JSON object (comments are allowed), or has a duplicate key.
-    static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
+    package static func merge(_ settings: [Setting], into text: [UInt8]) throws(SettingsError) -> [UInt8] {
         try edit(text) { $0.merge(settings, into: $1, $2) }
     }
 
@@ -22,11 +22,29 @@ package struct JSONSettings {
             for object in objects(root) {
                 guard case .object(let members) = object.content else { continue }
                 if let existing = object[key] {
-                    editor.edits.replace(existing.range, with: json.unicodeScalars)
+                    editor.replace(existing, with: json)
                 } else {
-                    editor.append(["\(key): \(json),"], to: object, after: members.last?.value)
+                    editor.appendIndented("\(Setting.json5(key: key)): \(json),", to: object, after: members.last?.value)
                 }
             }
+        }
+    }
+
+    /// Puts an element, written in JSON5, in the place of another, or at the end of a top-level list.
+    package static func put(_ json: String, at index: Int?, inList key: String, of text: [UInt8]) throws(SettingsError)
+        -> [UInt8]
+    {
+        try edit(text) { editor, root, _ in
+            guard let list = root[key] else { return }
+            guard let index else { return editor.appendIndented("\(json),", to: list, after: list.children.last) }
+            editor.replace(list.children[index], with: json)
+        }
+    }
+
+    /// Removes an element of a top-level list, or a member of a top-level object. The comments around it stay.
+    package static func remove(at index: Int, from key: String, of text: [UInt8]) throws(SettingsError) -> [UInt8] {
+        try edit(text) { editor, root, _ in
+            if let container = root[key] { editor.remove(at: index, from: container) }
         }
     }
 
@@ -93,12 +111,44 @@ package struct JSONSettings {
         }
     }
 
+    private mutating func replace(_ value: JSON5Value, with json: String) {
+        let indented = json.replacing("\n", with: "\n" + indentation(at: value.range.lowerBound))
+        edits.replace(value.range, with: indented.unicodeScalars)
+    }
+
+    private mutating func remove(at index: Int, from container: JSON5Value) {
+        let values = container.children
+        let separator = index == 0 ? container.range.lowerBound : nextToken(from: values[index - 1].range.upperBound)
+        let start = nextToken(from: separator + 1)
+        var end = values[index].range.upperBound
+        if scalars[end] == "," {
+            end += 1
+        } else if case let comma = nextToken(from: end), scalars[comma] == "," {
+            edits.replace(comma..<comma + 1, with: [])
+        }
+        edits.replace(wholeLines(of: start..<end) ?? start..<end, with: [])
+    }
+
+    /// Nil if something else stands on the range's first or last line.
+    private func wholeLines(of range: Range<Int>) -> Range<Int>? {
+        func isContent(_ scalar: Unicode.Scalar) -> Bool { !" \t\r".unicodeScalars.contains(scalar) }
+        guard let before = scalars[..<range.lowerBound].lastIndex(where: isContent), scalars[before] == "\n",
+            let after = scalars[range.upperBound...].firstIndex(where: isContent), scalars[after] == "\n"
+        else { return nil }
+        return before + 1..<after + 1
+    }
+
+    private mutating func appendIndented(_ text: String, to container: JSON5Value, after last: JSON5Value?) {
+        let indented = text.replacing("\n", with: "\n" + indentation(inside: container, after: last))
+        append([indented], to: container, after: last)
+    }
+
     /// Adds members to an object, or elements to an array.
     private mutating func append(_ texts: [String], to container: JSON5Value, after last: JSON5Value?) {
         guard !texts.isEmpty else { return }
         let bracket = container.range.upperBound - 1
         let inner = indentation(inside: container, after: last)
-        if let end = last?.range.upperBound, !hasComma(end..<bracket) { edits.insert([","], at: end) }
+        if let end = last?.range.upperBound, scalars[nextToken(from: end)] != "," { edits.insert([","], at: end) }
         // Insert after any comments, the last of which may run to the end of its line.
         var end = bracket
         while scalars[end - 1].properties.isWhitespace { end -= 1 }
@@ -137,19 +187,18 @@ package struct JSONSettings {
         return String(space)
     }
 
-    /// Whether the range contains a comma outside comments.
-    private func hasComma(_ range: Range<Int>) -> Bool {
-        var index = range.lowerBound
-        while index < range.upperBound {
-            if scalars[index] == "," { return true }
+    /// Skips white space and comments, inside an object or a list.
+    private func nextToken(from start: Int) -> Int {
+        var index = start
+        while scalars[index] == "/" || scalars[index] == "\u{feff}" || scalars[index].properties.isWhitespace {
             if scalars[index] == "/" {
                 let isBlock = scalars[index + 1] == "*"
-                index += 2
-                while isBlock ? !(scalars[index] == "*" && scalars[index + 1] == "/") : !JSON5Reader.endsLine(scalars[index])
+                index += isBlock ? 3 : 2
+                while isBlock ? !(scalars[index - 1] == "*" && scalars[index] == "/") : !JSON5Reader.endsLine(scalars[index])
                 { index += 1 }
             }
             index += 1
         }
-        return false
+        return index
     }
 }

@@ -1,9 +1,10 @@
 import Configuration
 
-/// A value in the configuration of a client, before it is written as JSON, TOML or YAML.
+/// A value in the configuration of a client or a node, before it is written as JSON, TOML or YAML.
 package enum SettingValue: Equatable, Sendable {
     case text(String)
     case integer(Int)
+    case number(Double)
     case boolean(Bool)
     case texts([String])
     case object([Setting])
@@ -15,6 +16,7 @@ package enum SettingValue: Equatable, Sendable {
         switch self {
         case .text(let text): Quoting.json(text)
         case .integer(let number): "\(number)"
+        case .number(let number): ConfigurationWriter.Value.number(number).json
         case .boolean(let flag): "\(flag)"
         case .texts(let texts): "[" + texts.map { Quoting.json($0) }.joined(separator: ", ") + "]"
         case .object(let settings):
@@ -27,7 +29,7 @@ package enum SettingValue: Equatable, Sendable {
 /// One setting of a client's configuration. An object is merged into the existing one; any other value replaces it.
 package struct Setting: Equatable, Sendable {
     package var key: String
-    var value: SettingValue
+    package var value: SettingValue
 
     package init(_ key: String, _ value: SettingValue) {
         self.key = key
@@ -107,15 +109,20 @@ package enum VariableSettings {
     /// Quotes a value only if a shell needs it, because Docker treats quotes as part of the value.
     private static func formatted(_ value: SettingValue) -> String {
         guard case .text(let text) = value else { return value.inline }
-        return text.utf8.allSatisfy(isPlain) ? text : shellQuoted(text)
+        return shellWord(text)
     }
 
-    private static func isPlain(_ byte: UInt8) -> Bool {
+    fileprivate static func isPlain(_ byte: UInt8) -> Bool {
         switch byte {
         case 0x30...0x39, 0x41...0x5A, 0x61...0x7A: true
         default: "%+,-./:=@_".utf8.contains(byte)
         }
     }
+}
+
+/// Quotes text for a POSIX shell only if it has characters that the shell would act on.
+package func shellWord(_ text: String) -> String {
+    text.utf8.allSatisfy(VariableSettings.isPlain) ? text : shellQuoted(text)
 }
 
 /// Single-quotes text for a POSIX shell.

@@ -60,6 +60,17 @@ extension JSON5Value {
         return members.first { $0.key == key }?.value
     }
 
+    /// The elements of a list, or the values of an object's members.
+    package var children: [JSON5Value] {
+        switch content {
+        case .array(let items): items
+        case .object(let members): members.map(\.value)
+        default: []
+        }
+    }
+
+    package var number: Double? { if case .number(let number) = content { number.value } else { nil } }
+
     package var text: String? { if case .string(let text) = content { text } else { nil } }
 
     /// The value as single-line JSON (RFC 8259), for settings that are passed through. `NaN` and `Infinity` become null.
