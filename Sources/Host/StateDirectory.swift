@@ -5,7 +5,7 @@ import Trust
 
 /// The directory in which a node stores what must survive a restart. docs/backup.md lists its contents.
 package enum StateDirectory {
-    static let lockName = "lock"
+    package static let lockName = "lock"
     /// How long to wait for the lock, because a node that was asked to stop may still be shutting down.
     private static let lockSeconds = 3
 

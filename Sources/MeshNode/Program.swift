@@ -42,6 +42,8 @@ struct Program {
             case .simulate: try SimulateCommand.run(invocation)
             case .serve: try ServeCommand.run(invocation)
             case .share: try ShareCommand.run(invocation)
+            case .add: try AddCommand.run(invocation)
+            case .remove: try RemoveCommand.run(invocation)
             case .hostname: try HostnameCommand.run(invocation)
             case .reload: try ReloadCommand.run(invocation)
             case .status: try StatusCommand.run(invocation)

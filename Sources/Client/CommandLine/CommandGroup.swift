@@ -60,8 +60,8 @@ struct CommandGroup {
             rows: [
                 Row([.serve, .reload, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
                 Row(
-                    [.jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
-                    "serve models as jobs, or through Globus Compute"),
+                    [.add, .remove, .jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
+                    "offer models of services, jobs or Globus Compute"),
                 Row([.drain, .undrain, .pin, .probe], "take it out of service; keep or test a model"),
                 Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
                 Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),

@@ -2,6 +2,7 @@
 package enum CommandName: String, CaseIterable, Sendable {
     case demo, up, simulate, share, hostname, serve, reload, status, top, events, history, models, route, why, receipts,
         usage
+    case add, remove
     case usageReport = "usage report"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"

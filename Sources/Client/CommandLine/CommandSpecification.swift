@@ -123,6 +123,7 @@ extension CommandSpecification {
             discussion:
                 "New links use it. It gets a root of its own, which those who use it must trust; the earlier names keep working.",
             positionals: [hostName], options: [.config]),
+        AddOptions.specification, AddOptions.removal,
         CommandSpecification(
             name: .serve, summary: "run one node",
             discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),

@@ -126,6 +126,14 @@ package enum BlockingHTTP {
         }
     }
 
+    /// Like `send`, for a public service, which the system's roots vouch for whatever MESHNODE_CA says.
+    package static func sendToPublicService(_ request: WebRequest) throws(WebError) -> WebResponse {
+        let client = request.url.hasPrefix("https:") ? withSystemRoots : plain
+        return try Blocking.run { () async throws(WebError) in try await client.send(request) }
+    }
+
+    private static let withSystemRoots = WebClient(settings(proxies: secureProxies, rootsFile: nil))
+
     /// The roots by which a server is trusted: MESHNODE_CA, or else those of a node of this machine. Nil for the system's.
     static func rootsFile(for url: String) -> String? {
         let origin = url.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")

@@ -61,7 +61,7 @@ extension JoinFolder {
 
     /// Nodes set up on this machine that the caller operates: the package's, and those in the working directory or its subdirectories.
     /// The shared one is not among them.
-    static var nearby: [JoinFolder] {
+    package static var nearby: [JoinFolder] {
         let owned = (["."] + DirectoryNames.all(in: ".").sorted().prefix(1000)).map(JoinFolder.init).filter { folder in
             var status = stat()
             return stat(folder.configurationFile, &status) == 0 && status.st_uid == geteuid()

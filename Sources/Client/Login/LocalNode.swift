@@ -13,7 +13,7 @@ package struct LocalNode: Sendable {
         /// The same, or one on loopback.
         package var url: String
         /// The file with the roots of its certificate; nil if the system's are needed, or none.
-        var rootsFile: String?
+        package var rootsFile: String?
 
         /// A running node keeps its address in this file of its state directory, because its configuration may have been edited since.
         private static let fileName = "api.ready"

@@ -20,7 +20,7 @@ extension NodeConfiguration {
 }
 
 extension SubmittedJobs {
-    fileprivate var launcher: (any Launcher)? {
+    var launcher: (any Launcher)? {
         SchedulerAccess(backend, environment: commandEnvironment).launcher(client: nil)
     }
 }

@@ -71,12 +71,8 @@ enum HostnameCommand {
     private static func reloadIfRunning(_ configuration: NodeConfiguration, _ path: String, _ invocation: Invocation)
         throws(CommandFailure) -> Bool
     {
-        guard StateDirectory.isInUse(configuration.stateDirectory) else { return false }
-        let folder = JoinFolder(ConfigurationFile.directory(of: path))
-        var invocation = invocation
-        invocation.values[OptionSpecification.node.name] = LocalNode(folder)?.address.url
-        invocation.values[OptionSpecification.tokenFile.name] = folder.operatorTokenFile
-        do throws(CommandFailure) { _ = try ReloadCommand.reload(invocation) } catch {
+        guard let node = RunningNode(configuration, path: path, invocation) else { return false }
+        do throws(CommandFailure) { _ = try node.reload() } catch {
             throw CommandFailure(exitCode: 1, message: "\(path) is changed, but the node needs a reload: \(error.message)")
         }
         return true

@@ -1,0 +1,61 @@
+import Configuration
+
+/// The options with which `meshnode add` runs a model as jobs.
+package enum JobOptions {
+    package static let scheduler = OptionSpecification(
+        name: "--scheduler", value: .choice(["slurm", "pbs", "local"]), placeholder: "NAME",
+        summary: "where the model runs; local: on the node's own GPUs")
+    package static let account = GlobusSetupOptions.account
+    package static let queue = GlobusSetupOptions.queue
+    package static let environment = OptionSpecification(
+        name: "--environment", value: .text, placeholder: "DIR", summary: "the Python environment with vLLM")
+    package static let setup = OptionSpecification(
+        name: "--setup", value: .text, placeholder: "TEXT", summary: "shell commands to run first, such as module load cuda")
+    package static let walltime = OptionSpecification(
+        name: "--walltime", value: .duration, placeholder: "TIME", summary: "the length of a job (default: 4h)")
+    package static let jobOptions = OptionSpecification(
+        name: "--job-options", value: .text, placeholder: "TEXT", summary: "further options of sbatch or qsub",
+        takesOptions: true)
+    package static let nodeAddress = OptionSpecification(
+        name: "--node-address", value: .hostAndPort, placeholder: "HOST:PORT",
+        summary: "the mesh port as compute nodes see it")
+    package static let endpoint = OptionSpecification(
+        name: "--endpoint", value: .uuid, placeholder: "UUID", summary: "submit through this Globus Compute endpoint")
+    package static let recipeDirectory = OptionSpecification(
+        name: "--recipe-directory", value: .text, placeholder: "DIR",
+        summary: "where its recipe is written (default: globus, beside the configuration)")
+    package static let sharedJob = OptionSpecification(
+        name: "--shared-job", value: .label, placeholder: "NAME", summary: "run in this shared job, new or existing")
+    package static let jobGPUs = OptionSpecification(
+        name: "--job-gpus", value: .integer(1...SharedJobSettings.maxGPUs), placeholder: "N",
+        summary: "the GPUs of a new shared job")
+    package static let gpuMemory = OptionSpecification(
+        name: "--gpu-memory", value: .text, placeholder: "GB",
+        summary: "the memory of one GPU, for the estimate (default: 40)")
+    package static let gpus = OptionSpecification(
+        name: "--gpus", value: .number(0...Double(SharedJobSettings.maxGPUs)), placeholder: "N",
+        summary: "the model's GPUs (default: estimated)")
+    package static let context = OptionSpecification(
+        name: "--context", value: .integer(NodeConfiguration.contextTokensRange), placeholder: "TOKENS",
+        summary: "its context (default: the model's, as far as it fits)")
+    package static let revision = OptionSpecification(
+        name: "--revision", value: .text, placeholder: "NAME", summary: "a branch, tag or commit on Hugging Face")
+    package static let serverOptions = GlobusSetupOptions.serverOptions
+    package static let trustRemoteCode = OptionSpecification(
+        name: "--trust-remote-code", value: .flag, summary: "run the Python code that comes with the model")
+    package static let startFor = OptionSpecification(
+        name: "--start-for", value: .text, placeholder: "SITE",
+        summary: "this site's users may start jobs too; '*' for all; repeatable", isList: true)
+    package static let force = OptionSpecification(
+        name: "--force", value: .flag, summary: "also if the scheduler would reject the job now")
+
+    /// The options that describe a job, and not the server in it.
+    package static let ofJob = [
+        scheduler, account, queue, environment, setup, walltime, jobOptions, nodeAddress, endpoint, jobGPUs,
+    ]
+
+    package static let all =
+        ofJob + [
+            sharedJob, recipeDirectory, gpuMemory, gpus, context, revision, serverOptions, trustRemoteCode, startFor, force,
+        ]
+}

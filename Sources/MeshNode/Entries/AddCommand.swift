@@ -1,0 +1,65 @@
+import Client
+import ClientSetup
+import Configuration
+import Host
+
+/// `meshnode add`: writes an entry into a node's file, and says how to use it.
+enum AddCommand {
+    /// What one form of the command has put into a change.
+    struct Addition {
+        /// A model to try first, and a capability of it. Nil if none is known.
+        var model: String?
+        var capability = "chat"
+        /// What the user should know, a line for each.
+        var notes: [String] = []
+        /// How long the first request should wait, if it has to start the model.
+        var waitSeconds: Int?
+        /// Runs once the node has the entry, and the file is free for other commands.
+        var onReloaded: () -> Void = {}
+    }
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) {
+        try add(invocation)?.onReloaded()
+    }
+
+    /// - Returns: nil unless a running node has taken the change.
+    private static func add(_ invocation: Invocation) throws(CommandFailure) -> Addition? {
+        let source = invocation.positional(AddOptions.source) ?? ""
+        var change = try NodeFileChange(invocation)
+        guard let weights = try Weights(source, invocation) else {
+            throw CommandFailure(
+                exitCode: 2, message: "add: found \(Quoting.excerpt(source)); allowed: \(AddOptions.source.summary)")
+        }
+        let addition = try JobAddition.add(weights, to: &change)
+        let outcome = try change.commit()
+        for note in addition.notes {
+            // The output of a dry run can be pasted into a file.
+            change.isDryRun ? Output.note(note) : Output.write("- \(note)\n")
+        }
+        if !change.isDryRun { Output.write(usage(of: addition, change)) }
+        return outcome == .reloaded ? addition : nil
+    }
+
+    private static func usage(of addition: Addition, _ change: NodeFileChange) -> String {
+        guard let model = addition.model, let request = FirstRequest.all(for: [addition.capability]).first else { return "" }
+        let deadline = addition.waitSeconds.map { "-H 'Mesh-Deadline: \($0)' " } ?? ""
+        let node = LocalNode(ofFile: change.path)
+        let url = node?.address.url ?? change.configuration.apiURL
+        let roots = node?.address.rootsFile.flatMap { url.hasPrefix("https:") ? " --cacert \(shellWord($0))" : nil } ?? ""
+        // In an argument of curl, other users of the machine could read the token.
+        let token = node.map { "$(cat \(shellWord($0.folder.operatorTokenFile)))" } ?? "$\(ClientKey.variable)"
+        let curl = """
+            ask it:
+              echo "Authorization: Bearer \(token)" |
+                curl -sS\(roots) \(shellWord(url + request.path)) -H @- -H 'Content-Type: application/json' \\
+                \(deadline)-d \(shellQuoted(request.body(model: model).inline))
+
+            """
+        guard addition.capability == "chat" else { return curl }
+        return curl + """
+            or about each row of a table:
+              \(NodeSetup.program) batch submit TABLE.csv --model \(shellWord(model)) --prompt 'Summarize: {COLUMN}'
+
+            """
+    }
+}

@@ -1,0 +1,68 @@
+import Backends
+import Client
+import ClientSetup
+import Configuration
+import Host
+
+/// An entry of `models`, as commands write it. It has only the settings that differ from their defaults.
+struct ModelEntry {
+    enum Name {
+        case id(String)
+        /// A pattern for the models that its server lists.
+        case discover(String)
+    }
+
+    var name: Name
+    var backend: [Setting]
+    /// Its other settings.
+    var more: [Setting] = []
+    var comment: String?
+
+    var settings: [Setting] {
+        let first =
+            switch name {
+            case .id(let id): Setting("id", .text(id))
+            case .discover(let pattern): Setting("discover", .text(pattern))
+            }
+        return [first, Setting("backend", .object(backend))] + more
+    }
+
+    var json5: String { SettingValue.object(settings).json5(comment: comment) }
+}
+
+extension ModelEntry {
+    /// An entry for a server that needs nothing but its address.
+    init(_ name: Name, url: String) {
+        self.init(name: name, backend: [Setting("kind", "openai"), Setting("url", .text(url))])
+    }
+}
+
+extension NodeFileChange {
+    /// Adds an entry, unless the file has an equal one.
+    ///
+    /// - Throws: if another entry has its name, or follows the same list, unless `--replace` is given.
+    mutating func add(_ entry: ModelEntry) throws(CommandFailure) {
+        let index = index(ofEntryLike: entry)
+        if let index, !has(entry.settings, at: index, inList: "models"), !invocation.flag(AddOptions.replace) {
+            let problem =
+                switch entry.name {
+                case .id(let id): "the name \(Quoting.excerpt(id)) is taken in \(path): choose another with --name, or"
+                case .discover: "\(path) follows this service already, with other settings:"
+                }
+            throw CommandFailure(exitCode: 1, message: "\(problem) give --replace to overwrite that entry")
+        }
+        try put(entry.settings, at: index, inList: "models", comment: entry.comment)
+    }
+
+    private func index(ofEntryLike entry: ModelEntry) -> Int? {
+        self["models"]?.children.firstIndex { written in
+            switch entry.name {
+            case .id(let id): return written["id"]?.text == id
+            case .discover(let pattern):
+                let place = entry.backend.filter { ["url", "cluster", "framework"].contains($0.key) }
+                return written["discover"]?.text == pattern
+                    && place.allSatisfy { written["backend"]?[$0.key]?.json == $0.value.inline }
+            }
+        }
+    }
+}

@@ -1,0 +1,228 @@
+import Backends
+import Client
+import ClientSetup
+import Configuration
+import CLinux
+import Glibc
+import Host
+import Trust
+
+/// A change of a node's configuration, and of files that belong to it. It takes effect as a whole or not at all.
+///
+/// Other commands that change the same file wait for as long as this value exists.
+struct NodeFileChange {
+    enum Outcome {
+        /// Nothing was written.
+        case dryRun, unchanged
+        /// It takes effect at the node's next start.
+        case saved
+        case reloaded
+    }
+
+    private struct SideFile {
+        let path: String
+        let bytes: [UInt8]
+        let isSecret: Bool
+        /// Nil if the file is new.
+        let previous: [UInt8]?
+    }
+
+    /// The folder beside the configuration in which `add` keeps its copies of keys. One is deleted with the last entry that uses it.
+    static let keysFolder = "added-keys"
+    /// Another command may be waiting for a service, a scheduler and a reload.
+    private static let lockSeconds = 300
+
+    let path: String
+    /// The configuration without the change.
+    let configuration: NodeConfiguration
+    let invocation: Invocation
+    private let lock: FileLock?
+    private var editor: NodeFileEditor
+    private var sideFiles: [SideFile] = []
+    /// The changes, for the terminal.
+    private var report = ""
+
+    /// Opens the file that `--config` names, or that of this machine's node.
+    init(_ invocation: Invocation) throws(CommandFailure) {
+        self.invocation = invocation
+        path = try Self.findFile(invocation)
+        // FIPS must be settled before anything uses OpenSSL.
+        _ = try ServeCommand.load(path)
+        lock = invocation.flag(AddOptions.dryRun) ? nil : try Self.lock(path)
+        editor = try NodeFileEditor(path: path)
+        configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
+    }
+
+    var folder: JoinFolder { JoinFolder(ConfigurationFile.directory(of: path)) }
+    var isDryRun: Bool { lock == nil }
+    var hasChanges: Bool { editor.hasChanges || !sideFiles.isEmpty }
+    var runningNode: RunningNode? { RunningNode(configuration, path: path, invocation) }
+
+    /// A top-level setting as it is written, with the changes so far.
+    subscript(key: String) -> JSON5Value? { editor[key] }
+
+    private static func findFile(_ invocation: Invocation) throws(CommandFailure) -> String {
+        if let given = invocation.text(AddOptions.config) { return ConfigurationFile.absolute(given) }
+        let files = (JoinFolder.shared.map { [$0] } ?? JoinFolder.nearby).map(\.configurationFile)
+        if files.count == 1 { return files[0] }
+        let problem =
+            files.isEmpty
+            ? "no node is set up here: run \(NodeSetup.program) share first, or name a node's file"
+            : "several nodes are set up here: name one of \(Quoting.list(files))"
+        throw CommandFailure(exitCode: 2, message: "\(problem) with --config")
+    }
+
+    private static func lock(_ path: String) throws(CommandFailure) -> FileLock {
+        let file = try NodeFileEditor(path: path)
+        guard !file.isReadOnly else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "\(file.path) or its folder is read-only: make both writable, or print the change with --dry-run")
+        }
+        // The file itself is replaced, and its lock would go with it.
+        let lock = try FileLock.take("\(file.path).lock", seconds: lockSeconds)
+        file.copyPermissions(to: "\(file.path).lock")
+        return lock
+    }
+
+    // MARK: Changes
+
+    /// Appends an entry to a list such as `models`, or puts it in the place of another. An equal one stays as it is written.
+    mutating func put(_ entry: [Setting], at index: Int? = nil, inList list: String, comment: String? = nil)
+        throws(CommandFailure)
+    {
+        if let index, has(entry, at: index, inList: list) { return }
+        let text = SettingValue.object(entry).json5(comment: comment)
+        try editor.put(text, at: index, inList: list)
+        report += "// \(index == nil ? "added to" : "replaced in") \(list):\n\(text),\n"
+    }
+
+    func has(_ entry: [Setting], at index: Int, inList list: String) -> Bool {
+        editor[list]?.children[index].json == SettingValue.object(entry).inline
+    }
+
+    mutating func set(_ key: String, of section: String, to value: SettingValue) throws(CommandFailure) {
+        guard editor[section]?[key]?.json != value.inline else { return }
+        try editor.set(key, of: section, to: value.json5())
+        report += "// set in \(section): \(Setting.json5(key: key)): \(value.inline)\n"
+    }
+
+    /// Removes an entry of a list, or a member of a section.
+    mutating func remove(at index: Int, from key: String, named name: String) throws(CommandFailure) {
+        try editor.remove(at: index, from: key)
+        report += "removed from \(key): \(name)\n"
+    }
+
+    /// Has `commit` write another file too. A secret one is for the node alone.
+    mutating func stage(_ bytes: [UInt8], at path: String, isSecret: Bool) {
+        let previous = try? PublicFile.read(path)
+        guard previous != bytes else { return }
+        sideFiles.append(SideFile(path: path, bytes: bytes, isSecret: isSecret, previous: previous))
+        report += isSecret ? "// kept in \(path): the key\n" : "// in \(path):\n\(String(decoding: bytes, as: UTF8.self))"
+    }
+
+    // MARK: Committing
+
+    /// The configuration with the changes so far.
+    func result() throws(CommandFailure) -> NodeConfiguration {
+        do throws(CommandFailure) { return try Self.decode(editor.bytes, path: path, validatingFiles: false) } catch {
+            throw withoutChange(error)
+        }
+    }
+
+    /// Checks and saves the changes, reloads the node if it runs, and prints what it has done.
+    func commit() throws(CommandFailure) -> Outcome {
+        defer { withExtendedLifetime(lock) {} }
+        guard hasChanges else {
+            Output.write("\(path) has this already: nothing has changed\n")
+            return .unchanged
+        }
+        let next = try result()
+        guard !isDryRun else {
+            Output.write(report)
+            Output.note("this was a dry run: \(path) is unchanged")
+            return .dryRun
+        }
+        let node = runningNode
+        let reload = try save(reloading: node)
+        for file in storedKeys(of: configuration).subtracting(storedKeys(of: next)) { unlink(file) }
+        Output.write(report)
+        for warning in next.warnings where !configuration.warnings.contains(warning) { Output.note("warning: \(warning)") }
+        guard node != nil else {
+            Output.write("saved \(path); the node is not running here, so start it:\n  \(startCommand)\n")
+            return .saved
+        }
+        let how = reload == nil ? "signalled the node to reload; its log has the outcome" : "reloaded the node"
+        Output.write("saved \(path), and \(how)\n")
+        let waiting = reload?.waiting ?? ConfigurationChange(from: configuration, to: next).waiting
+        guard !waiting.isEmpty else { return .reloaded }
+        Output.write(
+            "restart the node, so that these take effect: \(waiting.map { Quoting.cut($0) }.joined(separator: ", "))\n")
+        return .saved
+    }
+
+    /// The copies of keys that `add` has made, and that a configuration uses.
+    private func storedKeys(of configuration: NodeConfiguration) -> Set<String> {
+        let files = configuration.models.compactMap { model in
+            switch model.backend {
+            case .openAI(let server): server.keyFile ?? server.tokenFile
+            case .first(let gateway): gateway.tokenFile
+            case .simulated, .globusCompute, .job: nil
+            }
+        }
+        return Set(files.filter { ConfigurationFile.directory(of: $0) == "\(folder.path)/\(Self.keysFolder)" })
+    }
+
+    private var startCommand: String {
+        path == folder.configurationFile ? folder.startCommand : "\(NodeSetup.program) serve --config \(shellWord(path))"
+    }
+
+    private func save(reloading node: RunningNode?) throws(CommandFailure) -> ReloadOutcome? {
+        let knownProblems = Preflight.problems(of: configuration)
+        var isSaved = false
+        do throws(CommandFailure) {
+            for file in sideFiles { try write(file.bytes, to: file) }
+            let next = try Self.decode(editor.bytes, path: path, validatingFiles: true)
+            if let problem = Preflight.problems(of: next).first(where: { !knownProblems.contains($0) }) {
+                throw CommandFailure(exitCode: 2, message: problem)
+            }
+            try editor.save()
+            isSaved = true
+            return try node?.reload()
+        } catch {
+            if isSaved { try editor.restore() }
+            for file in sideFiles {
+                if let previous = file.previous { try write(previous, to: file) } else { unlink(file.path) }
+            }
+            throw withoutChange(error)
+        }
+    }
+
+    private func write(_ bytes: [UInt8], to file: SideFile) throws(CommandFailure) {
+        let directory = ConfigurationFile.directory(of: file.path)
+        try orFail {
+            if file.isSecret || !FileText.exists(directory) { try SecretFile.makeDirectory(directory) }
+            file.isSecret ? try SecretFile.write(file.path, bytes) : try PublicFile.write(file.path, bytes)
+        }
+        // The node runs as the owner of its state.
+        var owner = stat()
+        guard geteuid() == 0, directory.hasPrefix("\(folder.path)/"),
+            stat(configuration.stateDirectory, &owner) == 0 || stat(path, &owner) == 0
+        else { return }
+        for written in [directory, file.path] { lchown(written, owner.st_uid, owner.st_gid) }
+    }
+
+    private func withoutChange(_ failure: CommandFailure) -> CommandFailure {
+        CommandFailure(exitCode: failure.exitCode, message: "\(failure.message)\n\(path) is unchanged")
+    }
+
+    private static func decode(_ bytes: [UInt8], path: String, validatingFiles: Bool) throws(CommandFailure)
+        -> NodeConfiguration
+    {
+        try orFail(exitCode: 2) {
+            try Decoding.decode(
+                bytes, file: path, directory: ConfigurationFile.directory(of: path), validatingFiles: validatingFiles,
+                NodeConfiguration.decode)
+        }
+    }
+}
