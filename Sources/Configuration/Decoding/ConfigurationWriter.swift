@@ -63,11 +63,8 @@ package struct ConfigurationWriter {
         line("],")
     }
 
-    /// - Parameter comments: lines after the last item.
-    package mutating func list<Item>(
-        _ key: String, _ items: [Item], endingWith comments: [String] = [], _ body: (inout ConfigurationWriter, Item) -> Void
-    ) {
-        if items.isEmpty, comments.isEmpty { return line("\(key): [],") }
+    package mutating func list<Item>(_ key: String, _ items: [Item], _ body: (inout ConfigurationWriter, Item) -> Void) {
+        if items.isEmpty { return line("\(key): [],") }
         line("\(key): [")
         depth += 1
         for item in items {
@@ -77,7 +74,6 @@ package struct ConfigurationWriter {
             depth -= 1
             line("},")
         }
-        for text in comments { comment(text) }
         depth -= 1
         line("],")
     }

@@ -115,58 +115,35 @@ struct NodeFile {
         out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
     }
 
-    /// The lines of a comment.
-    private func jobEntry(_ scheduler: String) -> [String] {
-        let options =
-            scheduler == "PBS"
-            ? #""-A", "PROJECT", "-q", "QUEUE", "-l", "select=1:ngpus=1""#
-            : #""--account=ACCOUNT", "--partition=PARTITION", "--nodes=1", "--gpus=1""#
-        let entry = """
-            \(scheduler) was found. With this entry, the node runs a model as its jobs, also for other sites (docs/jobs.md):
-            { id: "llama-8b", servers: { min: 0, max: 2 }, start: { sites: ["*"], nodeHoursPerDay: 24 },
-              backend: { kind: "job", scheduler: "\(scheduler.lowercased())", setup: "source /path/to/vllm/bin/activate",
-                command: ["vllm", "serve", "meta-llama/Llama-3.1-8B-Instruct", "--served-model-name", "llama-8b", "--uds", "{socket}"],
-                options: [\(options)], walltimeSeconds: 14400 } },
-            """
-        return entry.split(separator: "\n").map(String.init)
-    }
-
     private func renderModels(_ out: inout ConfigurationWriter) {
         out.line()
         out.comment(
             "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
         out.comment("access: { … } says who may use it (docs/access.md); slots bounds how many requests run at once.")
-        guard !isShared else { return renderDiscovery(&out) }
-        let offered = Self.models(detected)
-        if offered.isEmpty {
-            out.comment("No inference server was found on this machine. One is offered like this:")
-            out.comment("{ id: \"llama-8b\", backend: { kind: \"openai\", url: \"http://127.0.0.1:8000/v1\" } },")
+        out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (docs/add.md).")
+        if isShared {
+            out.comment("discover is a pattern for the models that the server lists, now or later (docs/models.md).")
         }
-        for server in detected.servers where server.models == nil {
+        for server in detected.servers where server.models == nil && !isShared {
             out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")
-            out.comment("{ id: \"MODEL\", backend: { kind: \"openai\", url: \(Quoting.json(server.url)) } },")
+            for line in Self.lines(of: ModelEntry(.id("MODEL"), url: server.url)) { out.comment(line) }
         }
-        out.list("models", offered, endingWith: detected.scheduler.map(jobEntry) ?? []) { out, model in
-            out.field("id", .text(model.id))
+        out.lines("models", entries.flatMap(Self.lines))
+    }
+
+    private static func lines(of entry: ModelEntry) -> [String] { "\(entry.json5),".split(separator: "\n").map(String.init) }
+
+    private var entries: [ModelEntry] {
+        guard !isShared else { return detected.servers.map(\.url).uniqued.map { ModelEntry(.discover("*"), url: $0) } }
+        let offered = Self.models(detected)
+        return offered.map { model in
+            var entry = ModelEntry(.id(model.id), url: model.url)
             // Ollama accepts a name without this tag, and its users leave it out.
             let short = model.id.hasSuffix(":latest") ? String(model.id.dropLast(":latest".count)) : ""
-            if !short.isEmpty, !offered.contains(where: { $0.id == short }) { out.field("aliases", .texts([short])) }
-            renderBackend(model.url, &out)
-        }
-    }
-
-    private func renderDiscovery(_ out: inout ConfigurationWriter) {
-        out.comment("discover is a pattern for the models that the server lists, now or later (docs/models.md).")
-        out.list("models", detected.servers.map(\.url).uniqued) { out, url in
-            out.field("discover", .text("*"))
-            renderBackend(url, &out)
-        }
-    }
-
-    private func renderBackend(_ url: String, _ out: inout ConfigurationWriter) {
-        out.object("backend") { out in
-            out.field("kind", .text("openai"))
-            out.field("url", .text(url))
+            if !short.isEmpty, !offered.contains(where: { $0.id == short }) {
+                entry.more = [Setting("aliases", .texts([short]))]
+            }
+            return entry
         }
     }
 

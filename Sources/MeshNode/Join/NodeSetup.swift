@@ -101,10 +101,12 @@ struct NodeSetup {
             table.add(["  found \(server.url)", server.summary])
         }
         if detected.servers.isEmpty {
-            table.add(["  no inference server found", "add it under models in node.json5"])
+            table.add(["  no inference server found", "meshnode add URL offers one"])
         }
         if let scheduler = detected.scheduler {
-            table.add(["  found \(scheduler)", "node.json5 has an entry for its jobs: docs/jobs.md"])
+            table.add([
+                "  found \(scheduler)", "meshnode add ORG/MODEL --scheduler \(scheduler.lowercased()) runs a model there",
+            ])
         }
         if detected.globusClient != nil { table.add(["  found credentials for Globus", "see globusCompute in node.json5"]) }
         table.add(["  mesh port", report.mesh])
