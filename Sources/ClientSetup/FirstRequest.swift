@@ -122,6 +122,8 @@ package struct FirstRequest: Sendable {
         return known.isEmpty ? [all[0]] : known
     }
 
+    /// Whether it sends and gets JSON.
+    package var isJSON: Bool { form == .json }
     var isChat: Bool { path == Self.all[0].path }
 
     package func body(model: String) -> SettingValue { .object([Setting("model", .text(model))] + fields) }

@@ -42,6 +42,7 @@ enum AddCommand {
 
     private static func usage(of addition: Addition, _ change: NodeFileChange) -> String {
         guard let model = addition.model, let request = FirstRequest.all(for: [addition.capability]).first else { return "" }
+        guard request.isJSON else { return "ask it at \(change.configuration.apiURL)\(request.path), as \(model)\n" }
         let deadline = addition.waitSeconds.map { "-H 'Mesh-Deadline: \($0)' " } ?? ""
         let node = LocalNode(ofFile: change.path)
         let url = node?.address.url ?? change.configuration.apiURL

@@ -112,12 +112,21 @@ struct JobAddition {
         if case .hub(let repository, _) = weights { entry.more.append(Setting("repository", .text(repository))) }
         if let revision { entry.more.append(Setting("revision", .text(revision))) }
         if let tokens = model.size.contextTokens { entry.more.append(Setting("contextTokens", .integer(tokens))) }
-        if model.facts?.capability == .embeddings { entry.more.append(Setting("capabilities", .texts(["embeddings"]))) }
+        if let capabilities { entry.more.append(Setting("capabilities", .texts(capabilities.map(\.rawValue)))) }
         var start = invocation.list(JobOptions.startFor).map { [Setting("sites", .texts($0.uniqued))] } ?? []
         if passesToken { start.append(Setting("commandEnvironment", .texts([ModelHub.tokenVariable]))) }
         if !start.isEmpty { entry.more.append(Setting("start", .object(start))) }
         entry.more += audience.settings
         return entry
+    }
+
+    /// No request of an optional route starts a model unless that is declared. What a chat model can do is left to its server.
+    private var capabilities: [ModelCapability]? {
+        switch model.facts?.capability {
+        case .chat, .completions, nil: nil
+        case .rerank: [.rerank, .score]
+        case let other?: [other]
+        }
     }
 
     private var passesToken: Bool { model.files?.needsToken == true && place.sharedJob == nil && place.endpoint == nil }

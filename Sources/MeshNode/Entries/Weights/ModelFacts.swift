@@ -7,7 +7,7 @@ struct ModelFacts {
     /// The size of its weights once they are loaded.
     let weightBytes: Double
     let contextTokens: Int?
-    /// What it is asked first; nil if its files do not show that.
+    /// What it is for; nil if its files do not show that.
     let capability: ModelCapability?
     /// Whether it comes with Python code that a server could be asked to run.
     let hasCode: Bool
@@ -72,7 +72,9 @@ struct ModelFacts {
 
     private static func capability(_ files: ModelFiles, config: JSON5Value, tokenizer: JSON5Value?) -> ModelCapability? {
         let architecture = config["architectures"]?.children.first?.text ?? ""
-        if architecture.hasSuffix("Classification") { return nil }
+        // A classifier with one label gives a score.
+        if architecture.hasSuffix("Classification") { return config["id2label"]?.children.count == 1 ? .rerank : .pooling }
+        if config["num_mel_bins"] != nil { return .transcription }
         if files.sizes["modules.json"] != nil { return .embeddings }
         let hasTemplate = ["chat_template.jinja", "chat_template.json", "tekken.json"].contains { files.sizes[$0] != nil }
         if hasTemplate || tokenizer?["chat_template"]?.json ?? "null" != "null" { return .chat }
