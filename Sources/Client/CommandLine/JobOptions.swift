@@ -46,6 +46,9 @@ package enum JobOptions {
     package static let startFor = OptionSpecification(
         name: "--start-for", value: .text, placeholder: "SITE",
         summary: "this site's users may start jobs too; '*' for all; repeatable", isList: true)
+    package static let idle = OptionSpecification(
+        name: "--idle", value: .duration, placeholder: "TIME",
+        summary: "free its GPUs after so long without a request (default: 2h)")
     package static let force = OptionSpecification(
         name: "--force", value: .flag, summary: "also if the scheduler would reject the job now")
 
@@ -56,6 +59,7 @@ package enum JobOptions {
 
     package static let all =
         ofJob + [
-            sharedJob, recipeDirectory, gpuMemory, gpus, context, revision, serverOptions, trustRemoteCode, startFor, force,
+            sharedJob, recipeDirectory, gpuMemory, gpus, context, revision, serverOptions, trustRemoteCode, startFor, idle,
+            force,
         ]
 }

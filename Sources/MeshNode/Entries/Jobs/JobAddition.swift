@@ -3,6 +3,7 @@ import Client
 import ClientSetup
 import Configuration
 import Host
+import Planning
 
 /// `meshnode add` of a model by its name or folder: vLLM serves it in a job.
 struct JobAddition {
@@ -114,6 +115,7 @@ struct JobAddition {
         if let tokens = model.size.contextTokens { entry.more.append(Setting("contextTokens", .integer(tokens))) }
         if let capabilities { entry.more.append(Setting("capabilities", .texts(capabilities.map(\.rawValue)))) }
         var start = invocation.list(JobOptions.startFor).map { [Setting("sites", .texts($0.uniqued))] } ?? []
+        if let idle = invocation.seconds(JobOptions.idle) { start.append(Setting("idleSeconds", .integer(idle))) }
         if passesToken { start.append(Setting("commandEnvironment", .texts([ModelHub.tokenVariable]))) }
         if !start.isEmpty { entry.more.append(Setting("start", .object(start))) }
         entry.more += audience.settings
@@ -193,7 +195,9 @@ struct JobAddition {
     }
 
     private var startNote: String? {
-        guard audience.scope == .federation, !invocation.has(JobOptions.startFor) else { return nil }
-        return "only this site's requests start its jobs; --start-for lets other sites spend its hours too"
+        let others = invocation.has(JobOptions.startFor) ? " or of those in --start-for" : ""
+        let idleSeconds = invocation.seconds(JobOptions.idle) ?? Int(Planner.Settings().idleSeconds)
+        return
+            "a request of this site\(others) starts it, and it keeps its GPUs for \(idleSeconds) s after the last (--idle)"
     }
 }

@@ -85,7 +85,7 @@ struct JobPlace {
             scheduler: scheduler, account: invocation.text(JobOptions.account), queue: invocation.text(JobOptions.queue),
             environment: environment, setup: invocation.text(JobOptions.setup),
             options: try invocation.words(JobOptions.jobOptions),
-            walltimeSeconds: invocation.text(JobOptions.walltime).flatMap { Lifetime.seconds($0) }.map(Int.init))
+            walltimeSeconds: invocation.seconds(JobOptions.walltime))
     }
 
     private func check(_ change: NodeFileChange) throws(CommandFailure) {
@@ -117,6 +117,8 @@ extension NodeFileChange {
 }
 
 extension Invocation {
+    func seconds(_ option: OptionSpecification) -> Int? { text(option).flatMap { Lifetime.seconds($0) }.map(Int.init) }
+
     /// The value of an option that holds the options of another program.
     func words(_ option: OptionSpecification) throws(CommandFailure) -> [String] {
         let line = text(option) ?? ""
