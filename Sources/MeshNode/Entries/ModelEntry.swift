@@ -54,6 +54,18 @@ extension NodeFileChange {
         try put(entry.settings, at: index, inList: "models", comment: entry.comment)
     }
 
+    /// Fails if a new entry of this name would take the place of a model on a server's list, unless `--replace` is given.
+    func refuseHiding(_ id: String) throws(CommandFailure) {
+        func hasName(_ model: ModelConfiguration) -> Bool { model.id == id || model.aliases.contains(id) }
+        guard !invocation.flag(AddOptions.replace), !configuration.models.contains(where: hasName),
+            configuration.lastOfferedModels.contains(where: hasName)
+        else { return }
+        throw CommandFailure(
+            exitCode: 1,
+            message: "the name \(Quoting.excerpt(id)) is taken by a model on a server's list: choose another with --name, "
+                + "or give --replace to hide that one")
+    }
+
     private func index(ofEntryLike entry: ModelEntry) -> Int? {
         self["models"]?.children.firstIndex { written in
             switch entry.name {

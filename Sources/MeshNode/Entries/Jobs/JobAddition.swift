@@ -54,6 +54,7 @@ struct JobAddition {
                 exitCode: 2,
                 message: "add: \(Quoting.excerpt(id)) is no name for a model: give one like qwen3-8b with --name")
         }
+        try change.refuseHiding(id)
         serverOptions = try invocation.words(JobOptions.serverOptions)
         for (names, advice) in Self.reservedOptions {
             for name in names where JobEntry.has(name, in: serverOptions) {
