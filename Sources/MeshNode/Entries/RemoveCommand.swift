@@ -28,7 +28,7 @@ enum RemoveCommand {
 
     private static func remove(_ name: String, from change: inout NodeFileChange) throws(CommandFailure) {
         let models = change.configuration.models
-        let matches = models.indices.filter { models[$0].isMeant(by: name) }
+        let matches = try indices(meantBy: name, in: models)
         for index in matches.reversed() { try change.remove(at: index, from: "models", named: models[index].id) }
         guard matches.isEmpty else { return }
 
@@ -44,6 +44,18 @@ enum RemoveCommand {
                 exitCode: 1, message: "the shared job \(name) has models: remove \(Quoting.list(tenants)) first")
         }
         try change.remove(at: index, from: "sharedJobs", named: name)
+    }
+
+    /// The beginning of a URL will do, as for `add`, if only one service has it.
+    private static func indices(meantBy name: String, in models: [ModelConfiguration]) throws(CommandFailure) -> [Int] {
+        let exact = models.indices.filter {
+            models[$0].serverURLs.map(\.withoutTrailingSlashes) == [name.withoutTrailingSlashes]
+        }
+        guard exact.isEmpty else { return exact }
+        let matches = models.indices.filter { models[$0].isMeant(by: name) }
+        let urls = matches.compactMap { models[$0].serverURLs.first }.uniqued
+        guard urls.count > 1 else { return matches }
+        throw CommandFailure(exitCode: 2, message: "several services are at \(name): name one of \(Quoting.list(urls))")
     }
 
     private static func unknown(_ name: String, _ change: NodeFileChange) -> CommandFailure {
