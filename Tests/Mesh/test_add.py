@@ -105,6 +105,7 @@ def test_a_name_becomes_an_ordinary_entry_once(node):
     (model_files() | {"consolidated.safetensors": 16 * GB, "pytorch_model.bin": 16 * GB}, [], 1, 40960),
     (model_files(32 * GB, torch_dtype="float32", time_step_limit=[0, float("inf")]), [], 1, 40960),
     (model_files(text_config={"max_position_embeddings": 8192}), [], 1, 8192),
+    (model_files(model_max_length=65536), [], 1, 65536),
     (model_files(layer_types=["sliding_attention", "full_attention"] * 18), ["--gpu-memory", "24"], 1, 40960),
     (model_files(num_attention_heads=0, head_dim=1e300, num_hidden_layers="\x1b[2J"), [], 1, 40960),
     (LARGE, ["--gpu-memory", "80"], 4, 131072),

@@ -38,7 +38,9 @@ struct ModelFacts {
         hasCode = config["auto_map"] != nil || tokenizer?["auto_map"] != nil
         capability = Self.capability(files, config: config, tokenizer: tokenizer)
 
-        var limits = Self.contextKeys.map { (text ?? config)[$0] }
+        // Where a model states its length outright, that may exceed its positions.
+        let keys = Self.count(settings["model_max_length"]) == nil ? Self.contextKeys : ["model_max_length"]
+        var limits = keys.map { (text ?? config)[$0] }
         if capability != .chat, capability != .completions {
             // An encoder may have more positions than it takes tokens.
             limits += [tokenizer?["model_max_length"], try files.json("sentence_bert_config.json")?["max_seq_length"]]
