@@ -129,7 +129,8 @@ package struct Planner: Sendable {
             self.memory.jobs[index].run?.isReporting = false
             self.memory.jobs[index].run?.isAnswering = false
             self.memory.jobs[index].run?.silentSeconds = 0
-            self.memory.jobs[index].run?.clock.skipDowntime(charged: job.charge?.seconds ?? 0, now: now)
+            self.memory.jobs[index].run?.clock.skipDowntime(
+                charged: job.charge?.seconds ?? 0, wasSuspended: job.run?.activity == .suspended, now: now)
             // The command that was submitting it may have outlived the node.
             if job.phase == .submitting { self.memory.jobs[index].visibleAt = now + Thresholds.submissionSettleSeconds }
         }

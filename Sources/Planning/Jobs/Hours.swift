@@ -40,10 +40,13 @@ struct RunClock: Codable, Sendable, Equatable {
     /// Counts only a short part of the time for which the node was down, since the machine's clock may have been set ahead. The next listing has
     /// the rest.
     ///
-    /// - Parameter charged: how long the run was known to have lasted when the node went down.
-    mutating func skipDowntime(charged: Double, now: Double) {
+    /// - Parameters:
+    ///   - charged: how long the run was known to have lasted when the node went down.
+    ///   - wasSuspended: whether it was last listed as suspended. None of that time counts then.
+    mutating func skipDowntime(charged: Double, wasSuspended: Bool, now: Double) {
         let knownSinceListing = max(charged - seconds, 0)
-        listedAt = max(listedAt, now - knownSinceListing - Thresholds.maxCounterLagSeconds)
+        let assumed = wasSuspended ? 0 : Thresholds.maxCounterLagSeconds
+        listedAt = max(listedAt, now - knownSinceListing - assumed)
     }
 
     /// Keeps the estimate within this many seconds of the counter.
