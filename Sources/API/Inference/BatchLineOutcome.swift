@@ -15,6 +15,8 @@ package enum BatchLineOutcome: Equatable, Sendable {
     case outage
     /// None of this user's requests will be accepted for this many seconds.
     case pause(Int)
+    /// A server has answered 429, and is to be left alone for this many seconds.
+    case rateLimited(Int)
 
     /// The code of an error that clears once the batch's creator is seen again or their token is configured.
     package static let waitingForCreatorCode = "batch_waits_for_maker"
@@ -38,6 +40,10 @@ package enum BatchLineOutcome: Equatable, Sendable {
     init(_ failure: RoutingFailure) {
         if failure.isOutage {
             self = .outage
+            return
+        }
+        if failure.kind == .overloaded, failure.upstreamResponse?.status == 429 {
+            self = .rateLimited(max(failure.retryAfterSeconds ?? 1, 1))
             return
         }
         self.init(

@@ -307,6 +307,11 @@ final class BatchRun: Sendable {
         case .outage:
             state.limiter.recordFailure(sentAt: sentAt, now: now)
             state.ready.append(work)
+        case .rateLimited(let seconds):
+            state.limiter.recordRejection(now: now)
+            // While the server runs other lines, its limit may be on their number, and the lower concurrency is enough.
+            if state.inFlight.isEmpty { fallthrough }
+            state.ready.append(work)
         case .pause(let seconds):
             // Other lines reserve more of a quota than they use, and return the rest when they end.
             let mayClearSoon = !state.inFlight.isEmpty || state.progressAt > sentAt

@@ -122,7 +122,7 @@ struct LaneLimiter {
         responses = 0
         changedAt = now
         guard running <= 1 else { return }
-        pausedUntil = now &+ backoff
+        pause(until: now &+ backoff)
         backoff = min(backoff * 2, Self.maxBackoff)
     }
 

@@ -30,6 +30,7 @@ struct BatchWait: Sendable, Equatable {
         case .broken: self.init(.serverErrors, message)
         case .noCapacity: self.init(.noFreeSlot, message)
         case .outage: self.init(.outage, message)
+        case .rateLimited: self.init(.quota, message)
         case .pause: self.init(code == BatchLineOutcome.waitingForCreatorCode ? .creator : .quota, message)
         }
     }

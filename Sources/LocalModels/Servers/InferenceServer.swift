@@ -15,6 +15,7 @@ public final class InferenceServer: Sendable {
     public let isGateway: Bool
     package let knowledge = ServerKnowledge()
     package let limit = ServerLimit()
+    package let rateLimits = RateLimits()
     package let checks = HealthChecks()
     package let turns = ServerTurns()
     package let gatewayStarts = GatewayStarts()

@@ -91,7 +91,7 @@ extension Forwarder {
             RoutingFailure(.unreachable, status: 502, "site \(state.me.site) currently has no access token for its server"))
     }
 
-    /// Handles the errors of a server that needs a key, or is a gateway.
+    /// Handles the errors that concern the site's account at a server, and those of a gateway.
     @inline(never)
     func handleAccessError(
         _ status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
@@ -113,6 +113,9 @@ extension Forwarder {
         after status: Int, _ connection: HTTPClientConnection, _ server: InferenceServer, _ request: InferenceRequest,
         authorization: String?, mayRetry: Bool, fields: (any ResponseSink) -> Void
     ) async -> LocalErrorAction {
+        if status == 429, let model = request.attempt.model, let seconds = connection.statedRetrySeconds() {
+            server.rateLimits.record(waitSeconds: seconds, for: model.upstreamModel, now: request.loop.now)
+        }
         if status == 401, let credential = server.credential {
             let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
             if mayRetry, await credential.renew(refused: authorization) { return .retry }
@@ -125,9 +128,7 @@ extension Forwarder {
                 ErrorBody(status: status, body: body), of: gateway, nil, server, request, fields: fields)
         }
         guard let gateway = server.gateway else { return .relay }
-        let seconds = connection.head.first(.retryAfter).flatMap {
-            Int(String(decoding: connection.headBytes[$0], as: UTF8.self))
-        }
+        let seconds = connection.statedRetrySeconds()
         let body = await drain(connection, limit: RelayLimits.maxErrorBytes)
         if let refusal = CertificateRefusal(status: status, body: body) {
             let message = "the \(gateway.name) of site \(state.me.site) \(refusal.description)"
@@ -221,10 +222,5 @@ extension HTTPClientConnection {
     }
 
     /// The `Retry-After` of a full upstream, clamped to 1...`maximum` seconds. Defaults to 5.
-    func retryAfterSeconds(maximum: Int = 3600) -> Int {
-        guard let range = head.first(.retryAfter),
-            let seconds = Int(String(decoding: headBytes[range].prefix(16), as: UTF8.self))
-        else { return 5 }
-        return min(max(seconds, 1), maximum)
-    }
+    func retryAfterSeconds(maximum: Int = 3600) -> Int { statedRetrySeconds(maximum: maximum) ?? 5 }
 }

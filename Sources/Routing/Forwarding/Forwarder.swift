@@ -96,7 +96,7 @@ final class Forwarder: Sendable {
                 return attempt
             }
             if let transfer = request.attempt.transfer, await isMiss(transfer, status, connection, request) { continue }
-            if status >= 400, let server = call.destination.server, server.credential != nil || server.isGateway {
+            if status >= 400, let server = call.destination.server {
                 switch await handleAccessError(status, connection, server, request, &call, fields: fields) {
                 case .relay: break
                 case .retry: continue

@@ -175,8 +175,20 @@ public final class LocalRunner: Sendable {
         _ server: InferenceServer, of model: LocalModel, _ request: InferenceRequest, fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         if request.history.crashes.isSuspect { return await callApart(server, of: model, request, fields: fields) }
-        if request.priority == .batch, server.delaysBatches(now: request.loop.now) { return .refused(retryAfterSeconds: 1) }
+        if request.priority == .batch, let refusal = refusalOfBatch(by: server, model, request) { return refusal }
         return await callAndReview(server, of: model, request, fields: fields)
+    }
+
+    /// Nil if the server takes a batch's line now.
+    @inline(never)
+    private func refusalOfBatch(by server: InferenceServer, _ model: LocalModel, _ request: InferenceRequest) -> Attempt? {
+        let now = request.loop.now
+        if server.delaysBatches(now: now) { return .refused(retryAfterSeconds: 1) }
+        guard let seconds = server.rateLimits.secondsLeft(for: model.upstreamModel, now: now) else { return nil }
+        // After a refusal, a pool tries its other servers.
+        guard model.pool == nil else { return .refused(retryAfterSeconds: seconds) }
+        let message = "\(model.id) is over the rate limit of its server at site \(state.me.site), for another \(seconds) s"
+        return .failed(RoutingFailure(.overloaded, status: 503, message, retryAfterSeconds: seconds))
     }
 
     @inline(__always)
