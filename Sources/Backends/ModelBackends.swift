@@ -122,11 +122,11 @@ package struct ModelBackends: Sendable {
             let token = "\(server.tokenFile ?? "") \(server.tokenCommand.map { "\($0)" } ?? "")"
             let key = "openai \(server.url) \(server.keyFile ?? "") \(server.keyEnvironment ?? "") \(token) \(server.tls)"
             return (
-                key,
+                "\(key) \(server.isExact) \(server.isHosted) \(server.headers)",
                 { () throws(CommandFailure) in
                     try makeServer(
                         server.url, credential: ServerCredential(log: log, proxy: proxy).of(server), tls: server.tls,
-                        proxy: proxy, configuration, log)
+                        proxy: proxy, openAI: server, configuration, log)
                 }
             )
         case .first(let server):
@@ -154,7 +154,8 @@ package struct ModelBackends: Sendable {
     }
 
     private static func makeServer(
-        _ url: String, credential: Credential?, tls files: ServerTLS, proxy: HTTPProxy?, gateway: FirstBackend? = nil,
+        _ url: String, credential: Credential?, tls files: ServerTLS, proxy: HTTPProxy?, openAI: OpenAIBackend? = nil,
+        gateway: FirstBackend? = nil,
         _ configuration: NodeConfiguration, _ log: Logger
     ) throws(CommandFailure) -> Connected {
         guard let address = WebAddress(url) else { throw CommandFailure(exitCode: 2, message: "\(url) is not a valid URL") }
@@ -175,9 +176,13 @@ package struct ModelBackends: Sendable {
         let firstGateway = gateway.map {
             FirstGateway(path: path, version: $0.gatewayVersion)
         }
-        if firstGateway == nil { path = path.withoutRoute }
+        let isExact = openAI?.isExact == true
+        let isHosted = openAI?.isHosted == true
+        if firstGateway == nil, !isExact { path = path.withoutRoute }
         let server = InferenceServer(
-            upstream: upstream, basePath: firstGateway?.basePath ?? path, credential: credential,
+            upstream: upstream, basePath: firstGateway?.basePath ?? path, isExact: isExact,
+            headers: (openAI?.headers ?? gateway?.headers)?.fixed(isHosted: isHosted), isHosted: isHosted,
+            credential: credential,
             gateway: firstGateway
         ) { message in
             log.warnThrottled("server \(url) \(message.prefix(80))", "\(url): \(message)")

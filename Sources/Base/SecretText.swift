@@ -48,3 +48,10 @@ public enum SecretText {
         return rest
     }
 }
+
+extension String {
+    /// Shorter keys are placeholders such as `none`, which may be ordinary words of the text.
+    private static let minHiddenKeyLength = 8
+
+    package func hiding(key: String) -> String { key.count < Self.minHiddenKeyLength ? self : replacing(key, with: "[key]") }
+}

@@ -29,6 +29,25 @@ package struct ServerRequest: Sendable {
     }
 }
 
+/// Where the routes of a server are.
+package struct ServerPaths: Sendable {
+    /// What precedes its own routes, such as `/health`.
+    package let base: String
+    /// What takes the place of `/v1`.
+    package let api: String
+
+    /// - Parameter isExact: whether OpenAI's routes follow `base` without `/v1`.
+    package init(base: String, isExact: Bool) {
+        self.base = base
+        api = isExact ? base : base + "/v1"
+    }
+
+    /// The whole path of a route such as `/v1/models`.
+    package func target(_ route: String) -> String {
+        route.hasPrefix("/v1/") ? api + route.dropFirst("/v1".count) : base + route
+    }
+}
+
 /// A profile's way to its server.
 package protocol ServerClient {
     func send(_ request: ServerRequest) async throws(TransportError) -> BufferedHTTPResponse

@@ -103,6 +103,7 @@ final class HealthPoller: Sendable {
         var poll = ServerPoll(connection, knowledge: server.knowledge, history: history, wanted: wanted)
         poll.discovered = follower?.discovered
         poll.taskModels = taskModels
+        poll.isHosted = server.isHosted
         let wasAsking = prober.isAsking
         var report = await poll.run()
         if wasAsking || prober.isAsking { report.discountProbe() }
@@ -115,10 +116,24 @@ final class HealthPoller: Sendable {
         return report
     }
 
+    private var paceFactor: UInt64 {
+        if server.isHosted { return PollPace.hostedFactor }
+        return server.isGateway && follower != nil ? PollPace.gatewayFactor : 1
+    }
+
+    /// Waits without a poll. Requests that ask for one get the result of the last.
+    private func rest(until end: UInt64, on loop: Loop) async {
+        while loop.now < end, !isFinished {
+            for waiter in server.checks.takeRequests() { waiter.grant() }
+            await server.checks.awaitRequest(OneShotWaiter(), on: loop, deadline: end)
+        }
+    }
+
     private func watch(_ context: WorkerContext, on worker: Worker) async {
         let alarm = Alarm(loop: context.loop)
         var history = PollHistory()
         var isFirst = true
+        var pace = PollPace(interval: interval, factor: paceFactor)
         var latePolls = 0
         var stoppedAt: UInt64?
         while !isFinished {
@@ -128,7 +143,9 @@ final class HealthPoller: Sendable {
             let isLate = report.error?.code == .timedOut
             let isAnswering = server.takeSignOfLife()
             latePolls = isLate && !isAnswering ? latePolls + 1 : 0
-            if !isLate || isFirst || latePolls >= Self.maxLatePolls {
+            let isRateLimited = report.rateLimitSeconds != nil
+            let isInconclusive = isLate || isRateLimited && !server.checks.hasFailed
+            if !isInconclusive || isFirst || latePolls >= Self.maxLatePolls {
                 server.checks.hasFailed = !report.isUp
                 if !report.isUp {
                     // Another server may take its place.
@@ -147,10 +164,16 @@ final class HealthPoller: Sendable {
             if let stoppedAt {
                 for worker in workers { worker.spawn { self.server.endSilentRequests(on: $0, stoppedAt: stoppedAt) } }
             }
+            let pause = pace.pause(isUp: report.isUp, rateLimitSeconds: report.rateLimitSeconds)
+            let next = context.loop.now &+ (stoppedAt == nil ? pause : min(interval, Self.stoppedInterval))
+            if isRateLimited {
+                await rest(until: next, on: context.loop)
+                continue
+            }
             let wakeUp = OneShotWaiter()
-            context.pool.onceIdleCloses(server.upstream) { wakeUp.grant() }
-            let pause = stoppedAt == nil ? interval : min(interval, Self.stoppedInterval)
-            await server.checks.awaitRequest(wakeUp, on: context.loop, deadline: context.loop.now &+ pause)
+            // A distant service closes idle connections while it is healthy.
+            if !pace.isSlow { context.pool.onceIdleCloses(server.upstream) { wakeUp.grant() } }
+            await server.checks.awaitRequest(wakeUp, on: context.loop, deadline: next)
         }
     }
 

@@ -39,7 +39,8 @@ extension InferenceServer {
             if takesOnlyTasks {
                 return [200, 404, 405, 501].contains(response.status) ? .lists(models: nil) : .answers(response.status)
             }
-            let poll = ServerPoll(connection, knowledge: knowledge, history: PollHistory(), wanted: Set(expected))
+            var poll = ServerPoll(connection, knowledge: knowledge, history: PollHistory(), wanted: Set(expected))
+            poll.isHosted = isHosted
             guard let cards = isGateway ? ModelCard.list(in: response) : try await poll.models(after: response) else {
                 return response.status == 200 ? .lists(models: nil) : .answers(response.status)
             }

@@ -34,7 +34,7 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var promptCache = PromptCacheScope.user
 
     /// The data path to its backend.
-    package var path: DataPath? { data.path ?? DataPath(backend: backend.kind.rawValue) }
+    package var path: DataPath? { data.path ?? (backend.isHosted ? .peer : DataPath(backend: backend.kind.rawValue)) }
 
     /// Whether other sites may submit to its endpoint while this site's nodes are offline.
     package var isOffered: Bool { if case .globusCompute(let globus) = backend { globus.direct != nil } else { false } }

@@ -33,6 +33,8 @@ extension BackendConfiguration {
         }
     }
 
+    var isHosted: Bool { if case .openAI(let server) = self { server.isHosted } else { false } }
+
     var takesTasks: Bool {
         if case .first(let gateway) = self { gateway.version == 2 } else { kind == .openai || kind == .job }
     }
@@ -120,6 +122,11 @@ package struct OpenAIBackend: Equatable, Sendable {
     package var upstreamModel: String?
     /// Maximum concurrent requests of one server; nil to query it.
     package var slots: Int?
+    /// Whether routes such as `/chat/completions` follow the URL as it is, without `/v1`.
+    package var isExact = false
+    /// Whether it is somebody else's service, at which each request may count.
+    package var isHosted = false
+    package var headers = HeaderSettings()
 
     package var urls: [String] { [url] + otherURLs }
 }
@@ -132,6 +139,9 @@ extension OpenAIBackend: ConfigurationSection {
         table.text("url", &one) { $0.webAddress() }
         table.list("urls", &several, atMost: ServerCount.limit, unique: true) { $0.webAddress() }
         (url, otherURLs) = (one ?? several.first ?? "http://localhost", Array(several.dropFirst()))
+        table.flag("exactURL", &isExact)
+        table.flag("hosted", &isHosted)
+        headers.visit(table)
         table.file("keyFile", &keyFile)
         table.text("keyEnvironment", &keyEnvironment) { $0.environmentVariable() }
         table.file("tokenFile", &tokenFile)
@@ -143,6 +153,9 @@ extension OpenAIBackend: ConfigurationSection {
         if one == nil, several.isEmpty { _ = fields["url"].webAddress() }
         fields.allowOne(of: ["url", "urls"])
         fields.allowOne(of: ["keyFile", "keyEnvironment", "tokenFile", "tokenCommand"])
+        if fields.holds("keyHeader"), keyFile ?? keyEnvironment ?? tokenFile == nil, tokenCommand == nil {
+            fields["keyHeader"].fail("is set without a key; allowed: together with keyFile, or another source of a key")
+        }
     }
 }
 
@@ -196,6 +209,7 @@ package struct FirstBackend: Equatable, Sendable {
     package var token: TokenClientConfiguration?
     package var tokenFile: String?
     package var tokenCommand: TokenCommandConfiguration?
+    package var headers = HeaderSettings()
 }
 
 extension FirstBackend: ConfigurationSection {
@@ -209,6 +223,7 @@ extension FirstBackend: ConfigurationSection {
         table.text("upstreamModel", &upstreamModel) { $0.string(length: 1...512, allowed: "a model's name") }
         table.integer("slots", &slots, in: 1...100_000)
         tls.visit(table, urls: [url])
+        headers.visit(table)
         table.seconds("walltimeSeconds", &walltimeSeconds, in: Self.walltimeSecondsRange)
         table.section("token", &token)
         table.file("tokenFile", &tokenFile)

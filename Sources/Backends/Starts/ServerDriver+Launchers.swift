@@ -1,6 +1,7 @@
 import Host
 import LocalModels
 import Planning
+import ServerProfiles
 import Transport
 
 /// The launchers of a model with a single server. They decide nothing.
@@ -81,21 +82,19 @@ extension ServerDriver {
         } ?? .some(TokenFailure.noThread.description)
     }
 
+    private static let warmUpTimeoutNanoseconds: UInt64 = 3_600_000_000_000
+
     private func warmUp(_ model: LocalModel, _ failed: @escaping @Sendable (String) -> Void) {
         switch model.backend {
         case .pool: return
         case .tasks(let tasks): tasks.warmUp(onFailure: failed)
         case .server(let server):
             let request = model.warmUpRequest
-            let target = server.basePath + request.path.description
+            let path = (server.gateway?.basePath ?? "") + request.path.description
             worker.spawn { context in
-                await server.credential?.prepare()
-                var fields: [(StaticString, String)] = [("Content-Type", "application/json")]
-                if let authorization = server.authorization { fields.append(("Authorization", authorization)) }
+                let connection = ServerConnection(to: server, on: context, timeout: Self.warmUpTimeoutNanoseconds)
                 do throws(TransportError) {
-                    let response = try await context.pool.request(
-                        server.upstream, method: "POST", target: target, fields: fields, body: Array(request.body.utf8),
-                        limit: 1 << 20, deadline: context.loop.now &+ 3_600_000_000_000)
+                    let response = try await connection.send(ServerRequest(path, body: Array(request.body.utf8)))
                     if response.status == 401 || response.status == 403 { failed("its server answered \(response.status)") }
                 } catch {
                     // A timeout is expected while the model loads; polls of the server show when it is running.

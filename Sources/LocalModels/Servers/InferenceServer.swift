@@ -6,8 +6,14 @@ import Transport
 /// An inference server that this node reaches directly. Shared by its models.
 public final class InferenceServer: Sendable {
     public let upstream: Upstream
-    /// The prefix for `/v1/…` paths: the path of the configured base URL without its `/v1`.
-    public let basePath: String
+    package let paths: ServerPaths
+    /// The path of each `InferenceRoute`, by its raw value. Nil if they are the usual ones.
+    public let routePaths: [String]?
+    public let headers: FixedHeaders?
+    /// Whether it is somebody else's service, at which each request may count.
+    package let isHosted: Bool
+    /// Decides which headers pass between it and clients.
+    public let party: HeaderForwarding.Party
     /// The credential sent to the server; nil without a key.
     package let credential: Credential?
     /// Set where the server is a gateway.
@@ -29,21 +35,33 @@ public final class InferenceServer: Sendable {
 
     /// - Parameter log: Receives operator messages about the server, on every occurrence.
     package init(
-        upstream: Upstream, basePath: String, credential: Credential? = nil, gateway: (any GatewayProfile)? = nil,
+        upstream: Upstream, basePath: String, isExact: Bool = false, headers: FixedHeaders? = nil, isHosted: Bool = false,
+        credential: Credential? = nil, gateway: (any GatewayProfile)? = nil,
         log: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         self.upstream = upstream
-        self.basePath = basePath
+        let paths = ServerPaths(base: basePath, isExact: isExact)
+        self.paths = paths
+        routePaths = basePath.isEmpty && !isExact ? nil : InferenceRoute.allCases.map { paths.target($0.path.description) }
+        self.headers = headers
+        self.isHosted = isHosted
+        party = isHosted || gateway != nil ? .otherSite : .ownServer
         self.credential = credential
         self.gateway = gateway
         isGateway = gateway != nil
         self.log = log
     }
 
+    /// The path of the configured base URL without its `/v1`.
+    public var basePath: String { paths.base }
+
     /// The `Authorization` value for the server; nil without a key.
     package var authorization: String? { credential?.authorization }
 
-    package func report(_ message: String) { log(message) }
+    /// Logs a message. It may quote the server, which may quote its key.
+    package func report(_ message: String) {
+        log(authorization.map { message.hiding(key: String($0.dropFirst("Bearer ".count))) } ?? message)
+    }
 
     /// Records that the server has begun a response to a user's request.
     public func didRespond() { hasResponded.store(true, ordering: .relaxed) }

@@ -35,11 +35,12 @@ package struct ServerConnection: ServerClient {
     {
         var fields: [(StaticString, String)] = [("Accept", server.isGateway ? "application/json" : "*/*")]
         if request.body != nil { fields.append(("Content-Type", request.contentType)) }
-        if let authorization { fields.append(("Authorization", authorization)) }
+        if let authorization, server.headers == nil { fields.append(("Authorization", authorization)) }
         return try await worker.pool.request(
             server.upstream, method: request.body == nil ? "GET" : "POST",
-            target: server.isGateway ? request.path : server.basePath + request.path, fields: fields,
+            target: server.isGateway ? request.path : server.paths.target(request.path), fields: fields,
             body: request.body ?? [],
-            limit: request.maxResponseBytes, deadline: now &+ min(request.timeout ?? timeout, timeout))
+            limit: request.maxResponseBytes, deadline: now &+ min(request.timeout ?? timeout, timeout),
+            writeFields: { server.headers?.write(to: $0, authorization: authorization) })
     }
 }

@@ -278,7 +278,9 @@ extension Doctor {
             return [.fail("backend", "\(name) \(refusal.description)", advice)]
         case .answers(let status):
             return [
-                .fail("backend", "\(name) answers \(status) to /v1/models", "is its url the server's base URL with /v1?")
+                .fail(
+                    "backend", "\(name) answers \(status) to \(server.paths.target("/v1/models"))",
+                    "is its url the server's base URL with /v1? For a path without it, set exactURL: true")
             ]
         case .unreachable(let reason):
             return [

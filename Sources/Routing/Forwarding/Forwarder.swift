@@ -157,7 +157,7 @@ final class Forwarder: Sendable {
             RequestWriter.start(request, to: server, authorization: call.authorization, connection)
             // A task's server trusts a header that names the user, so it gets only those that are known to be harmless.
             let party = request.route == .tasks ? .otherSite : server.party
-            return RequestWriter.finish(request, to: connection, call.destination, party, headers)
+            return RequestWriter.finish(request, to: connection, call.destination, party, headers, fixed: server.headers)
         case .peer(let peer, let queues):
             try connection.stream.checkPeer(is: peer.node)
             RequestWriter.start(

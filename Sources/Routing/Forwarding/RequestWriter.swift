@@ -22,12 +22,16 @@ enum RequestWriter {
     ) {
         if request.route == .tasks {
             request.startTask(at: server, connection)
-        } else if server.basePath.isEmpty {
-            connection.startRequest("POST", request.attempt.form.route.path)
+        } else if let paths = server.routePaths {
+            connection.startRequest("POST", paths[Int(request.attempt.form.route.rawValue)])
         } else {
-            connection.startRequest("POST", server.basePath + request.attempt.form.route.path.description)
+            connection.startRequest("POST", request.attempt.form.route.path)
         }
-        if let authorization { connection.field("Authorization", authorization) }
+        if let headers = server.headers {
+            headers.write(to: connection, authorization: authorization)
+        } else if let authorization {
+            connection.field("Authorization", authorization)
+        }
         request.id.withBytes { connection.field("X-Request-Id", $0) }
     }
 
@@ -50,14 +54,15 @@ enum RequestWriter {
     /// Ends the head, and copies a small body behind it.
     static func finish(
         _ request: InferenceRequest, to connection: HTTPClientConnection, _ destination: UpstreamCall.Destination,
-        _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding
+        _ receiver: HeaderForwarding.Party, _ headers: HeaderForwarding, fixed: FixedHeaders? = nil
     ) -> Remainder {
         let (body, name, changes) = (request.bodyBytes, request.attempt.form.modelRange, request.attempt.form.changes)
         let model = request.attempt.requestName ?? destination.model
         let difference = request.attempt.transfer?.difference?.bytes.bytes
         let length = difference?.count ?? changes.reduce(body.count - name.count + model.utf8.count) { $0 + $1.growth }
         copyFields(
-            of: request.inFlight.client, isForm: request.route.isForm, to: connection, request.trace, headers, receiver)
+            of: request.inFlight.client, isForm: request.route.isForm, to: connection, request.trace, headers, receiver,
+            fixed: fixed)
         connection.field("Content-Length", length)
         let expectsContinue = destination.server == nil && length > expectAbove && !request.attempt.sendsAtOnce
         if expectsContinue { connection.field("Expect", "100-continue") }
@@ -125,7 +130,7 @@ enum RequestWriter {
     @inline(never)
     private static func copyFields(
         of client: RequestBytes, isForm: Bool, to connection: HTTPClientConnection, _ trace: RequestTrace?,
-        _ headers: HeaderForwarding, _ receiver: HeaderForwarding.Party
+        _ headers: HeaderForwarding, _ receiver: HeaderForwarding.Party, fixed: FixedHeaders?
     ) {
         if !isForm { connection.stream.output.append("Content-Type: application/json\r\n" as StaticString) }
         let bytes = client.bytes
@@ -140,6 +145,7 @@ enum RequestWriter {
                 {
                     continue
                 }
+                if let fixed, fixed.replaces(name) { continue }
                 if trace?.isNew == true, equalsFolded(name, "tracestate") { continue }
                 connection.field(name: name, value: UnsafeRawBufferPointer(rebasing: bytes[field.valueRange]))
             default: continue

@@ -62,8 +62,3 @@ struct UpstreamCall: ~Copyable {
         relaysLeft = upstream.isRelayed ? 2 : 0
     }
 }
-
-extension InferenceServer {
-    /// A gateway belongs to another facility.
-    var party: HeaderForwarding.Party { isGateway ? .otherSite : .ownServer }
-}

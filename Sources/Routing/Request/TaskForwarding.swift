@@ -2,6 +2,7 @@ import Base
 import Gossip
 import LocalModels
 import Selection
+import ServerProfiles
 import Transport
 
 // A task is a request for one of a model's own endpoints. A node reads its `model` and `endpoint`, and nothing else of it or of its response.
@@ -21,10 +22,10 @@ extension InferenceRequest {
     @inline(never)
     func startTask(at server: InferenceServer, _ connection: HTTPClientConnection) {
         guard let endpoint = needs.endpoint, let endpointRemoval, !server.isGateway else {
-            return connection.startRequest("POST", server.basePath + route.path.description)
+            return connection.startRequest("POST", server.paths.target(route.path.description))
         }
         attempt.form.splices = [BodySplice(endpointRemoval, [])]
-        connection.startRequest("POST", "\(server.basePath)/v1/\(endpoint)")
+        connection.startRequest("POST", "\(server.paths.api)/\(endpoint)")
         if let user = inFlight.user { connection.field("X-First-User-Id", percentEncoded(user.identity.person)) }
     }
 }

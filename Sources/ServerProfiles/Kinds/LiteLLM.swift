@@ -12,6 +12,9 @@ struct LiteLLM: ServerProfile {
         promptTooLong: ["ContextWindowExceededError"],
         lacksModel: { $0.drop { $0 != " " }.hasPrefix(" Invalid model name passed in model=") })
 
+    /// Its `owned_by` for every model, which other services have too.
+    static let listedOwner = "openai"
+
     private static let modes: [String: Capabilities] = [
         "embedding": .embeddings, "completion": .completions, "rerank": .rerank, "audio_transcription": .transcription,
         "audio_speech": .speech, "image_generation": .imageGeneration,
@@ -27,7 +30,7 @@ struct LiteLLM: ServerProfile {
     /// It says false for all that nobody has told it.
     func abilities(of model: String, _ poll: ServerPoll) async throws(TransportError) -> Abilities? {
         var detected = Abilities()
-        let groups = try await poll.server.json("/model_group/info")?["data"]?.items ?? []
+        let groups = try await poll.jsonOnce("/model_group/info")?["data"]?.items ?? []
         guard let group = groups.first(where: { $0["model_group"]?.text == model }) else { return detected }
         detected.record(group["mode"]?.text.flatMap { Self.modes[$0] } ?? .chat, true)
         for (name, capability) in Self.flags where group[name]?.truth == true { detected.record(capability, true) }

@@ -27,9 +27,9 @@ package struct ModelCard {
         setEdition(by: ["owned_by", "root", "parent", "max_model_len", "max_input_tokens"].map { members[$0] })
     }
 
-    /// Nil if the response is not a list of models. An empty one may be null.
+    /// Nil if the response is not a list of models. An empty one may be null, and some services send a bare array.
     package static func list(in response: BufferedHTTPResponse) -> [ModelCard]? {
-        guard let data = response.json?["data"],
+        guard let root = response.json, let data = root.items == nil ? root["data"] : root,
             let items = data.isNull ? [] : data.items
         else { return nil }
         let cards = items.compactMap { item in item["id"]?.text.map { ModelCard(id: $0, members: item) } }

@@ -13,6 +13,8 @@ package final class PollHistory {
     fileprivate var missing: Set<String> = []
     /// The wanted models that were reported to be remote.
     fileprivate var remote: Set<String> = []
+    /// What the current poll has read for all its models, by path.
+    fileprivate var documents: [String: WireValue] = [:]
 
     package init() {}
 }
@@ -28,6 +30,8 @@ package struct ServerPoll {
     package var discovered: Set<String>?
     /// The models that take only tasks. The server need not list them.
     package var taskModels: Set<String> = []
+    /// Whether the server is a `HostedService`.
+    package var isHosted = false
 
     package init(_ server: any ServerClient, knowledge: ServerKnowledge, history: PollHistory, wanted: Set<String>) {
         self.server = server
@@ -36,7 +40,14 @@ package struct ServerPoll {
         self.wanted = wanted
     }
 
+    /// The JSON at a path that describes all models, of which there may be hundreds.
+    func jsonOnce(_ path: String) async throws(TransportError) -> WireValue? {
+        if history.documents[path] == nil { history.documents[path] = try await server.json(path) ?? .null }
+        return history.documents[path]
+    }
+
     package func run() async -> ServerReading {
+        defer { history.documents = [:] }
         if wanted.isEmpty, discovered == nil, !taskModels.isEmpty { return await reportOnTaskServer() }
         var report = await reportOnListedModels()
         guard report.isUp else { return report }
@@ -74,6 +85,10 @@ package struct ServerPoll {
         do throws(TransportError) {
             let list = try await server.get("/v1/models")
             if let report = server.reading(ofCertificateRefusal: list) { return report }
+            if var report = ServerReading(rateLimitedBy: list) {
+                for name in wanted where isHosted { report.models[name] = Observation(state: .running) }
+                return report
+            }
             if list.status == 401 { server.log("the server refuses this site's key") }
             guard let cards = list.status == 503 ? [] : try await models(after: list) else {
                 return ServerReading(unlistedState: .failed)
@@ -94,6 +109,7 @@ package struct ServerPoll {
     ///
     /// - Parameter list: its response at `/v1/models`.
     package func models(after list: BufferedHTTPResponse) async throws(TransportError) -> [ModelCard]? {
+        if isHosted { return try await hostedModels(after: list) }
         if list.status == 404 { return try await unlistedModels() }
         guard var cards = await offLoop(.parsing(list.body.count), { ModelCard.list(in: list) }) else { return nil }
         guard let first = cards.first else { return [] }
@@ -101,6 +117,23 @@ package struct ServerPoll {
         history.profile = profile
         for index in cards.indices { profile.interpret(&cards[index]) }
         return cards
+    }
+
+    /// Services leave models out of their lists, or have none. So a model with an entry of its own need not be listed.
+    private func hostedModels(after list: BufferedHTTPResponse) async throws(TransportError) -> [ModelCard]? {
+        let listed = await offLoop(.parsing(list.body.count)) { ModelCard.list(in: list) }
+        guard listed != nil || discovered == nil && !wanted.isEmpty && HostedService.lacksList(status: list.status) else {
+            return nil
+        }
+        var cards = listed ?? []
+        if history.profile == nil, cards.first?.owner == LiteLLM.listedOwner, try await LiteLLM().recognizes(server) {
+            history.profile = LiteLLM()
+        }
+        let profile: any ServerProfile = history.profile ?? HostedService()
+        history.profile = profile
+        for index in cards.indices { profile.interpret(&cards[index]) }
+        let names = Set(cards.flatMap(\.names))
+        return cards + configuredModels.filter { !names.contains($0) }.map { ModelCard(id: $0) }
     }
 
     private func identify(by card: ModelCard) async throws(TransportError) -> any ServerProfile {
@@ -120,7 +153,7 @@ package struct ServerPoll {
             history.profile = profile
             return cards
         }
-        server.log("the server answers 404 for /v1/models: check the path in backend.url")
+        server.log("the server answers 404 for /v1/models: check the path in backend.url, and backend.exactURL")
         return nil
     }
 
@@ -128,7 +161,7 @@ package struct ServerPoll {
 
     /// Any server may be asked for its health while it has no model to generate with.
     private func reportWithoutModels(isStarting: Bool) async throws(TransportError) -> ServerReading {
-        let health = try await server.getUnlessTimedOut("/health")
+        let health = isHosted ? nil : try await server.getUnlessTimedOut("/health")
         if let status = health?.status, status >= 500, status != 503 { return ServerReading(unlistedState: .failed) }
         let otherwise: ModelState = isStarting || health?.status == 503 ? .starting : .stopped
         return ServerReading(unlistedState: health.flatMap(reportedState) ?? otherwise)
@@ -261,6 +294,8 @@ package struct ServerPoll {
             guard let response = try await server.sendUnlessClosed(ServerRequest(route.path, body: Array("{}".utf8))) else {
                 continue
             }
+            // The next poll asks again.
+            guard response.status != 429 else { return }
             // Some servers respond with 200 to unknown routes.
             if ![200, 401, 403, 404, 405, 501].contains(response.status) { detected.append(route) }
         }

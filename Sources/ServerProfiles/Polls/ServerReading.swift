@@ -18,11 +18,20 @@ package struct ServerReading {
     package var listed: [ListedModel]?
     /// The models that have appeared or were replaced since the last poll.
     package var newModels: Set<String> = []
+    /// Set if the server has answered 429, which says nothing about its models. 0 if it has named no wait.
+    package var rateLimitSeconds: Int?
 
     package init(unlistedState: ModelState, reason: String? = nil, error: TransportError? = nil) {
         self.unlistedState = unlistedState
         self.reason = reason
         self.error = error
+    }
+
+    /// Nil unless the response is a 429.
+    init?(rateLimitedBy response: BufferedHTTPResponse) {
+        guard response.status == 429 else { return nil }
+        self.init(unlistedState: .failed, reason: "its server answers 429 to the node's polls")
+        rateLimitSeconds = response.retryAfterSeconds ?? 0
     }
 
     package func load(of model: String) -> ServerLoad { loads[model] ?? load }

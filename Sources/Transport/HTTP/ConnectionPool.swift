@@ -156,8 +156,10 @@ public final class ConnectionPool {
 public struct BufferedHTTPResponse: Sendable {
     public let status: Int
     public let body: [UInt8]
+    public let retryAfterSeconds: Int?
 
-    public init(status: Int, body: [UInt8]) {
+    public init(status: Int, body: [UInt8], retryAfterSeconds: Int? = nil) {
+        self.retryAfterSeconds = retryAfterSeconds
         self.status = status
         self.body = body
     }
@@ -175,11 +177,13 @@ extension ConnectionPool {
     ///   - deadline: monotonic nanoseconds for the whole exchange.
     ///   - checkPeer: inspects the connection before anything is sent, and throws to reject the peer.
     ///   - identify: returns headers that depend on the connection.
+    ///   - writeFields: writes further headers.
     public func request(
         _ upstream: Upstream, method: StaticString = "GET", target: String, fields: [(StaticString, String)] = [],
         body: [UInt8] = [], host: StaticString? = nil, limit: Int, reservation: Reservation? = nil, deadline: UInt64,
         checkPeer: (Stream) throws(TransportError) -> Void = { (_) throws(TransportError) in },
-        identify: (Stream) -> [(StaticString, String)] = { _ in [] }
+        identify: (Stream) -> [(StaticString, String)] = { _ in [] },
+        writeFields: (HTTPClientConnection) -> Void = { _ in }
     ) async throws(TransportError) -> BufferedHTTPResponse {
         var fresh = false
         while true {
@@ -189,11 +193,13 @@ extension ConnectionPool {
                 connection.startRequest(method, target, host: host)
                 for (name, value) in fields { connection.field(name, value) }
                 for (name, value) in identify(connection.stream) { connection.field(name, value) }
+                writeFields(connection)
                 if !body.isEmpty || method.description == "POST" { connection.field("Content-Length", body.count) }
                 connection.endFields()
                 connection.stream.output.append(body)
                 try await connection.stream.flush()
                 let status = try await connection.readHead(deadline: deadline)
+                let retryAfterSeconds = connection.statedRetrySeconds()
                 var responseBody: [UInt8] = []
                 while let part = try await connection.nextBodyPart(deadline: deadline) {
                     guard responseBody.count + part.count <= limit else {
@@ -207,7 +213,7 @@ extension ConnectionPool {
                     responseBody.append(contentsOf: part)
                 }
                 release(connection)
-                return BufferedHTTPResponse(status: status, body: responseBody)
+                return BufferedHTTPResponse(status: status, body: responseBody, retryAfterSeconds: retryAfterSeconds)
             } catch {
                 connection.stream.close()
                 guard connection.isReused, !connection.sawFirstByte, !fresh,

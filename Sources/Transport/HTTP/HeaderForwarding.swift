@@ -6,7 +6,7 @@ import Base
 /// understand more than this program. Other sites get only an allowlist, since a client or proxy may add anything to a request.
 public struct HeaderForwarding: Sendable, Equatable {
     /// The kind of upstream.
-    public enum Party {
+    public enum Party: Sendable {
         case ownServer, otherSite
     }
 
@@ -47,7 +47,7 @@ public struct HeaderForwarding: Sendable, Equatable {
         "content-security-policy", "x-frame-options", "x-xss-protection",
     ]
 
-    private static func isListed(_ name: UnsafeRawBufferPointer, in names: [String]) -> Bool {
+    static func isListed(_ name: UnsafeRawBufferPointer, in names: [String]) -> Bool {
         names.contains { listed in
             listed.utf8.count == name.count
                 && zip(listed.utf8, name).allSatisfy { $0 == ($1 >= 65 && $1 <= 90 ? $1 | 0x20 : $1) }
@@ -88,7 +88,8 @@ public struct HeaderForwarding: Sendable, Equatable {
         "vouch-", "webauth-", "consumer-", "credential-", "userinfo", "ssl-client", "first-user-",
     ]
 
-    private static func isKey(_ name: UnsafeRawBufferPointer) -> Bool {
+    /// Whether a header of this name usually holds a secret.
+    public static func isKey(_ name: UnsafeRawBufferPointer) -> Bool {
         keyEndings.contains { ending in
             let length = ending.utf8CodeUnitCount
             return name.count >= length
