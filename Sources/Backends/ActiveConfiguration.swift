@@ -19,7 +19,7 @@ package struct ActiveConfiguration: Sendable {
         _ declared: NodeConfiguration, lists: ServerLists, site: GlobusSite?, proxy: HTTPProxy?, log: Logger,
         keeping running: ActiveConfiguration? = nil
     ) throws(CommandFailure) {
-        let discovered = DiscoveredModels(declared.models, lists: lists.current)
+        let discovered = DiscoveredModels(declared, lists: lists.current)
         var configuration = declared
         configuration.models = discovered.entries
         self.declared = declared

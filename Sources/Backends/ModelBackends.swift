@@ -69,7 +69,7 @@ package struct ModelBackends: Sendable {
                 own.append(connected.server)
             }
             if model.discover != nil {
-                followed += zip(model.backend.urls, own).map { ($0, $1) }
+                followed += zip(model.backend.listURLs, own).map { ($0, $1) }
             } else if own.count == 1 {
                 models.append(Self.model(model, .server(own[0]), configuration))
             } else if model.job != nil || !own.isEmpty {

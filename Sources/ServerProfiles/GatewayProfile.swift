@@ -13,8 +13,10 @@ package protocol GatewayProfile: Sendable {
     /// A whole path that it answers with 200 if it accepts the site's account.
     var accountCheckPath: String { get }
 
-    /// - Parameter gateway: takes whole paths.
-    func poll(_ wanted: Set<String>, at gateway: any ServerClient) async -> ServerReading
+    /// - Parameters:
+    ///   - readsList: whether the reading is to have all models that the gateway lists.
+    ///   - gateway: takes whole paths.
+    func poll(_ wanted: Set<String>, readsList: Bool, at gateway: any ServerClient) async -> ServerReading
     /// Nil unless the error says that the model does not run.
     func absence(in error: ErrorBody) -> ModelAbsence?
     func meaning(of error: ErrorBody) -> GatewayError

@@ -1,5 +1,6 @@
 import Configuration
 import Glibc
+import Host
 import ServerProfiles
 import Trust
 
@@ -15,41 +16,64 @@ struct DiscoveredModels {
     private let declared: Set<String>
     /// All names that the servers list. A name that the node makes gives way to them.
     private let listedNames: Set<String>
+    /// A model with a prefix leaves its own name to a group.
+    private let groups: Set<String>
+    /// For each server, its names of the models that have an entry. A prefix offers none of them again, under other rules.
+    private var claimed: [String: Set<String>] = [:]
     private var room: Int
 
     /// - Parameter lists: the models of each server, by its URL.
-    init(_ configured: [ModelConfiguration], lists: [String: [ListedModel]]) {
+    init(_ configuration: NodeConfiguration, lists: [String: [ListedModel]]) {
+        let configured = configuration.models
         let plain = configured.filter { $0.discover == nil }
-        declared = Set(plain.flatMap { [$0.id, $0.backend.upstreamModel ?? $0.id] + $0.aliases })
+        // A site's own server may have several addresses, so a model's name there counts at all servers.
+        let upstreamNames = plain.filter { !$0.backend.isHosted }.compactMap(\.backend.upstreamModel)
+        declared = Set(plain.flatMap { [$0.id] + $0.aliases } + upstreamNames)
+        groups = Set(configuration.modelGroups.members.keys)
         taken = declared
         listedNames = Set(lists.values.joined().flatMap(\.names))
         room = NodeConfiguration.maxModels - plain.count
+        for entry in plain { claim([entry.backend.upstreamModel ?? entry.id], at: entry.backend.places) }
         for entry in configured {
             entries.append(entry)
-            for listed in entry.backend.urls.flatMap({ lists[$0] ?? [] }) where entry.discovers(listed.names) {
+            guard entry.discover != nil else { continue }
+            let places = entry.backend.places
+            for listed in entry.backend.listURLs.flatMap({ lists[$0] ?? [] }) where entry.discovers(listed.names) {
+                guard places.allSatisfy({ claimed[$0]?.isDisjoint(with: listed.names) ?? true }) else { continue }
+                claim(listed.names, at: places)
                 add(listed, like: entry)
             }
         }
     }
 
+    private mutating func claim(_ names: [String], at places: [String]) {
+        for place in places { claimed[place, default: []].formUnion(names) }
+    }
+
     private mutating func add(_ listed: ListedModel, like entry: ModelConfiguration) {
-        guard taken.isDisjoint(with: listed.names), listed.parent.map(declared.contains) != true else { return }
-        taken.formUnion(listed.names)
-        guard let id = Self.isValid(listed.id) ? listed.id : makeName(for: listed.id) else {
+        let isFree = taken.isDisjoint(with: listed.names)
+        guard isFree || entry.prefix != nil, listed.parent.map(declared.contains) != true else { return }
+        if isFree { taken.formUnion(listed.names) }
+        guard let name = Self.isValid(listed.id) ? listed.id : makeName(for: listed.id) else {
             return leftOut["its name is not a valid model name", default: []].append(listed.id)
+        }
+        var names = [name] + listed.aliases.filter(Self.isValid)
+        if let prefix = entry.prefix {
+            let own = isFree ? names.filter { !groups.contains($0) } : []
+            names = own + names.map { prefix + $0 }.filter { Self.isValid($0) && !taken.contains($0) }
+        }
+        guard let id = names.first else {
+            return leftOut["its name is taken, also with its prefix: choose another prefix", default: []].append(listed.id)
         }
         guard room > 0 else {
             let reason = "a node offers at most \(NodeConfiguration.maxModels) models: narrow the pattern in discover"
             return leftOut[reason, default: []].append(listed.id)
         }
         room -= 1
-        taken.insert(id)
+        taken.formUnion(names)
         var model = entry.entry(for: id)
-        if id != listed.id, case .openAI(var server) = model.backend {
-            server.upstreamModel = listed.id
-            model.backend = .openAI(server)
-        }
-        model.aliases = Array(listed.aliases.filter(Self.isValid).prefix(ModelConfiguration.maxAliases))
+        if id != listed.id { model.backend.setUpstreamModel(listed.id) }
+        model.aliases = Array(names.dropFirst().prefix(ModelConfiguration.maxAliases))
         entries.append(model)
     }
 
@@ -86,6 +110,31 @@ extension ModelConfiguration {
 }
 
 extension BackendConfiguration {
-    /// The URLs of the servers whose lists a `discover` entry follows.
+    /// The URLs of its inference servers.
     package var urls: [String] { if case .openAI(let server) = self { server.urls } else { [] } }
+
+    /// The URLs of the servers whose lists a `discover` entry follows. A gateway has a list for each cluster or deployment.
+    package var listURLs: [String] {
+        guard case .first(let gateway) = self else { return urls }
+        return [FirstGateway(path: gateway.url.withoutTrailingSlashes, version: gateway.gatewayVersion).basePath]
+    }
+
+    /// `listURLs` in a form that is equal for the usual spellings of one address.
+    package var places: [String] {
+        listURLs.compactMap { WebAddress($0) }.map { address in
+            "\(address.isLoopback ? "localhost" : address.host.lowercased()):\(address.port)\(address.path.withoutTrailingSlashes.withoutRoute)"
+        }
+    }
+
+    fileprivate mutating func setUpstreamModel(_ name: String) {
+        switch self {
+        case .openAI(var server):
+            server.upstreamModel = name
+            self = .openAI(server)
+        case .first(var gateway):
+            gateway.upstreamModel = name
+            self = .first(gateway)
+        case .simulated, .globusCompute, .job: break
+        }
+    }
 }

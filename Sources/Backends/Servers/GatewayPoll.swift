@@ -11,8 +11,8 @@ struct GatewayPoll {
 
     private var starts: GatewayStarts { connection.server.gatewayStarts }
 
-    func run() async -> ServerReading {
-        var report = await gateway.poll(Set(models.map(\.upstreamModel)), at: connection)
+    func run(readsList: Bool) async -> ServerReading {
+        var report = await gateway.poll(Set(models.map(\.upstreamModel)), readsList: readsList, at: connection)
         for model in models where report.models[model.upstreamModel] != nil { await retryIfStarting(model) }
         let now = connection.now
         for (name, listed) in report.models {

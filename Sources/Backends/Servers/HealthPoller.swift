@@ -95,7 +95,8 @@ final class HealthPoller: Sendable {
         }
         let connection = ServerConnection(to: server, on: context, timeout: timeout)
         if let gateway = server.gateway {
-            return await GatewayPoll(gateway: gateway, connection: connection, models: models).run()
+            return await GatewayPoll(gateway: gateway, connection: connection, models: models).run(
+                readsList: follower != nil)
         }
         let beganAt = JobClock.now
         let taskModels = Set(models.filter(\.variant.takesOnlyTasks).map(\.upstreamModel))

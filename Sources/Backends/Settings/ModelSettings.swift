@@ -14,6 +14,8 @@ package struct ModelConfiguration: Equatable, Sendable {
     package var id: String
     /// A shell pattern. If it is set, the entry is no model itself: it stands for those of its server's models that match.
     package var discover: String?
+    /// Gives each discovered model a second name, which no other server's model can take from it.
+    package var prefix: String?
     package var aliases: [String] = []
     package var backend: BackendConfiguration
     package var description = ModelDescription()
@@ -77,7 +79,7 @@ package struct ModelConfiguration: Equatable, Sendable {
 
     /// - Parameter names: IDs and aliases share one namespace, because a request may use either.
     private mutating func visit(_ table: SettingsTable, _ names: UniqueNames) {
-        table.order(first: ["id", "discover", "aliases", "retires", "successor"])
+        table.order(first: ["id", "discover", "prefix", "aliases", "retires", "successor"])
         backend.visit(table, path: data.path)
         visitName(table, names)
         table.list("aliases", &aliases, atMost: Self.maxAliases) { $0.modelName(among: names) }
@@ -112,19 +114,25 @@ package struct ModelConfiguration: Equatable, Sendable {
                 length: 1...256, allowed: "in place of id, a pattern for the server's models, such as \"*\" or \"llama*\"",
                 where: Names.isModel)
         }
+        table.text("prefix", &prefix) {
+            $0.string(
+                length: 1...64, allowed: "with discover, the start of a second name for each model, such as \"lab/\"",
+                where: Names.isModel)
+        }
         guard let fields = table.reading else { return }
         guard let discover else {
+            if fields.holds("prefix") { fields["prefix"].fail("is set without discover; allowed: aliases instead") }
             id = name ?? fields["id"].modelName()
             return
         }
-        id = "\(discover) at \(backend.urls.first ?? "")"
+        id = "\(discover) at \(backend.listURLs.first ?? "")"
         guard fields.holds("discover") else { return }
         for key in ["id", "aliases", "adapters", "start", "retires", "successor", "endpoints"] where fields.holds(key) {
             fields[key].fail("is set with discover, which stands for many models; allowed: in an entry of that one model")
         }
-        if backend.kind != .openai || backend.upstreamModel != nil {
+        if backend.listURLs.isEmpty || backend.upstreamModel != nil {
             fields["discover"].fail(
-                "needs a server's list of models; allowed: with the backend openai, without upstreamModel")
+                "needs a server's list of models; allowed: with the backend openai or first, without upstreamModel")
         }
     }
 }

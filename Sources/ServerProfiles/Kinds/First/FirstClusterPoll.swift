@@ -12,6 +12,7 @@ struct FirstClusterPoll {
     let cluster: FirstGateway.Cluster
     /// The gateway's names of the models to report on.
     let wanted: Set<String>
+    var readsList = false
 
     func run() async -> ServerReading {
         do throws(TransportError) {
@@ -32,6 +33,7 @@ struct FirstClusterPoll {
 
     private func states() async throws(TransportError) -> ServerReading {
         let response = try await server.get(basePath + "/\(cluster.name)/jobs")
+        if let report = ServerReading(rateLimitedBy: response) { return report }
         if let state = state(impliedBy: response, of: "the jobs of \(cluster.name)") {
             return ServerReading(unlistedState: state)
         }
@@ -46,15 +48,16 @@ struct FirstClusterPoll {
         let missing = wanted.subtracting(report.models.keys)
         if jobs == nil {
             server.log("the FIRST gateway did not report the jobs of \(cluster.name): \(Self.describe(response))")
-        } else if !missing.isEmpty {
-            try await addListed(missing, &report)
         }
+        let withoutJob = jobs == nil ? [] : missing
+        if readsList || !withoutJob.isEmpty { try await addListed(withoutJob, &report) }
         return report
     }
 
     /// A model in no job is stopped if the gateway lists it, because clusters report only running and queued jobs.
     private func addListed(_ missing: Set<String>, _ report: inout ServerReading) async throws(TransportError) {
         let response = try await server.get(basePath + "/list-endpoints")
+        report.rateLimitSeconds = ServerReading(rateLimitedBy: response)?.rateLimitSeconds
         if let state = state(impliedBy: response, of: "the list of models") {
             report.unlistedState = state
             return
@@ -65,6 +68,7 @@ struct FirstClusterPoll {
             report.unlistedState = .unknown
             return server.log("the FIRST gateway did not report its models: \(Self.describe(response))")
         }
+        report.listed = (listing.models ?? []).sorted().map { ListedModel(id: $0) }
         for model in missing {
             if listing.models?.contains(model) == true {
                 report.models[model] = Observation(state: .stopped)

@@ -54,9 +54,11 @@ extension FirstGateway: GatewayProfile {
         if case .one(let cluster) = version { "\(path)/\(cluster.name)/jobs" } else { basePath + "/v1/models" }
     }
 
-    package func poll(_ wanted: Set<String>, at gateway: any ServerClient) async -> ServerReading {
+    package func poll(_ wanted: Set<String>, readsList: Bool, at gateway: any ServerClient) async -> ServerReading {
         guard case .one(let cluster) = version else { return await pollList(wanted, at: gateway) }
-        return await FirstClusterPoll(server: gateway, basePath: path, cluster: cluster, wanted: wanted).run()
+        return await FirstClusterPoll(
+            server: gateway, basePath: path, cluster: cluster, wanted: wanted, readsList: readsList
+        ).run()
     }
 
     /// The list of version 2 has no states, so a listed model counts as running until a request finds its `absence`.
@@ -66,13 +68,14 @@ extension FirstGateway: GatewayProfile {
             if error.isRefusal { gateway.log("the FIRST gateway cannot be reached: \(error.message)") }
             return ServerReading(unlistedState: .offline, error: error)
         }
-        if let report = gateway.reading(ofCertificateRefusal: list) { return report }
+        if let report = gateway.reading(ofCertificateRefusal: list) ?? ServerReading(rateLimitedBy: list) { return report }
         guard let cards = list.json?["data"]?.items else {
             let message = ErrorBody(status: list.status, body: list.body).message.prefix(300)
             gateway.log("the FIRST gateway did not list its models: \(list.status) \(message)")
             return ServerReading(unlistedState: list.status == 503 ? .maintenance : .failed)
         }
         var report = ServerReading(unlistedState: .failed, reason: "its FIRST gateway does not list it")
+        report.listed = cards.compactMap { $0["id"]?.text }.map { ListedModel(id: $0) }
         for model in wanted {
             report.models[model] = cards.first { $0["id"]?.text == model }.map(observation)
             if report.models[model] == nil {
