@@ -1,5 +1,6 @@
 """From nothing to a site more: invitations, joining, all that can be wrong with it, and federations founded by hand."""
 
+import contextlib
 import hashlib
 import json
 import os
@@ -18,6 +19,7 @@ from testkit.processes import dialled, free_port, wait_for
 from testkit.rigs import joining
 from testkit.rigs.harness import PROGRAM, Mesh, run
 from testkit.rigs.joining import Token, Wire, audited, inference, invite, join, served
+from testkit.stand_ins.hosted_service import HostedService
 
 PASSPHRASE = {"MESHNODE_PASSPHRASE": "correct horse battery"}
 
@@ -117,6 +119,16 @@ def test_servers_are_found_or_named(federation, site, tmp_path):
     text = (tmp_path / site / "node.json5").read_text()
     assert 'id: "found"' in text and f'url: "{server}/v1"' in text
     assert "// http://127.0.0.1:1/v1: nothing answers there yet" in text
+
+
+@pytest.mark.parametrize("listing", ["public", "private"])
+def test_a_named_server_may_have_any_path(federation, site, tmp_path, listing):
+    with contextlib.closing(HostedService("/v1/inference")) as service:
+        service.listing = listing
+        result = join(invite(federation, site), tmp_path, server=service.url)
+    text = (tmp_path / site / "node.json5").read_text()
+    assert f'url: "{service.url}", exactURL: true' in text
+    assert (f"add {service.url} --key-file" in result.stdout) == (listing == "private")
 
 
 def test_more_nodes_of_a_site(federation, site, tmp_path):

@@ -36,7 +36,7 @@ extension InferenceServer {
                 return .refusesCertificate(refusal)
             }
             if [401, 403].contains(response.status) { return .refusesKey(response.status) }
-            if takesOnlyTasks {
+            if takesOnlyTasks || isHosted && !expected.isEmpty && response.status != 200 {
                 return [200, 404, 405, 501].contains(response.status) ? .lists(models: nil) : .answers(response.status)
             }
             var poll = ServerPoll(connection, knowledge: knowledge, history: PollHistory(), wanted: Set(expected))

@@ -26,11 +26,7 @@ enum AddCommand {
     private static func add(_ invocation: Invocation) throws(CommandFailure) -> Addition? {
         let source = invocation.positional(AddOptions.source) ?? ""
         var change = try NodeFileChange(invocation)
-        guard let weights = try Weights(source, invocation) else {
-            throw CommandFailure(
-                exitCode: 2, message: "add: found \(Quoting.excerpt(source)); allowed: \(AddOptions.source.summary)")
-        }
-        let addition = try JobAddition.add(weights, to: &change)
+        let addition = try add(source, to: &change)
         let outcome = try change.commit()
         for note in addition.notes {
             // The output of a dry run can be pasted into a file.
@@ -38,6 +34,14 @@ enum AddCommand {
         }
         if !change.isDryRun { Output.write(usage(of: addition, change)) }
         return outcome == .reloaded ? addition : nil
+    }
+
+    private static func add(_ source: String, to change: inout NodeFileChange) throws(CommandFailure) -> Addition {
+        let invocation = change.invocation
+        if invocation.has(ServiceOptions.member) { return try GroupAddition.add(source, to: &change) }
+        guard let weights = try Weights(source, invocation) else { return try ServiceAddition.add(source, to: &change) }
+        try invocation.refuse(ServiceOptions.ofService, "is for a service's URL, such as https://HOST/v1")
+        return try JobAddition.add(weights, to: &change)
     }
 
     private static func usage(of addition: Addition, _ change: NodeFileChange) -> String {

@@ -31,9 +31,10 @@ struct ModelEntry {
 }
 
 extension ModelEntry {
-    /// An entry for a server that needs nothing but its address.
+    /// An entry for a server that needs nothing but the URL that precedes `/models`.
     init(_ name: Name, url: String) {
         self.init(name: name, backend: [Setting("kind", "openai"), Setting("url", .text(url))])
+        if !url.hasSuffix("/v1") { backend.append(Setting("exactURL", .boolean(true))) }
     }
 }
 
@@ -71,7 +72,7 @@ extension NodeFileChange {
             switch entry.name {
             case .id(let id): return written["id"]?.text == id
             case .discover(let pattern):
-                let place = entry.backend.filter { ["url", "cluster", "framework"].contains($0.key) }
+                let place = entry.backend.filter { ["url", "cluster", "framework", "deployment"].contains($0.key) }
                 return written["discover"]?.text == pattern
                     && place.allSatisfy { written["backend"]?[$0.key]?.json == $0.value.inline }
             }

@@ -3,18 +3,20 @@ import ClientSetup
 import Configuration
 import Glibc
 import Host
+import ServerProfiles
 import Transport
 
 /// What `join` detects on a machine for its node to use: inference servers, Globus credentials and a scheduler.
 struct DetectedServices: Sendable {
     /// An inference server that speaks the OpenAI API.
     struct Server: Sendable, Equatable {
-        /// The base URL, including `/v1`.
+        /// What precedes `/models`.
         var url: String
         /// Nil if the server requires a key or does not respond.
         var models: [String]?
         /// Why its models are not known.
         var problem: String?
+        var needsKey = false
 
         var summary: String {
             guard let models else { return problem ?? "" }
@@ -39,11 +41,13 @@ struct DetectedServices: Sendable {
     static func probeMachine(servers: [String]?) throws(CommandFailure) -> DetectedServices {
         var detected = DetectedServices()
         if let servers {
-            for url in servers { detected.servers.append(try probe(try baseURL(url))) }
+            for url in servers {
+                if let server = probe(anyOf: try baseURLs(url)) { detected.servers.append(server) }
+            }
         } else {
             for port in defaultPorts {
-                guard let server = try? probe("http://127.0.0.1:\(port)/v1"), server.problem != unreachable else { continue }
-                detected.servers.append(server)
+                let server = probe("http://127.0.0.1:\(port)/v1")
+                if server.problem != unreachable { detected.servers.append(server) }
             }
         }
         detected.globusClient = globus()
@@ -53,26 +57,27 @@ struct DetectedServices: Sendable {
 
     static let unreachable = "nothing answers there yet"
 
-    static func baseURL(_ url: String) throws(CommandFailure) -> String {
-        guard WebAddress(url) != nil else {
+    static func baseURLs(_ url: String) throws(CommandFailure) -> [String] {
+        guard let address = ServiceAddress(url: url) else {
             throw CommandFailure(
                 exitCode: 2, message: "--server: \(Quoting.excerpt(url)) is not a URL such as http://HOST:PORT/v1")
         }
-        return url.withoutTrailingSlashes.withoutRoute + "/v1"
+        return address.baseURLs
     }
 
-    private struct Models: Decodable {
-        struct Model: Decodable { var id: String }
-        var data: [Model]
-        enum CodingKeys: CodingKey { case data }
-
-        /// Ollama without models has null for the list.
-        init(from decoder: any Decoder) throws {
-            data = try decoder.container(keyedBy: CodingKeys.self).decode([Model]?.self, forKey: .data) ?? []
+    /// The first of a server's possible base URLs that has a list, or else one that asks for a key, or else the first of all.
+    private static func probe(anyOf urls: [String]) -> Server? {
+        var tried: [Server] = []
+        for url in urls where tried.last?.problem != unreachable {
+            let server = probe(url)
+            if server.models != nil { return server }
+            tried.append(server)
         }
+        // Some ask for a key at any path, and hardly any has a version twice in its own.
+        return tried.first { $0.needsKey && $0.url.ranges(of: "/v1").count < 2 } ?? tried.first
     }
 
-    private static func probe(_ url: String) throws(CommandFailure) -> Server {
+    private static func probe(_ url: String) -> Server {
         var server = Server(url: url)
         let request = WebRequest(
             url: url + "/models", fields: [(name: "Accept", value: "application/json")], timeoutSeconds: 3,
@@ -81,13 +86,16 @@ struct DetectedServices: Sendable {
             let response = try BlockingHTTP.send(request)
             switch response.status {
             case 200:
-                guard let models = JSONCoding.decode(Models.self, response.body)?.data else {
+                guard let models = ModelCard.list(in: BufferedHTTPResponse(status: response.status, body: response.body))
+                else {
                     server.problem = "it responds, but not with an OpenAI-style model list"
                     return server
                 }
                 let ids = models.map(\.id).filter { (1...256).contains($0.utf8.count) && Names.isModel($0) }
                 server.models = Array(ids.prefix(maxModels))
-            case 401, 403: server.problem = "it requires a key: set keyFile or keyEnvironment"
+            case 401, 403:
+                server.needsKey = true
+                server.problem = "it requires a key: run meshnode add \(shellWord(url)) --key-file FILE --replace"
             default: server.problem = "it answered \(response.status)"
             }
         } catch { server.problem = unreachable }

@@ -58,7 +58,9 @@ enum PassphraseSource {
     }
 
     /// Reads one line from the terminal with echo off.
-    private static func prompt(_ question: String) throws(TrustError) -> [UInt8] {
+    static func prompt(_ question: String, maxBytes: Int = PrivateKey.passphraseBytes.upperBound) throws(TrustError)
+        -> [UInt8]
+    {
         let terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY)
         guard terminal >= 0 else {
             throw TrustError(
@@ -76,7 +78,7 @@ enum PassphraseSource {
         _ = write(terminal, question, question.utf8.count)
         var line: [UInt8] = []
         var byte: UInt8 = 0
-        while read(terminal, &byte, 1) == 1, byte != 10, line.count <= PrivateKey.passphraseBytes.upperBound {
+        while read(terminal, &byte, 1) == 1, byte != 10, line.count <= maxBytes {
             line.append(byte)
         }
         _ = write(terminal, "\n", 1)

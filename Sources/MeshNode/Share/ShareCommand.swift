@@ -63,7 +63,8 @@ enum ShareCommand {
             let given = invocation.list(option) ?? invocation.text(option).map { [$0] } ?? []
             if !given.allSatisfy(isSame) { differing.append((option, field)) }
         }
-        compare(.server, "models") { url in (try? DetectedServices.baseURL(url)).map(servers.contains) ?? false }
+        compare(.server, "models") { url in (try? DetectedServices.baseURLs(url))?.contains(where: servers.contains) ?? false
+        }
         compare(.sharedAPI, "listen.api") { ListenAddress($0) == listen.api }
         compare(.sharedSite, "site", isSame: sites.contains)
         // `hostname` and `federation join` change these, and the command that the user is used to must still work.

@@ -6,7 +6,7 @@ import Transport
 /// What one poller's earlier polls have found since the server came up. Confined to its worker.
 package final class PollHistory {
     /// Nil until the server is identified.
-    fileprivate var profile: (any ServerProfile)?
+    fileprivate(set) var profile: (any ServerProfile)?
     /// The last load that the server reported. A poll that is late does not change it.
     fileprivate(set) var load = ServerLoad()
     /// The wanted models that were reported to be missing.
