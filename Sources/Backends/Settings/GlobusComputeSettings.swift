@@ -134,8 +134,8 @@ package struct GlobusComputeBackend: Equatable, Sendable {
 extension GlobusComputeBackend: ConfigurationSection {
     package static var initial: Self { Self(endpoint: "") }
 
-    /// The values of `style`. The last stands for a `JobBackend`.
-    private enum WrittenStyle: String, CaseIterable { case meshnode, first, job }
+    /// The values of `style`. `task` is another name for `meshnode`, and `job` stands for a `JobBackend`.
+    private enum WrittenStyle: String, CaseIterable { case task, meshnode, first, job }
 
     package static func runsJobs(_ fields: ConfigurationFields) -> Bool {
         fields["style"].enumeration(WrittenStyle.self, default: .meshnode) == .job
