@@ -88,7 +88,17 @@ extension JobBackend: ConfigurationSection {
         table.json("endpointConfig", &found.endpointConfig)
         table.json("userRuntime", &found.userRuntime)
         endpoint = found
+        guard let fields = table.reading else { return }
+        for key in Self.recipeKeys where fields.holds(key) {
+            fields[key].fail(
+                "belongs in the recipe at the endpoint, in ~/.meshnode/models; meshnode add --endpoint writes one")
+        }
     }
+
+    /// What an endpoint fixes itself, so that no task can choose it.
+    private static let recipeKeys = [
+        "setup", "command", "commands", "options", "walltimeSeconds", "gpuCheck", "gpuMemoryFraction",
+    ]
 
     mutating func visitAttachment(_ table: SettingsTable) {
         table.seconds("orphanSeconds", &orphanSeconds, in: 10...86_400)
