@@ -120,7 +120,7 @@ final class EndpointMonitor: Sendable {
             }
             if status.isOnline, managers == nil { await readConsole(now: now) }
         } catch {
-            log("the status of endpoint \(backend.settings.endpoint) is unavailable: \(error.message)")
+            log("the status of endpoint \(backend.settings.endpoint) is unavailable: \(error)")
             polled.withLock { if now &- $0.endpointAt >= Self.endpointStatusLifetime { $0.endpoint = .unknown } }
         }
     }
@@ -233,7 +233,7 @@ final class EndpointMonitor: Sendable {
             log("the status function of endpoint \(status.endpoint) returned no report: \(reason)")
             return nil
         } catch {
-            log("the status function of endpoint \(status.endpoint) could not be submitted: \(error.message)")
+            log("the status function of endpoint \(status.endpoint) could not be submitted: \(error)")
             return nil
         }
     }

@@ -69,6 +69,8 @@ public struct ComputeFailure: Error, Sendable, Equatable, CustomStringConvertibl
         case forbidden
         /// The endpoint's site does not allow the function there.
         case functionNotPermitted
+        /// Another client has registered the function, and has not shared it.
+        case functionForbidden
         case functionNotFound
         case endpointNotFound
         /// The endpoint could not start its process for this client.
@@ -87,7 +89,7 @@ public struct ComputeFailure: Error, Sendable, Equatable, CustomStringConvertibl
 
     public var code: Code
     public var message: String
-    /// The service's own error text, for the operator's log.
+    /// The call and the service's own error text, for the operator.
     public var detail: String?
     public var retryAfterSeconds: Int?
 
@@ -103,7 +105,8 @@ public struct ComputeFailure: Error, Sendable, Equatable, CustomStringConvertibl
         switch code {
         case .tooLarge: 413
         case .queueFull, .quotaExceeded, .rateLimited, .unavailable, .endpointStartFailed, .stopped: 503
-        case .badRequest, .unauthorized, .forbidden, .functionNotPermitted, .functionNotFound, .endpointNotFound,
+        case .badRequest, .unauthorized, .forbidden, .functionForbidden, .functionNotPermitted, .functionNotFound,
+            .endpointNotFound,
             .protocolViolation:
             502
         }
@@ -112,12 +115,14 @@ public struct ComputeFailure: Error, Sendable, Equatable, CustomStringConvertibl
     /// Whether the endpoint is at fault, rather than the request or a temporary limit.
     public var isEndpointFault: Bool {
         switch code {
-        case .forbidden, .functionNotPermitted, .functionNotFound, .endpointNotFound, .endpointStartFailed, .unauthorized:
+        case .forbidden, .functionForbidden, .functionNotPermitted, .functionNotFound, .endpointNotFound,
+            .endpointStartFailed, .unauthorized:
             true
         case .queueFull, .tooLarge, .badRequest, .quotaExceeded, .rateLimited, .unavailable, .protocolViolation, .stopped:
             false
         }
     }
 
-    public var description: String { message }
+    /// For the operator only.
+    public var description: String { detail.map { "\(message) (\($0))" } ?? message }
 }

@@ -47,7 +47,10 @@ enum GlobusRegisterCommand {
             let id: String
             do throws(ComputeFailure) {
                 id = try Blocking.run { () async throws(ComputeFailure) in try await service.register(registration) }
-            } catch { throw CommandFailure(exitCode: 1, message: "\(function.name) is not registered: \(error.message)") }
+            } catch {
+                throw CommandFailure(
+                    exitCode: 1, message: "\(function.name) is not registered: \(error.detail ?? error.message)")
+            }
             try store.save(id, for: function)
             // The new public function also replaces an older private one.
             if isPublic { try store.save(id, for: kind) }
@@ -56,7 +59,10 @@ enum GlobusRegisterCommand {
         if invocation.flag(.json) { return Output.write(try encode(["functions": rows])) }
         var table = Table(["FUNCTION", "ID", ""])
         for row in rows {
-            table.add([row.name, row.id, row.new ? "registered" : "registered before; --force registers it again"])
+            table.add([
+                row.name, row.id,
+                row.new ? "registered" : "registered before; --force registers it again, as a new clientId needs",
+            ])
         }
         Output.write(
             table.text

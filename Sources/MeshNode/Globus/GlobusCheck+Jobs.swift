@@ -4,9 +4,27 @@ import Base
 import Client
 import ClientSetup
 import Configuration
+import Globus
 import Host
 import Jobs
+import NodeCore
 import Planning
+
+/// A node's own errors about jobs reach users. These are for the operator, so they quote Globus.
+extension GlobusCheck: JobEndpointClient {
+    func result(of order: String, source: String, at endpoint: JobEndpoint, seconds: Double) throws(LaunchError) -> WireValue
+    {
+        var settings = site.settings(endpoint: endpoint.id, style: .meshnode)
+        settings.endpointConfig = endpoint.endpointConfig
+        settings.userRuntime = endpoint.userRuntime
+        do throws(CheckFailure) {
+            let function = try requireRegistered(endpoint.function ?? site.store.identifier(of: .jobs(source: source)))
+            return try Blocking.run { [settings] () async throws(CheckFailure) in
+                try await result(arguments: "[\(order)]", function: function, settings).0
+            }
+        } catch { throw LaunchError(error.message, advice: error.advice) }
+    }
+}
 
 /// Checks of a model with the style `job`. They block.
 extension GlobusCheck {
@@ -19,12 +37,13 @@ extension GlobusCheck {
         do throws(LaunchError) { jobs = try launcher.list(following: []).reports.count } catch {
             throw CheckFailure(
                 error.message,
-                advice: "the endpoint must run on a login node, with the template that globus setup --style job writes")
+                advice: error.advice
+                    ?? "the endpoint must run on a login node, with the template that globus setup --style job writes")
         }
         do throws(LaunchError) {
             let answer = try launcher.dryRun(Submission(name: "", model: model, contact: "", recipe: JobRecipe()))
             return "it lists \(counted(jobs, "job")) of nodes" + (answer.map { ", and would take this one: \($0)" } ?? "")
-        } catch { throw CheckFailure(error.message, advice: Self.recipeAdvice) }
+        } catch { throw CheckFailure(error.message, advice: error.advice ?? Self.recipeAdvice) }
     }
 
     private static let recipeAdvice = "correct the model's file in the endpoint's folder MESHNODE_JOBS"
@@ -37,7 +56,7 @@ extension GlobusCheck {
         let outcome: JobProbe.Outcome
         do throws(LaunchError) {
             outcome = try JobProbe.run(of: model, backend, mesh: mesh, launcher: launcher, timeoutSeconds: taskSeconds)
-        } catch { throw CheckFailure(error.message, advice: Self.recipeAdvice) }
+        } catch { throw CheckFailure(error.message, advice: error.advice ?? Self.recipeAdvice) }
         switch outcome {
         case .passed(let verdict): return "\(verdict); this site can use both styles"
         case .cancelled(let reason): throw CheckFailure(reason, advice: "--timeout-seconds waits longer")

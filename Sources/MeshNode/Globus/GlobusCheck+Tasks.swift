@@ -197,7 +197,7 @@ extension GlobusCheck {
 
     /// - Parameter arguments: JSON array of the positional arguments.
     /// - Returns: the result, and how long the task waited for its submission.
-    private func result(
+    func result(
         arguments: String, function: String, _ settings: GlobusBackendSettings, mayRaise: Bool = false
     ) async throws(CheckFailure) -> (WireValue, String) {
         let task: ComputeTask
@@ -229,10 +229,13 @@ extension GlobusCheck {
             }
             throw CheckFailure("the task failed: \(remote.summary)", advice: advice)
         case .deadline:
+            if let failure = site.service.taskCallFailure {
+                throw CheckFailure("no result within \(short(taskSeconds)) s: \(failure)")
+            }
             throw CheckFailure(
                 "no result within \(short(taskSeconds)) s",
                 advice: "does the endpoint's scheduler give it a node? --timeout-seconds waits longer")
-        case .lost(let reason): throw CheckFailure(reason)
+        case .lost(let reason): throw CheckFailure(reason + (site.service.taskCallFailure.map { " (\($0))" } ?? ""))
         case .refused(let refusal): throw failure(refusal, settings.endpoint)
         case .released: throw CheckFailure("the task was abandoned")
         }

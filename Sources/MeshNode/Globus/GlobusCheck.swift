@@ -97,7 +97,7 @@ struct GlobusCheck: Sendable {
                     && step("functions", endpoint.id, report) { () async throws(CheckFailure) in
                         try await checkAllowedFunctions(of: endpoint.id, [try requireRegistered(function)])
                     })
-            let launcher = GlobusLauncher(endpoint, client: site)
+            let launcher = GlobusLauncher(endpoint, client: self)
             let works =
                 isUsable[endpoint] == true
                 && blockingStep("scheduler", jobs.name, report) { () throws(CheckFailure) in
@@ -231,17 +231,20 @@ extension GlobusCheck {
             switch failure.code {
             case .endpointNotFound: "check the endpoint's UUID in the configuration: \(endpoint)"
             case .functionNotFound: "register the function again: meshnode globus register --force --config FILE"
+            case .functionForbidden:
+                "another client has registered it; after a change of clientId, run: meshnode globus register --force --config FILE"
             case .functionNotPermitted: "ask the endpoint's owner to add the function's id to allowed_functions"
             case .forbidden, .endpointStartFailed:
                 "the endpoint sees the identity \(identity): start it with this client's GLOBUS_COMPUTE_CLIENT_ID and GLOBUS_COMPUTE_CLIENT_SECRET, "
-                    + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template"
+                    + "or have its owner map the identity; globus-compute-endpoint render-user-config checks its template, "
+                    + "but fills in user_runtime by itself: if the template uses that, set userRuntime beside endpoint"
             case .unauthorized: "check clientId and the secret of globusCompute: \(compute.secretLocation)"
             case .unavailable: "can this machine reach \(compute.services.services.compute)?"
             case .rateLimited, .quotaExceeded:
                 "the nodes of a site share their client's limit: divide requestsPerTenSeconds among them"
             default: nil
             }
-        return CheckFailure(failure.detail.map { "\(failure.message) (\($0))" } ?? failure.message, advice: advice)
+        return CheckFailure(failure.description, advice: advice)
     }
 }
 

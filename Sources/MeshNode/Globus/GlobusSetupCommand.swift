@@ -95,18 +95,24 @@ enum GlobusSetupCommand {
     private static func register(_ registration: ClientRegistration, native: String?, storedIn path: String)
         throws(CommandFailure) -> String
     {
-        let created: String
         do throws(ServiceError) {
             let isNew = try Blocking.run { () async throws(ServiceError) in try await registration.ensureScope() }
             Output.write("\(isNew ? "set up" : "found") the scope \(registration.defaultScope), with Globus Groups\n")
-            if let existing = native ?? (try? PublicFile.read(path)).map({ String(decoding: $0.prefix(36), as: UTF8.self) })
-            {
-                return existing
-            }
-            created = try Blocking.run { () async throws(ServiceError) in try await registration.createNativeClient() }
         } catch {
             let advice = error.code == .unauthorized ? "; check --client-id and --secret-file" : ""
-            throw CommandFailure(exitCode: 1, message: error.message + advice)
+            throw CommandFailure(exitCode: 1, message: "the scope cannot be set up: \(error.message)\(advice)")
+        }
+        if let existing = native ?? (try? PublicFile.read(path)).map({ String(decoding: $0.prefix(36), as: UTF8.self) }) {
+            return existing
+        }
+        let created: String
+        do throws(ServiceError) {
+            created = try Blocking.run { () async throws(ServiceError) in try await registration.createNativeClient() }
+        } catch {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "the client for logins cannot be created: \(error.message); "
+                    + "register a thick client at https://app.globus.org/settings/developers, and give --native-client-id")
         }
         Output.write("created the client \(created) for logins\n")
         try write(created + "\n", to: path)

@@ -88,6 +88,11 @@ package struct JobListing: Sendable {
 
 package struct LaunchError: Error, Equatable {
     package let message: String
+    /// What to do, if the way to the scheduler has failed and not the scheduler.
+    package let advice: String?
 
-    package init(_ message: String) { self.message = message }
+    package init(_ message: String, advice: String? = nil) {
+        self.message = message
+        self.advice = advice
+    }
 }

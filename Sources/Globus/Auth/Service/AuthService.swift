@@ -36,7 +36,8 @@ struct AuthService: Sendable {
             guard error.name == "invalid_client" || (error.code == .unauthorized && error.name == nil) else { throw error }
             throw ServiceError(
                 .unauthorized,
-                "Globus Auth does not know this node's client id and secret (clientId and secretFile in globusCompute or authentication.globus)",
+                "Globus Auth does not know this node's client id and secret (clientId and secretFile in globusCompute or authentication.globus): "
+                    + error.message,
                 status: error.status, name: "invalid_client")
         }
     }
@@ -66,7 +67,17 @@ struct AuthService: Sendable {
                 timeoutSeconds: Self.timeoutSeconds, maxResponseBytes: Self.maxResponseBytes), service)
     }
 
+    /// Adds the call's method and path to its errors.
     private func send(_ request: WebRequest, _ service: String) async throws(ServiceError) -> WireValue {
+        do throws(ServiceError) { return try await fetch(request, service) } catch {
+            let path = request.url.prefix { $0 != "?" }.split(separator: "/").dropFirst(2).joined(separator: "/")
+            var named = error
+            named.message = "\(request.method) /\(path): \(error.message)"
+            throw named
+        }
+    }
+
+    private func fetch(_ request: WebRequest, _ service: String) async throws(ServiceError) -> WireValue {
         let response: WebResponse
         do throws(WebError) { response = try await web.send(request) } catch { throw ServiceError(error, service) }
         guard (200..<300).contains(response.status) else { throw ServiceError(response, service) }

@@ -81,4 +81,19 @@ struct CallFailure: Error, Sendable, Equatable {
     /// The service's own error text, truncated.
     var message = ""
     var retryAfterSeconds: Double?
+    /// The request's method and path.
+    var call = ""
+
+    /// The call, its outcome and the service's own words, for the operator.
+    var detail: String {
+        let outcome =
+            switch kind {
+            case .transit: "got no response"
+            case .tooLong: "got too long a response"
+            case .status(let status): "answered \(status)"
+            case .unreadable: "got an invalid response"
+            case .noToken: "got no token"
+            }
+        return ["\(call) \(outcome)", code, message].filter { !$0.isEmpty }.joined(separator: ": ")
+    }
 }

@@ -75,7 +75,7 @@ extension ComputeMachine {
         if let number = numbers.first, let task = tasks[number] {
             directives.append(
                 .log(
-                    "endpoint \(task.queue.endpoint), function \(task.function): \(refusal.message) (\(refusal.detail ?? ""))"
+                    "endpoint \(task.queue.endpoint), function \(task.function): \(refusal)"
                 ))
         }
         for number in numbers { end(number, .refused(refusal)) }
@@ -178,9 +178,8 @@ enum SubmitVerdict: Sendable, Equatable {
     case refusedAll(ComputeFailure)
 
     init(_ failure: CallFailure) {
-        let detail = [failure.code, failure.message].filter { !$0.isEmpty }.joined(separator: ": ")
         func refusal(_ code: ComputeFailure.Code, _ message: String, retryAfter: Int? = nil) -> ComputeFailure {
-            ComputeFailure(code, message, detail: detail, retryAfterSeconds: retryAfter)
+            ComputeFailure(code, message, detail: failure.detail, retryAfterSeconds: retryAfter)
         }
         let unauthorized = refusal(.unauthorized, "Globus Compute rejected this node's credential.")
         switch failure.kind {
@@ -212,6 +211,8 @@ enum SubmitVerdict: Sendable, Equatable {
                 self = .refusedAll(refusal(.endpointNotFound, "Globus Compute does not know the site's endpoint."))
             case (_, "FUNCTION_NOT_FOUND"):
                 self = .refused(refusal(.functionNotFound, "Globus Compute does not know the function."))
+            case (_, "FUNCTION_ACCESS_FORBIDDEN"):
+                self = .refused(refusal(.functionForbidden, "Globus Compute does not let this node use the function."))
             case (404, _):
                 self = .refused(refusal(.endpointNotFound, "Globus Compute does not know the endpoint or the function."))
             case (403, _):
@@ -230,7 +231,7 @@ enum SubmitVerdict: Sendable, Equatable {
     static func unavailable(_ failure: CallFailure) -> ComputeFailure {
         ComputeFailure(
             .unavailable, "Globus Compute is not available.",
-            detail: "\(failure.kind) \(failure.code) \(failure.message)",
+            detail: failure.detail,
             retryAfterSeconds: Int(min(max(failure.retryAfterSeconds ?? 10, 1), 120)))
     }
 }

@@ -9,10 +9,29 @@ struct ComputeCalls: Sendable {
     let token: any TokenSource
     let web: WebClient
 
-    /// Sends a request and returns the body of a 2xx response.
-    func send(
-        _ method: String, _ path: String, body: String? = nil, timeoutSeconds: Double = 30, maxResponseBytes: Int = 4 << 20
-    ) async throws(CallFailure) -> [UInt8] {
+    /// Sends a request and reads a 2xx response.
+    ///
+    /// - Parameter parse: returns nil if the response's body is invalid.
+    func send<Reply>(
+        _ method: String, _ path: String, body: String? = nil, timeoutSeconds: Double = 30, maxResponseBytes: Int = 4 << 20,
+        parse: ([UInt8]) -> Reply?
+    ) async throws(CallFailure) -> Reply {
+        do throws(CallFailure) {
+            let response = try await fetch(
+                method, path, body: body, timeoutSeconds: timeoutSeconds, maxResponseBytes: maxResponseBytes)
+            // Such a body is not quoted: it may hold the results of tasks.
+            guard let reply = parse(response) else { throw CallFailure(kind: .unreadable) }
+            return reply
+        } catch {
+            var failure = error
+            failure.call = "\(method) \(path)"
+            throw failure
+        }
+    }
+
+    private func fetch(_ method: String, _ path: String, body: String?, timeoutSeconds: Double, maxResponseBytes: Int)
+        async throws(CallFailure) -> [UInt8]
+    {
         // 1. The token.
         let bearer: String
         do throws(ServiceError) { bearer = try await token.token() } catch {

@@ -20,6 +20,7 @@ public final class ComputeService: Sendable {
         var wakesAt = UInt64.max
         var isRunning = false
         var isStopped = false
+        var taskCallFailure: CallFailure?
     }
 
     /// - Parameters:
@@ -102,6 +103,9 @@ public final class ComputeService: Sendable {
 
     /// Current activity and wait times.
     public var figures: ComputeStatistics { state.withLock { $0.machine.statistics(at: now) } }
+
+    /// Why the latest submit or poll has failed; nil if it has not. It explains a task without a result to the operator.
+    public var taskCallFailure: String? { state.withLock { $0.taskCallFailure?.detail } }
 
     // MARK: - The machine
 
@@ -221,12 +225,13 @@ extension ComputeService {
     /// Sends a submit and passes the outcome to the state machine.
     func send(_ request: UInt64, _ batch: SubmitBatch) async {
         do throws(CallFailure) {
-            let response = try await calls.send(
+            let reply = try await calls.send(
                 "POST", "/v3/endpoints/\(batch.queue.endpoint)/submit", body: try batch.body(),
-                timeoutSeconds: settings.submitTimeoutSeconds)
-            guard let reply = SubmitReply(response) else { throw CallFailure(kind: .unreadable) }
+                timeoutSeconds: settings.submitTimeoutSeconds, parse: { SubmitReply($0) })
+            recordTaskCall(failure: nil)
             feed { machine, now in machine.onSubmitted(request, reply, now: now) }
         } catch {
+            recordTaskCall(failure: error)
             feed { machine, now in machine.onFailed(request, error, now: now) }
         }
     }
@@ -236,16 +241,21 @@ extension ComputeService {
         do throws(CallFailure) {
             let body = WireJSON.write(
                 .dictionary([WirePair("task_ids", .list(ids.map { .string($0) }))]), style: .python)
-            let response = try await calls.send(
+            let reports = try await calls.send(
                 "POST", "/v2/batch_status", body: body, timeoutSeconds: settings.pollTimeoutSeconds,
-                maxResponseBytes: settings.maxPollResponseBytes)
-            guard let reports = TaskReport.reports(response, settings: settings) else {
-                throw CallFailure(kind: .unreadable)
-            }
+                maxResponseBytes: settings.maxPollResponseBytes, parse: { TaskReport.reports($0, settings: settings) })
+            recordTaskCall(failure: nil)
             feed { machine, now in machine.onPolled(request, reports, now: now) }
         } catch {
+            recordTaskCall(failure: error)
             feed { machine, now in machine.onFailed(request, error, now: now) }
         }
+    }
+
+    /// A single failure is not logged: it is retried, or logged as a refusal.
+    private func recordTaskCall(failure: CallFailure?) {
+        let previous = state.withLock { exchange(&$0.taskCallFailure, with: failure) }
+        if let failure, previous != nil { log("calls to Globus Compute fail repeatedly: \(failure.detail)") }
     }
 }
 
@@ -259,7 +269,7 @@ extension SubmitBatch {
         body.userRuntime = queue.userRuntime
         do throws(WireError) { return try body.json() } catch {
             // Our own configuration is not valid JSON: fail as the service would.
-            throw CallFailure(kind: .status(400), code: "REQUEST_MALFORMED", message: error.message)
+            throw CallFailure(kind: .status(400), code: "REQUEST_MALFORMED", message: error.message, call: "its own check")
         }
     }
 }
@@ -299,8 +309,8 @@ extension ComputeService {
     private func fetchStatus(of endpoint: String, waitsWhenThrottled: Int) async -> Result<EndpointStatus, ComputeFailure> {
         let result: Result<EndpointStatus, ComputeFailure>
         do throws(ComputeFailure) {
-            let body = try await query("GET", "/v2/endpoints/", endpoint, "/status", waitsWhenThrottled: waitsWhenThrottled)
-            guard let status = EndpointStatus(body) else { throw .invalidResponse }
+            let path = "/v2/endpoints/\(try Self.checked(endpoint))/status"
+            let status = try await query("GET", path, waitsWhenThrottled: waitsWhenThrottled) { EndpointStatus($0) }
             result = .success(status)
         } catch { result = .failure(error) }
         let succeeded = if case .success = result { true } else { false }
@@ -318,8 +328,9 @@ extension ComputeService {
 
     /// The node count of each active user endpoint of a templated endpoint, from its console.
     public func nodesOfUserEndpoints(of endpoint: String) async throws(ComputeFailure) -> [Int] {
-        let body = try await query("GET", "/v3/endpoints/", endpoint, "/console")
-        guard let items = (try? WireJSON.parse(body))?["user_endpoints"]?.items else { throw .invalidResponse }
+        let items = try await query("GET", "/v3/endpoints/\(try Self.checked(endpoint))/console") {
+            (try? WireJSON.parse($0))?["user_endpoints"]?.items
+        }
         return items.filter { $0["active"]?.truth != false }.map {
             max($0["total_node_count"]?.integer ?? 0, min($0["total_worker_count"]?.integer ?? 0, 1), 0)
         }
@@ -327,47 +338,46 @@ extension ComputeService {
 
     /// Fetches an endpoint's description.
     public func endpoint(_ endpoint: String) async throws(ComputeFailure) -> EndpointDescription {
-        let body = try await query("GET", "/v2/endpoints/", endpoint, "")
-        guard let description = EndpointDescription(body) else { throw .invalidResponse }
-        return description
+        try await query("GET", "/v2/endpoints/\(try Self.checked(endpoint))") { EndpointDescription($0) }
     }
 
     /// The functions that an endpoint allows; it runs any function unless `restricted`.
     public func allowedFunctions(of endpoint: String) async throws(ComputeFailure) -> (restricted: Bool, functions: [String])
     {
-        let body = try await query(
-            "GET", "/v3/endpoints/", endpoint, "/allowed_functions", waitsWhenThrottled: Self.commandWaits)
-        guard let response = try? WireJSON.parse(body), response.pairs != nil else { throw .invalidResponse }
+        let path = "/v3/endpoints/\(try Self.checked(endpoint))/allowed_functions"
+        let response = try await query("GET", path, waitsWhenThrottled: Self.commandWaits) { body in
+            (try? WireJSON.parse(body))?.pairs.map(WireValue.dictionary)
+        }
         let functions = response["functions"]?.items?.compactMap(\.text) ?? []
         return (response["restricted"]?.truth ?? !functions.isEmpty, functions.map { $0.lowercased() })
     }
 
     /// Registers a function. Each call creates a new id, which the caller should store.
     public func register(_ function: FunctionRegistration) async throws(ComputeFailure) -> String {
-        let body = try await query("POST", "/v3/functions", body: function.json, waitsWhenThrottled: Self.commandWaits)
-        let response = try? WireJSON.parse(body)
-        guard let id = response?["function_uuid"]?.text, isIdentifier(id) else { throw .invalidResponse }
-        return id.lowercased()
+        try await query("POST", "/v3/functions", body: function.json, waitsWhenThrottled: Self.commandWaits) {
+            body -> String? in
+            guard let id = (try? WireJSON.parse(body))?["function_uuid"]?.text, isIdentifier(id) else { return nil }
+            return id.lowercased()
+        }
     }
 
-    private func query(_ method: String, _ before: String, _ endpoint: String, _ after: String, waitsWhenThrottled: Int = 0)
-        async throws(ComputeFailure)
-        -> [UInt8]
-    {
+    private static func checked(_ endpoint: String) throws(ComputeFailure) -> String {
         guard isIdentifier(endpoint) else { throw ComputeFailure(.badRequest, "The endpoint id is not a valid UUID.") }
-        return try await query(method, before + endpoint + after, waitsWhenThrottled: waitsWhenThrottled)
+        return endpoint
     }
 
     /// Waits for a slot in the request budget and sends the query. Retries once with a new token after a 401.
     ///
     /// - Parameter waitsWhenThrottled: how often to wait and retry after a 429.
-    private func query(_ method: String, _ path: String, body: String? = nil, waitsWhenThrottled: Int = 0)
-        async throws(ComputeFailure) -> [UInt8]
+    private func query<Reply>(
+        _ method: String, _ path: String, body: String? = nil, waitsWhenThrottled: Int = 0, parse: ([UInt8]) -> Reply?
+    )
+        async throws(ComputeFailure) -> Reply
     {
         var (waitsLeft, mayRenewToken) = (waitsWhenThrottled, true)
         while true {
             try await waitForSlot()
-            do throws(CallFailure) { return try await calls.send(method, path, body: body) } catch {
+            do throws(CallFailure) { return try await calls.send(method, path, body: body, parse: parse) } catch {
                 if error.kind == .status(429) {
                     let seconds = error.retryAfterSeconds
                     feed { machine, now in machine.onThrottled(seconds, now: now) }
@@ -406,12 +416,12 @@ extension ComputeService {
 }
 
 extension ComputeFailure {
-    static let invalidResponse = ComputeFailure(
-        .protocolViolation, "Globus Compute returned an invalid response.")
-
     /// Builds the failure of a query.
     init(_ failure: CallFailure) {
         switch SubmitVerdict(failure) {
+        // Only a submit starts a process at an endpoint.
+        case .refusedAll(let refusal) where refusal.code == .endpointStartFailed:
+            self = ComputeFailure(.badRequest, "Globus Compute rejected the request.", detail: refusal.detail)
         case .newToken(let refusal), .startRefused(let refusal), .tooLarge(let refusal), .refused(let refusal),
             .refusedAll(let refusal):
             self = refusal

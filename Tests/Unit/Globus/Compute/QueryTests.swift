@@ -58,8 +58,9 @@ struct QueryTests {
         let function = FunctionRegistration(name: "f", source: "def f(x):\n    return x\n")
         let refusal = await #expect(throws: ComputeFailure.self) { try await service.register(function) }
         let other = await #expect(throws: ComputeFailure.self) { try await service.endpoint(endpoint) }
-        #expect(refusal == other)
-        #expect(refusal != .invalidResponse)
+        #expect(refusal?.code == .forbidden && other?.code == .forbidden && refusal?.message == other?.message)
+        #expect(refusal?.detail == "POST /v3/functions answered 403: FORBIDDEN: not this client")
+        #expect(other?.detail == "GET /v2/endpoints/\(endpoint) answered 403: FORBIDDEN: not this client")
     }
 
     @Test func allowedFunctionsAndDescriptions() async throws {
