@@ -106,7 +106,7 @@ package struct NodeAccess: Sendable {
                 settings: KeySettings(configuration.keys), roles: roles, thread: thread, nowSeconds: wallSeconds(),
                 users: users, staticToken: { tokens.current[$0] }, replacedTokens: replacedTokens, log: { log.log($0, $1) })
         }
-        let globus = try Self.globus(configuration)
+        let globus = try Self.globus(configuration, log: log)
         self.globus = globus
         let providers = try IdentityProviders(configuration, globus: globus)
         self.providers = providers
@@ -122,9 +122,9 @@ package struct NodeAccess: Sendable {
         adopt(configuration)
     }
 
-    private static func globus(_ configuration: NodeConfiguration) throws(CommandFailure) -> GlobusAccess? {
+    private static func globus(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) -> GlobusAccess? {
         guard let globus = configuration.authentication.globus else { return nil }
-        return try GlobusAccess(globus, proxy: try configuration.proxy?.httpProxy())
+        return try GlobusAccess(globus, proxy: try configuration.proxy?.httpProxy(), log: log)
     }
 
     /// Switches to the tokens and named users of a new configuration.

@@ -17,7 +17,7 @@ struct GlobusAccess: Sendable {
     private let policies: [String]
 
     /// - Throws: a failure with exit code 1 if the client's secret cannot be read.
-    init(_ globus: GlobusConfiguration, proxy: HTTPProxy?) throws(CommandFailure) {
+    init(_ globus: GlobusConfiguration, proxy: HTTPProxy?, log: Logger) throws(CommandFailure) {
         let web = WebClient(globus.reach.webSettings(proxy))
         let services = globus.reach.services
         let secret = SecretSource(file: globus.secretFile, environment: globus.secretEnvironment)
@@ -33,7 +33,9 @@ struct GlobusAccess: Sendable {
         introspection.groups = globus.groups
         introspection.cache.cacheSeconds = UInt64(globus.cacheSeconds)
         introspection.cache.staleSeconds = UInt64(globus.staleSeconds)
-        introspector = TokenIntrospector(settings: introspection, services: services, web: web)
+        introspector = TokenIntrospector(settings: introspection, services: services, web: web) {
+            log.warnThrottled("globus logins", "a Globus token cannot be checked: \($0.message); run meshnode globus check")
+        }
         scope = introspection.scope
         let introspector = introspector
         let scope = scope

@@ -6,14 +6,20 @@ import Trust
 extension TokenIntrospector {
     /// Checks tokens at Globus Auth.
     ///
-    /// - Parameter policy: How a failed query is retried while users wait for it.
+    /// - Parameters:
+    ///   - policy: How a failed query is retried while users wait for it.
+    ///   - onFailure: Called when a query fails, but not when a token is refused.
     public convenience init(
         settings: IntrospectionSettings, services: GlobusServices, web: WebClient, clock: ServiceClock = .system,
-        jitter: RetryJitter = RetryJitter(seed: 0), policy: RetryPolicy = .once
+        jitter: RetryJitter = RetryJitter(seed: 0), policy: RetryPolicy = .once,
+        onFailure: @escaping @Sendable (ServiceError) -> Void = { _ in }
     ) {
         let query = TokenQuery(settings, AuthService(services: services, web: web), clock)
         self.init(settings.cache, clock: clock, jitter: jitter, policy: policy) { (token, digest) throws(ServiceError) in
-            try await query.run(token, digest)
+            do throws(ServiceError) { return try await query.run(token, digest) } catch {
+                onFailure(error)
+                throw error
+            }
         }
     }
 }
@@ -72,8 +78,9 @@ struct TokenQuery: Sendable {
         do throws(ServiceError) {
             response = try await service.post("/v2/oauth2/token", form, .confidential(settings.client))
         } catch {
-            // The token was active a moment ago, so the user's consent must be missing.
-            guard error.code == .badRequest || error.code == .forbidden else { throw error }
+            // The token was active a moment ago, so an invalid grant lacks consent too. No new login helps with other errors.
+            let isAboutConsent = error.name == "invalid_grant" || error.message.lowercased().contains("consent")
+            guard isAboutConsent, !error.isTransient else { throw error }
             throw ServiceError(error.code, error.message, status: error.status, name: Self.consentMissing)
         }
         guard let found = IssuedToken.all(response).first(where: { $0.resourceServer == Self.groupsServer }) else {
