@@ -17,7 +17,8 @@ enum GlobusRegisterCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let (configuration, compute) = try GlobusCommand.load(invocation)
+        let configuration = try GlobusCommand.load(invocation)
+        guard let compute = configuration.globusCompute else { throw GlobusCommand.lacks("globusCompute", invocation) }
         let isPublic = invocation.flag(.isPublic)
         let group = invocation.text(.group)
         guard !isPublic || group == nil else {
@@ -70,7 +71,7 @@ enum GlobusRegisterCommand {
     }
 }
 
-/// `meshnode globus check`: tests and times each step of a request through Globus Compute.
+/// `meshnode globus check`: tests and times each step of a login with Globus, and of a request through Globus Compute.
 enum GlobusCheckCommand {
     private struct Report: Encodable {
         var ok: Bool
@@ -78,41 +79,60 @@ enum GlobusCheckCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let (configuration, compute) = try GlobusCommand.load(invocation)
+        let configuration = try GlobusCommand.load(invocation)
+        let logins = GlobusLoginCheck(configuration)
+        var steps: [CheckStep] = []
+        func report(_ step: CheckStep) {
+            steps.append(step)
+            if !invocation.flag(.json) { Output.write(step.text) }
+        }
+        let succeeded: Bool
+        if let compute = configuration.globusCompute {
+            let check = try makeCheck(configuration, compute, taskSeconds: invocation.number(.taskTimeout) ?? 300)
+            succeeded = check.run(logins: logins, report)
+            for warning in check.outdatedFunctions.warnings { Output.note(warning) }
+            if check.models.isEmpty, !configuration.hasJobsAtEndpoints {
+                Output.note("no model of this configuration is behind Globus Compute")
+            }
+        } else if let logins {
+            succeeded = logins.run(report)
+        } else {
+            throw GlobusCommand.lacks("globusCompute and no authentication.globus", invocation)
+        }
+        if invocation.flag(.json) { Output.write(try encode(Report(ok: succeeded, steps: steps))) }
+        guard succeeded else {
+            throw CommandFailure(exitCode: 1, message: "\(steps.count { !$0.ok }) of \(steps.count) steps failed")
+        }
+    }
+
+    static func makeCheck(_ configuration: NodeConfiguration, _ compute: GlobusComputeConfiguration, taskSeconds: Double)
+        throws(CommandFailure) -> GlobusCheck
+    {
         let site = try GlobusCommand.site(configuration, compute)
         let models = configuration.models.compactMap { model -> GlobusCheck.Model? in
             guard case .globusCompute(let globus) = model.backend else { return nil }
             return GlobusCheck.Model(model: model, globus: globus, backend: site.backend(model, globus))
         }
-        let check = GlobusCheck(
-            site: site, compute: compute, models: models, taskSeconds: invocation.number(.taskTimeout) ?? 300)
-        var steps: [CheckStep] = []
-        let succeeded = check.run { step in
-            steps.append(step)
-            if !invocation.flag(.json) { Output.write(step.text) }
-        }
-        if invocation.flag(.json) { Output.write(try encode(Report(ok: succeeded, steps: steps))) }
-        for warning in check.outdatedFunctions.warnings { Output.note(warning) }
-        let failed = steps.filter { !$0.ok }.count
-        guard succeeded else {
-            throw CommandFailure(exitCode: 1, message: "\(failed) of \(steps.count) steps failed")
-        }
-        if models.isEmpty, !configuration.submittedJobs.contains(where: { $0.backend.endpoint != nil }) {
-            Output.note("no model of this configuration is behind Globus Compute")
-        }
+        return GlobusCheck(site: site, compute: compute, models: models, taskSeconds: taskSeconds)
     }
+}
+
+extension NodeConfiguration {
+    var hasJobsAtEndpoints: Bool { submittedJobs.contains { $0.backend.endpoint != nil } }
 }
 
 /// Setup shared by both commands.
 private enum GlobusCommand {
-    static func load(_ invocation: Invocation) throws(CommandFailure) -> (NodeConfiguration, GlobusComputeConfiguration) {
-        let path = invocation.text(.config) ?? ""
-        let configuration = try ServeCommand.load(path)
-        guard let compute = configuration.globusCompute else {
-            throw CommandFailure(exitCode: 2, message: "\(path) has no globusCompute: docs/globus.md shows one")
-        }
+    static func load(_ invocation: Invocation) throws(CommandFailure) -> NodeConfiguration {
+        let configuration = try ServeCommand.load(invocation.text(.config) ?? "")
         try PackagedService.refuseRoot(in: configuration.stateDirectory)
-        return (configuration, compute)
+        return configuration
+    }
+
+    static func lacks(_ settings: String, _ invocation: Invocation) -> CommandFailure {
+        CommandFailure(
+            exitCode: 2,
+            message: "\(invocation.text(.config) ?? "") has no \(settings): see meshnode globus setup in docs/globus.md")
     }
 
     static func site(

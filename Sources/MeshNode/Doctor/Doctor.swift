@@ -241,7 +241,7 @@ extension Doctor {
             add(Self.evaluate(probe, server, expected: expected))
         }
         checkJobs()
-        checkGlobus(log)
+        checkGlobus()
         if configuration.models.isEmpty {
             add([.ok("backend", "no models: this node only accepts requests and routes them to other sites")])
         }
@@ -289,13 +289,13 @@ extension Doctor {
         }
     }
 
-    /// Checks only the Globus client. Testing endpoints uses cluster nodes, so it is left to `meshnode globus check`.
-    private mutating func checkGlobus(_ log: Logger) {
+    /// Checks only logins and the Globus client. Testing endpoints uses cluster nodes, so it is left to `meshnode globus check`.
+    private mutating func checkGlobus() {
+        _ = GlobusLoginCheck(configuration)?.run { add([$0.finding]) }
         guard let compute = configuration.globusCompute else { return }
         do throws(CommandFailure) {
-            let site = try GlobusSite(configuration, compute, apiURL: configuration.apiURL, log: log)
-            defer { site.stop() }
-            let check = GlobusCheck(site: site, compute: compute, models: [], taskSeconds: 1)
+            let check = try GlobusCheckCommand.makeCheck(configuration, compute, taskSeconds: 1)
+            defer { check.site.stop() }
             do throws(CheckFailure) {
                 let summary = try Blocking.run { () async throws(CheckFailure) in try await check.token() }
                 add([.ok("globus", "\(summary); endpoints and functions: meshnode globus check")])

@@ -1,6 +1,5 @@
 import Access
 import Backends
-import CLinux
 import Client
 import ClientSetup
 import Configuration
@@ -12,7 +11,7 @@ import Transport
 
 /// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a
 /// no-op task, one token from each model through the callback, and the status and batch functions. For the style `job`: the scheduler, and a short job.
-struct GlobusCheck: Sendable {
+struct GlobusCheck: SteppedCheck {
     let site: GlobusSite
     let compute: GlobusComputeConfiguration
     let models: [Model]
@@ -33,18 +32,16 @@ struct GlobusCheck: Sendable {
 
     /// Runs all steps, skipping those that depend on a failed one.
     ///
-    /// - Parameter report: called with the result of each step.
+    /// - Parameters:
+    ///   - logins: nil if users do not log in with Globus.
+    ///   - report: called with the result of each step.
     /// - Returns: whether all steps succeeded.
-    func run(_ report: (CheckStep) -> Void) -> Bool {
+    func run(logins: GlobusLoginCheck?, _ report: (CheckStep) -> Void) -> Bool {
         guard step("token", "client \(compute.clientID)", report, { () async throws(CheckFailure) in try await token() })
         else { return false }
         var checked: Set<String> = []
         var failed: Set<String> = []
-        if let login = site.configuration.authentication.globus,
-            !step("scope", "client \(login.clientID)", report, { () async throws(CheckFailure) in try await scope(login) })
-        {
-            failed.insert("scope")
-        }
+        if logins?.run(report) == false { failed.insert("logins") }
         for model in models {
             let endpoint = model.globus.endpoint
             func attempt(
@@ -84,7 +81,7 @@ struct GlobusCheck: Sendable {
         return runJobSteps(report) && failed.isEmpty
     }
 
-    private func runJobSteps(_ report: (CheckStep) -> Void) -> Bool {
+    func runJobSteps(_ report: (CheckStep) -> Void) -> Bool {
         var isUsable: [JobEndpoint: Bool] = [:]
         var succeeded = true
         for jobs in site.configuration.submittedJobs {
@@ -111,29 +108,6 @@ struct GlobusCheck: Sendable {
         return succeeded
     }
 
-    private func step(
-        _ name: String, _ subject: String, _ report: (CheckStep) -> Void,
-        _ body: @escaping @Sendable () async throws(CheckFailure) -> String
-    ) -> Bool {
-        blockingStep(name, subject, report) { () throws(CheckFailure) in try Blocking.run(body) }
-    }
-
-    private func blockingStep(
-        _ name: String, _ subject: String, _ report: (CheckStep) -> Void, _ body: () throws(CheckFailure) -> String
-    ) -> Bool {
-        let startedAt = mesh_monotonic_ns()
-        func finish(_ ok: Bool, _ summary: String, _ advice: String?) -> Bool {
-            let milliseconds = ((mesh_monotonic_ns() - startedAt) + 500_000) / 1_000_000
-            report(
-                CheckStep(
-                    step: name, of: subject, ok: ok, seconds: Double(milliseconds) / 1000, says: summary, advice: advice))
-            return ok
-        }
-        do throws(CheckFailure) {
-            return finish(true, try body(), nil)
-        } catch { return finish(false, error.message, error.advice) }
-    }
-
     /// The functions that the models of an endpoint need.
     private func functions(at endpoint: String) -> [String] {
         models.filter { $0.globus.endpoint == endpoint }.compactMap(\.backend.function).uniqued
@@ -144,36 +118,6 @@ struct GlobusCheck: Sendable {
 extension GlobusCheck {
     /// The Globus identity that submits this node's tasks.
     private var identity: String { "\(compute.clientID)@clients.auth.globus.org" }
-
-    /// The scope of users' tokens, and whether it lets the node read their groups.
-    func scope(_ login: GlobusConfiguration) async throws(CheckFailure) -> String {
-        let secret = SecretSource(file: login.secretFile, environment: login.secretEnvironment)
-        let registration = ClientRegistration(
-            client: ConfidentialClient(clientID: login.clientID, secret: secret.read), services: login.reach.services,
-            web: WebClient(login.reach.webSettings(try? site.configuration.proxy?.httpProxy())))
-        let found: ClientRegistration.Scope?
-        do throws(ServiceError) { found = try await registration.scope(named: login.requiredScope) } catch {
-            throw CheckFailure(error.message, advice: "check clientId and the secret of authentication.globus")
-        }
-        let advice = "run: meshnode globus setup --client-id \(login.clientID) --secret-file \(login.secretFile ?? "FILE")"
-        guard let found else { throw CheckFailure("the scope \(login.requiredScope) does not exist", advice: advice) }
-        let names = found.dependencies.map { $0.id == ClientRegistration.groupsScopeID ? "Globus Groups" : $0.id }
-        let summary = "\(login.requiredScope) depends on \(names.isEmpty ? "nothing" : names.joined(separator: ", "))"
-        guard found.readsGroups || !login.groups else {
-            throw CheckFailure("\(summary), so users' groups cannot be read", advice: advice)
-        }
-        guard login.groups else { return summary }
-        let mayReadGroups: Bool
-        do throws(ServiceError) { mayReadGroups = try await registration.mayActForUsers() } catch {
-            throw CheckFailure(error.message)
-        }
-        guard mayReadGroups else {
-            throw CheckFailure(
-                "\(summary), but this client may not act for users, so their groups cannot be read",
-                advice: "register a service API for authentication.globus; a service account suits only globusCompute")
-        }
-        return summary
-    }
 
     func token() async throws(CheckFailure) -> String {
         do throws(ServiceError) {
@@ -251,34 +195,4 @@ extension GlobusCheck {
 extension GlobusComputeConfiguration {
     /// Describes where the client's secret is stored, for messages.
     var secretLocation: String { secretFile ?? secretEnvironment.map { "the variable \($0)" } ?? "nowhere" }
-}
-
-/// The result of one step of `meshnode globus check`.
-struct CheckStep: Encodable, Equatable, Sendable {
-    /// `token`, `scope`, `endpoint`, `functions`, `task`, `status`, `inference`, `batches`, `scheduler`, `job`.
-    var step: String
-    /// The name of the client, endpoint or model that was checked.
-    var of: String
-    var ok: Bool
-    var seconds: Double
-    /// The result, as text.
-    var says: String
-    /// What to do if the step failed.
-    var advice: String?
-
-    /// The human-readable form: one line, and a second one if there is advice.
-    var text: String {
-        let milliseconds = Int((seconds * 1000).rounded())
-        let digits = String(milliseconds % 1000)
-        let time = "\(milliseconds / 1000).\(String(repeating: "0", count: 3 - digits.count))\(digits) s"
-        func wrapped(_ text: String, after head: String) -> String {
-            head
-                + text.wrapped(at: Width.columns.map { $0 - head.count }).joined(separator: "\n" + "".padded(to: head.count))
-                + "\n"
-        }
-        let line = wrapped(
-            "\(Quoting.cut(of)): \(Quoting.cut(says, scalars: 1800))",
-            after: "\(ok ? "ok    " : "FAILED") \(step.padded(to: 10)) \(time.padded(to: 8)) ")
-        return line + (advice.map { wrapped(Quoting.cut($0, scalars: 500), after: "       → ") } ?? "")
-    }
 }

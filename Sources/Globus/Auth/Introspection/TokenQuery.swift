@@ -38,13 +38,16 @@ struct TokenQuery: Sendable {
         dependents = DependentTokenCache(capacity: settings.cache.maxAcceptedTokens)
     }
 
-    func run(_ token: String, _ digest: SHA256Digest) async throws(ServiceError) -> Result<LoginIdentity, TokenRefusal> {
+    func introspect(_ token: String) async throws(ServiceError) -> IntrospectionReply {
         var form = [("token", token)]
         if !settings.policies.isEmpty { form.append(("authentication_policies", settings.policies.joined(separator: ","))) }
         form.append(("include", "session_info,identity_set_detail"))
         let credentials = AuthService.Credentials.confidential(settings.client)
-        let reply = try IntrospectionReply(try await service.post("/v2/oauth2/token/introspect", form, credentials))
-        let outcome = reply.identity(settings, nowSeconds: clock.wallSeconds())
+        return try IntrospectionReply(try await service.post("/v2/oauth2/token/introspect", form, credentials))
+    }
+
+    func run(_ token: String, _ digest: SHA256Digest) async throws(ServiceError) -> Result<LoginIdentity, TokenRefusal> {
+        let outcome = try await introspect(token).identity(settings, nowSeconds: clock.wallSeconds())
         guard settings.groups, case .success(var identity) = outcome else { return outcome }
         do throws(ServiceError) { identity.groups = try await groups(token, digest) } catch {
             guard error.name == Self.consentMissing else { throw error }
@@ -54,18 +57,20 @@ struct TokenQuery: Sendable {
     }
 
     /// Groups in which a membership is active.
-    private func groups(_ token: String, _ digest: SHA256Digest) async throws(ServiceError) -> [String] {
+    func groups(_ token: String, _ digest: SHA256Digest) async throws(ServiceError) -> [String] {
         for isRetry in [false, true] {
             let dependent = try await dependent(token, digest)
-            do throws(ServiceError) {
-                let url = service.services.groups + "/v2/groups/my_groups?statuses=active"
-                return try Self.active(try await service.get(url, token: dependent, "Globus Groups"))
-            } catch {
+            do throws(ServiceError) { return try await memberships(groupsToken: dependent) } catch {
                 guard error.code == .unauthorized, !isRetry else { throw error }
                 dependents.drop(digest)
             }
         }
         return []
+    }
+
+    func memberships(groupsToken: String) async throws(ServiceError) -> [String] {
+        let url = service.services.groups + "/v2/groups/my_groups?statuses=active"
+        return try Self.active(try await service.get(url, token: groupsToken, "Globus Groups"))
     }
 
     private func dependent(_ token: String, _ digest: SHA256Digest) async throws(ServiceError) -> String {
@@ -103,7 +108,7 @@ struct TokenQuery: Sendable {
 
     static let groupsScope = "urn:globus:auth:scope:groups.api.globus.org:view_my_groups_and_memberships"
     static let groupsServer = "groups.api.globus.org"
-    private static let consentMissing = "consent_required"
+    static let consentMissing = "consent_required"
 }
 
 /// Cache of Globus Groups tokens, each obtained with a user's token.

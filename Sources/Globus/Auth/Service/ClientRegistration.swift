@@ -73,15 +73,15 @@ public struct ClientRegistration: Sendable {
         return true
     }
 
-    /// Whether the client may get dependent tokens, tested with an invalid token. Globus Auth then rejects either the token, or the
+    /// Why the client gets no dependent tokens; nil if it does. It is tested with an invalid token. Globus Auth then rejects either the token, or the
     /// client's use of the grant (RFC 6749 §5.2).
-    public func mayActForUsers() async throws(ServiceError) -> Bool {
+    public func refusalToActForUsers() async throws(ServiceError) -> String? {
         let form = [("grant_type", "urn:globus:auth:grant_type:dependent_token"), ("token", "none")]
         do throws(ServiceError) { _ = try await service.post("/v2/oauth2/token", form, .confidential(client)) } catch {
             if error.isTransient { throw error }
-            return error.name != "unauthorized_client" && error.name != "unsupported_grant_type"
+            if error.name == "unauthorized_client" || error.name == "unsupported_grant_type" { return error.message }
         }
-        return true
+        return nil
     }
 
     /// Registers a public client for `meshnode login`; each call makes a new one.
