@@ -33,7 +33,7 @@ extension Doctor {
         let service = ServiceSandbox.find()
         for jobs in all {
             add(Self.address(jobs.backend, of: jobs.name, configuration))
-            // `globus check` tries the scheduler behind an endpoint.
+            // `submitProbes` tries the scheduler behind an endpoint.
             guard let launcher = jobs.launcher else { continue }
             let sandbox = service?.findings(jobs.backend, of: jobs.name) ?? []
             add([Self.submission(jobs.backend, of: jobs.name, launcher)] + sandbox)
@@ -54,6 +54,12 @@ extension Doctor {
             let mesh = jobs.backend.nodeAddress ?? configuration.fixedMeshAddress
             add([Self.probe(jobs.backend, of: jobs.name, launcher, mesh: mesh)])
         }
+        guard let compute = configuration.globusCompute, configuration.hasJobsAtEndpoints else { return }
+        do throws(CommandFailure) {
+            let check = try GlobusCheckCommand.makeCheck(configuration, compute, taskSeconds: Self.jobTimeoutSeconds)
+            defer { check.site.stop() }
+            _ = check.runJobSteps { add([$0.finding]) }
+        } catch { add([.fail("globus", error.message)]) }
     }
 
     private static func probe(_ backend: JobBackend, of model: String, _ launcher: any Launcher, mesh: HostAndPort?)

@@ -59,7 +59,7 @@ extension GlobusCheck {
         } catch { throw CheckFailure(error.message, advice: error.advice ?? Self.recipeAdvice) }
         switch outcome {
         case .passed(let verdict): return "\(verdict); this site can use both styles"
-        case .cancelled(let reason): throw CheckFailure(reason, advice: "--timeout-seconds waits longer")
+        case .cancelled(let reason): throw CheckFailure(reason, advice: "globus check --timeout-seconds waits longer")
         case .tooFewGPUs(let reason): throw CheckFailure(reason, advice: Doctor.gpuCountAdvice)
         case .noLog(let ending): throw CheckFailure("its job \(ending), and wrote no log", advice: Doctor.noLogAdvice)
         case .failed(let verdict) where verdict.contains(mesh.host):

@@ -234,7 +234,7 @@ extension GlobusCheck {
             }
             throw CheckFailure(
                 "no result within \(short(taskSeconds)) s",
-                advice: "does the endpoint's scheduler give it a node? --timeout-seconds waits longer")
+                advice: "does the endpoint's scheduler give it a node? globus check --timeout-seconds waits longer")
         case .lost(let reason): throw CheckFailure(reason + (site.service.taskCallFailure.map { " (\($0))" } ?? ""))
         case .refused(let refusal): throw failure(refusal, settings.endpoint)
         case .released: throw CheckFailure("the task was abandoned")
