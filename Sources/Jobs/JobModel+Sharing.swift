@@ -21,7 +21,9 @@ extension JobModel.State {
     }
 
     func problems(now: Double) -> [JobProblem] {
-        planner.problems(now: now) + (sharing?.settings == nil ? [] : sharing?.placement.problems ?? [])
+        let ofRecipe = backend == nil ? nil : recipeFault.map { JobProblem(recipeFault: $0) }
+        return [ofRecipe].compactMap(\.self) + planner.problems(now: now)
+            + (sharing?.settings == nil ? [] : sharing?.placement.problems ?? [])
     }
 }
 

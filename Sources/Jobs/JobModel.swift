@@ -22,6 +22,8 @@ final class JobModel: Sendable {
         var launcher: (any Launcher)?
         /// The recipe at the model's endpoint, if it has one.
         var endpointRecipe: RecipeSummary?
+        /// What the latest listing has found wrong with that recipe.
+        var recipeFault: String?
         var attachments: [String: Attachment]
         /// Nil once the model has been removed from the configuration.
         var entry: JobModelEntry?
@@ -59,6 +61,13 @@ final class JobModel: Sendable {
         /// How its jobs are submitted; nil once it has been removed from the configuration.
         var backend: JobBackend? { entry?.backend ?? sharing?.settings?.backend }
 
+        var recipeExpectation: RecipeExpectation? {
+            if let entry { return .own(upstreamModel: entry.model.upstreamModel) }
+            guard let sharing, sharing.settings != nil else { return nil }
+            let names = sharing.tenants.map { ($0.model.id, $0.model.upstreamModel) }
+            return .shared(upstreamModels: Dictionary(names) { first, _ in first })
+        }
+
         mutating func applySettings() {
             if let entry { planner.onSettings(Planner.Settings(entry, endpointRecipe: endpointRecipe)) }
             if let sharing, let settings = sharing.settings {
@@ -88,6 +97,8 @@ final class JobModel: Sendable {
     static let maxManualServers = 256
     /// A new server may answer for this long without having the model.
     private static let wrongModelSeconds = 20.0
+    /// A faulty recipe is read again after this time, so that its finding ends soon after its correction.
+    private static let faultyRecipeSeconds = 15.0
     /// A server that dies this close to its job's walltime has died of that.
     private static let endingSeconds = 10.0
     /// A replaced pool keeps its servers at least this long, for requests that have chosen it already.
@@ -133,11 +144,14 @@ final class JobModel: Sendable {
     }
 
     func use(_ access: SchedulerAccess, _ state: inout State) {
+        // The new configuration may expect something else of the recipe.
+        if access.endpoint != nil { state.planner.requireListing(since: JobClock.now) }
         guard access != state.access else { return }
         for job in state.planner.memory.jobs where !job.hasEnded && !job.isAtFormerScheduler {
             state.formerAccess[job.name] = state.access
         }
         state.access = access
+        state.recipeFault = nil
         state.launcher = access.launcher(client: host.endpointClient)
         state.planner.onSchedulerChange(now: JobClock.now)
         state.hasChanged = true
@@ -189,7 +203,9 @@ final class JobModel: Sendable {
                 state.endpointRecipe = recipe
                 state.applySettings()
             }
+            state.recipeFault = state.recipeExpectation.flatMap { listing.recipeFault(recipeName, $0) }
             state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
+            if state.recipeFault != nil { state.planner.requireListing(since: JobClock.now + Self.faultyRecipeSeconds) }
         }
         wake()
     }

@@ -1,7 +1,7 @@
 /// Something about a model's jobs that is unlikely to pass unless a person acts.
 package struct JobProblem: Sendable, Equatable {
     package enum Kind: String, CaseIterable, Sendable {
-        case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget
+        case rejected, failing, held, unrunnable, overdue, limited, suspended, unlisted, stuck, budget, recipe
         case gpus, crowded, swapping, outdated, loading, faulty
 
         package var advice: String {
@@ -16,6 +16,7 @@ package struct JobProblem: Sendable, Equatable {
             case .unlisted: "check the scheduler's commands as the node's user; its server keeps answering"
             case .stuck: "ask the cluster's administrator to remove the job"
             case .budget: "correct start.nodeHoursPerDay or start.gpuHoursPerDay"
+            case .recipe: "install or correct that file on the login node; meshnode globus check tries it"
             case .gpus: "make the shared job's options ask for as many GPUs as its gpus says"
             case .crowded: "raise the shared job's max, or unpin a model"
             case .swapping: "raise the shared job's max or gpus, or move a model elsewhere"
@@ -31,6 +32,10 @@ package struct JobProblem: Sendable, Equatable {
     package let job: String?
     /// What is wrong, with the scheduler's own words.
     package let text: String
+}
+
+extension JobProblem {
+    package init(recipeFault: String) { self.init(kind: .recipe, job: nil, text: recipeFault) }
 }
 
 extension Planner {

@@ -8,6 +8,7 @@ enum FunctionFeature: String, Sendable {
     case sharedJobs = "shared jobs"
     case shorterJobs = "shortened walltimes"
     case avoidedHosts = "avoiding faulty hosts"
+    case recipeChecks = "comparing recipes with the models"
 }
 
 /// A set of features of one of MeshNode's functions. An endpoint may allow only an earlier release's function, so a node must work with every
@@ -75,5 +76,6 @@ extension FunctionRevision {
                 "69dba7a04654a9228c8909d74240cbff8c426a109a6a0e0eb3b1378ca0dda650",
                 "6b09504a147c6b46ad9374a206ec609d39375ffd405721064ed6dbba8898aa17"
             )),
+        Self(adds: [.recipeChecks]),
     ]
 }

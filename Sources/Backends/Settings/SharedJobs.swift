@@ -8,6 +8,7 @@ package struct SubmittedJobs {
     package let name: String
     package let backend: JobBackend
     package let commandEnvironment: [String]
+    package let expectation: RecipeExpectation
 }
 
 extension NodeConfiguration {
@@ -27,10 +28,17 @@ extension NodeConfiguration {
     package var submittedJobs: [SubmittedJobs] {
         let own = models.compactMap { model -> SubmittedJobs? in
             guard let backend = model.job, backend.sharedJob == nil else { return nil }
-            return SubmittedJobs(name: model.id, backend: backend, commandEnvironment: model.start?.commandEnvironment ?? [])
+            return SubmittedJobs(
+                name: model.id, backend: backend, commandEnvironment: model.start?.commandEnvironment ?? [],
+                expectation: .own(upstreamModel: backend.upstreamModel ?? model.id))
         }
-        return own
-            + sharedJobs.map { SubmittedJobs(name: $0.name, backend: $0.backend, commandEnvironment: $0.commandEnvironment) }
+        let shared = sharedJobs.map { job in
+            let names = models.filter { $0.job?.sharedJob == job.name }.map { ($0.id, $0.job?.upstreamModel ?? $0.id) }
+            return SubmittedJobs(
+                name: job.name, backend: job.backend, commandEnvironment: job.commandEnvironment,
+                expectation: .shared(upstreamModels: Dictionary(names) { first, _ in first }))
+        }
+        return own + shared
     }
 }
 

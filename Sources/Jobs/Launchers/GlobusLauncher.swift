@@ -105,6 +105,7 @@ package final class GlobusLauncher: Launcher {
             }
             return summary
         }
+        listing.recipeFault = { ListedRecipe(named: $0, in: result).fault(expecting: $1) }
         return listing
     }
 

@@ -11,7 +11,8 @@ MESHNODE_SCHEDULER is `slurm` or `pbs`.
 The orders, each with {"version": 1}, and their results:
     {"action": "list", "followed": "ID ID"}
         {"output", "scheduler", "time", "recipes": {"MODEL": "<digest>"}, "walltimes": {"MODEL": <seconds>},
-         "parts": {"NAME": {"base": "<digest>", "commands": {"MODEL": "<digest>"}}}}
+         "parts": {"NAME": {"base": "<digest>", "commands": {"MODEL": "<digest>"}}}, "faults": {"MODEL": "<text>"},
+         "served": {"MODEL": ["<name>"], "NAME": {"MODEL": ["<name>"]}}}
     {"action": "submit", "model", "name", "contact": {...}, "notAfter": <this machine's time>,
      "minWalltimeSeconds", "maxWalltimeSeconds", "avoid": "<hosts>"}                                       {"output"}
     {"action": "rehearse", "model"}                                                     {"output", "walltimeSeconds"}
@@ -107,6 +108,24 @@ def run(commands: str, text: str = "") -> str:
     return said
 
 
+def served_names(command: list[str]) -> list[str]:
+    """The names under which a server will list its model. Empty if its command does not show them all."""
+    options: dict[str, list[str]] = {}
+    program: list[str] = []
+    values = program
+    for word in command:
+        if word.startswith("-"):
+            option, _, value = word.partition("=")
+            values = options[option.replace("_", "-")] = [value] if value else []
+        else:
+            values.append(word)
+    names = options.pop("--served-model-name", [])
+    # Adapters, a file of options and an abbreviated option bring other names.
+    if any(option.startswith(("--lora", "--config", "--served")) for option in options):
+        return []
+    return names or (program[2:3] if program[:2] == ["vllm", "serve"] else [])
+
+
 class Recipe:
     """What the jobs of one model run, or those of one shared job."""
 
@@ -161,6 +180,11 @@ class Recipe:
         # Settings that are unset add nothing, so that the jobs of earlier releases keep their digests.
         return digest([self.setup, self.command, self.options, *self.gpu_settings.items()])
 
+    def served(self) -> object:
+        if isinstance(self.command, dict):
+            return {model: served_names(words) for model, words in self.command.items()}
+        return served_names(self.command)
+
     def parts(self) -> dict[str, object]:
         """With a digest of each command, the node can keep a shared job that has more of them than it needs."""
         commands = self.command if isinstance(self.command, dict) else {}
@@ -200,14 +224,18 @@ class LoginNode:
 
     def listing(self, order: dict[str, Any]) -> dict[str, object]:
         recipes = {}
+        faults = {}
         for path in self.recipes.glob("*.json"):
-            with contextlib.suppress(Refusal):
+            try:
                 recipes[path.stem] = Recipe(path)
+            except Refusal as refusal:
+                faults[path.stem] = str(refusal)
         followed = [job for job in str(order.get("followed", "")).split() if re.fullmatch(ID, job)]
         head, jobs = self.jobs(" ".join(followed))
         return {"output": "\n".join([*head, *jobs.values()]), "scheduler": self.scheduler, "time": time.time(),
                 "recipes": {model: recipe.digest() for model, recipe in recipes.items()},
                 "parts": {name: recipe.parts() for name, recipe in recipes.items() if recipe.is_shared},
+                "faults": faults, "served": {name: recipe.served() for name, recipe in recipes.items()},
                 "walltimes": {model: recipe.walltime_seconds for model, recipe in recipes.items()}}
 
     def arguments(self, name: str, options: list[str], seconds: int, order: dict[str, Any]) -> str:

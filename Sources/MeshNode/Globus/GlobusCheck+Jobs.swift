@@ -28,25 +28,31 @@ extension GlobusCheck: JobEndpointClient {
 
 /// Checks of a model with the style `job`. They block.
 extension GlobusCheck {
-    /// Lists the jobs, and asks whether the scheduler would take the model's.
-    func scheduler(of model: String, _ launcher: any Launcher) throws(CheckFailure) -> String {
-        if let problem = outdatedFunctions.problems.first(where: { $0.model == "@\(model)" }) {
+    /// Lists the jobs, asks whether the scheduler would take one more, and compares its recipe with the models.
+    func scheduler(of jobs: SubmittedJobs, _ launcher: any Launcher) throws(CheckFailure) -> String {
+        if let problem = outdatedFunctions.problems.first(where: { $0.model == "@\(jobs.name)" }) {
             throw CheckFailure(problem.what, advice: problem.advice)
         }
-        let jobs: Int
-        do throws(LaunchError) { jobs = try launcher.list(following: []).reports.count } catch {
+        let listing: JobListing
+        do throws(LaunchError) { listing = try launcher.list(following: []) } catch {
             throw CheckFailure(
                 error.message,
                 advice: error.advice
                     ?? "the endpoint must run on a login node, with the template that globus setup --style job writes")
         }
+        let answer: String?
         do throws(LaunchError) {
-            let answer = try launcher.dryRun(Submission(name: "", model: model, contact: "", recipe: JobRecipe()))
-            return "it lists \(counted(jobs, "job")) of nodes" + (answer.map { ", and would take this one: \($0)" } ?? "")
+            answer = try launcher.dryRun(Submission(name: "", model: jobs.name, contact: "", recipe: JobRecipe()))
         } catch { throw CheckFailure(error.message, advice: error.advice ?? Self.recipeAdvice) }
+        if let fault = listing.recipeFault(jobs.name, jobs.expectation) {
+            throw CheckFailure(fault, advice: Self.recipeAdvice)
+        }
+        return "it lists \(counted(listing.reports.count, "job")) of nodes"
+            + (answer.map { ", and would take this one: \($0)" } ?? "")
     }
 
-    private static let recipeAdvice = "correct the model's file in the endpoint's folder MESHNODE_JOBS"
+    private static let recipeAdvice =
+        "install or correct its recipe in the endpoint's folder MESHNODE_JOBS, usually ~/.meshnode/models on the login node"
 
     /// Runs a job that loads no model, and only tries to reach the mesh port.
     func probeJob(of model: String, _ backend: JobBackend, _ launcher: any Launcher) throws(CheckFailure) -> String {

@@ -98,7 +98,7 @@ struct GlobusCheck: SteppedCheck {
             let works =
                 isUsable[endpoint] == true
                 && blockingStep("scheduler", jobs.name, report) { () throws(CheckFailure) in
-                    try scheduler(of: jobs.name, launcher)
+                    try scheduler(of: jobs, launcher)
                 }
                 && blockingStep("job", jobs.name, report) { () throws(CheckFailure) in
                     try probeJob(of: jobs.name, jobs.backend, launcher)

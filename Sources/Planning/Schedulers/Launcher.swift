@@ -78,10 +78,20 @@ package struct RecipeSummary: Equatable, Sendable {
     }
 }
 
+/// What a node expects of a recipe that a launcher has itself.
+package enum RecipeExpectation: Sendable {
+    /// A model's own jobs, with its name at the server.
+    case own(upstreamModel: String)
+    /// A shared job, with those names by the models' ids.
+    case shared(upstreamModels: [String: String])
+}
+
 package struct JobListing: Sendable {
     /// Jobs of this account, and no others. A job that it lacks may still exist.
     package var reports: [JobReport]
     package var recipe: @Sendable (_ model: String) -> RecipeSummary? = { _ in nil }
+    /// Why the recipe of a model or a shared job cannot serve its models.
+    package var recipeFault: @Sendable (_ name: String, RecipeExpectation) -> String? = { _, _ in nil }
 
     package init(_ reports: [JobReport]) { self.reports = reports }
 }
