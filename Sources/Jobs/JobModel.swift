@@ -43,6 +43,8 @@ final class JobModel: Sendable {
         var leaving: [AttachedServer] = []
         /// The end of each job's log, as the job has reported it.
         var logs: [String: String] = [:]
+        /// The same as it was when the server attached, and so before any prompt.
+        var startLogs: [String: String] = [:]
         var directives: [Planner.Directive] = []
         /// Whether something has changed that must be stored at once.
         var hasChanged = false
@@ -285,7 +287,10 @@ final class JobModel: Sendable {
             let needed = servers.filter { $0.pool.gate.isBusy || !$0.leavePool() }
             state.superseded[name] = needed.isEmpty ? nil : needed
         }
-        for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil { state.logs[name] = nil }
+        for name in state.logs.keys where state.job(name) == nil && state.attachments[name] == nil {
+            state.logs[name] = nil
+            state.startLogs[name] = nil
+        }
         for name in state.formerAccess.keys where state.job(name).map({ $0.hasEnded || !$0.isAtFormerScheduler }) ?? true {
             state.formerAccess[name] = nil
         }

@@ -123,9 +123,22 @@ extension JobsCapability {
             404, code: "job_not_found", parameter: "job", "this node has no job \(text.prefix(200)): see meshnode jobs")
     }
 
+    /// Behind an endpoint, the node has no account on the cluster, and shows no line that could quote a prompt.
+    private func logSources(ofJobNamed name: String, of model: JobModel) -> (reported: String?, launcher: (any Launcher)?) {
+        let state = model.state.withLock { $0 }
+        guard let job = state.job(name) else { return (state.logs[name], nil) }
+        let submitter = job.sharedJob.flatMap { shared in models.first { $0.sharedJob == shared } } ?? model
+        let scheduler = submitter.scheduler(of: job)
+        // A shared job that was removed may have had an endpoint.
+        let mayHaveEndpoint = scheduler.access.endpoint != nil || scheduler.access.sharedJob != nil
+        guard mayHaveEndpoint, job.hasAttached else { return (state.logs[name], state.launcher) }
+        let rest = "\nmeshnode: the rest is only on the login node, in ~/.meshnode/jobs/\(name).log\n"
+        return (state.startLogs[name].map { $0 + rest }, scheduler.launcher)
+    }
+
     private func showLog(_ call: HTTPCall) async throws(APIError) {
         let (model, name) = try job(call.exchange.query("job") ?? "")
-        let (reported, launcher) = model.state.withLock { ($0.logs[name], $0.job(name) == nil ? nil : $0.launcher) }
+        let (reported, launcher) = logSources(ofJobNamed: name, of: model)
         var text = reported ?? ""
         if reported == nil, let launcher {
             switch await onThread({ Result { () throws(LaunchError) in try launcher.log(ofJobNamed: name) } }) {

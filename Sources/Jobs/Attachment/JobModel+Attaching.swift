@@ -88,7 +88,10 @@ extension JobModel {
         let now = JobClock.now
         defer { if report.state == .ending || report.state == .exited { wake() } }
         return state.withLock { state in
-            if let text = report.log { state.logs[name] = text }
+            if let text = report.log {
+                state.logs[name] = text
+                if state.job(name)?.hasAttached == false { state.startLogs[name] = text }
+            }
             if let warning = report.warning {
                 log.warnThrottled("job \(name)", "job goes on: \(printable(warning.utf8)); model=\(id) job=\(name)")
             }
