@@ -91,7 +91,7 @@ package struct GlobusConfiguration: Equatable, Sendable {
     /// Whether other sites of the federation use the same client.
     var isShared = false
     /// UUID of the public client that `meshnode login` uses.
-    var nativeClientID: String?
+    package var nativeClientID: String?
     /// Authentication policies that are evaluated with each token.
     package var policies: [String] = []
     /// Whether groups are looked up.

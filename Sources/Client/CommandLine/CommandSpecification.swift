@@ -441,9 +441,9 @@ extension CommandSpecification {
             discussion: "Their ids are stored in the node's state directory; a second run registers nothing new.",
             options: [.config, .isPublic, .group, .oldWorkers, .force, .json]),
         CommandSpecification(
-            name: .globusCheck, summary: "test each step of a request through Globus Compute",
+            name: .globusCheck, summary: "test each step of a login or a request through Globus",
             discussion:
-                "Checks token, scope, endpoints, every function, and one response from each model through the running node's callback. "
+                "Checks token, logins, endpoints, recipes, every function, and one response from each model through the running node's callback. "
                 + "Starts a job if none is running. Exit 1 if a step fails.",
             options: [.config, .taskTimeout, .json, .wide]),
         CommandSpecification(

@@ -24,7 +24,8 @@ package enum GlobusSetupOptions {
     package static let scheduler = OptionSpecification(
         name: "--scheduler", value: .choice(["slurm", "pbs"]), placeholder: "NAME", summary: "write an endpoint for it")
     package static let model = OptionSpecification(
-        name: "--model", value: .text, placeholder: "ID", summary: "the model's name for users")
+        name: "--model", value: .text, placeholder: "ID",
+        summary: "the model's name for users; for job, add can write models instead")
     package static let weights = OptionSpecification(
         name: "--weights", value: .text, placeholder: "NAME", summary: "what vLLM loads (default: the model's name)")
     package static let account = OptionSpecification(
@@ -39,9 +40,23 @@ package enum GlobusSetupOptions {
     package static let walltime = OptionSpecification(
         name: "--walltime-hours", value: .integer(1...720), placeholder: "N", summary: "a job's walltime", fallback: "12")
     package static let directory = OptionSpecification(
-        name: "--directory", value: .text, placeholder: "DIR", summary: "where files are written", fallback: "globus")
+        name: "--directory", value: .text, placeholder: "DIR",
+        summary: "where files are written (default: globus, beside --config or here)")
     package static let authURL = OptionSpecification(
-        name: "--auth-url", value: .nodeAddress, placeholder: "URL", summary: "Globus Auth", fallback: GlobusServices().auth)
+        name: "--auth-url", value: .nodeAddress, placeholder: "URL",
+        summary: "Globus Auth (default: that of --config, or \(GlobusServices().auth))")
+    package static let config = OptionSpecification(
+        name: "--config", value: .text, placeholder: "FILE", summary: "write the settings into this node's file")
+    package static let loginDomain = OptionSpecification(
+        name: "--login-domain", value: .text, placeholder: "DOMAIN",
+        summary: "with --config: whose users may log in; '*' for all; repeatable", isList: true)
+    package static let endpoint = OptionSpecification(
+        name: "--endpoint", value: .uuid, placeholder: "UUID", summary: "the model's endpoint, once it runs")
+    package static let statusEndpoint = OptionSpecification(
+        name: "--status-endpoint", value: .uuid, placeholder: "UUID",
+        summary: "for task: the endpoint that queries the scheduler")
+    package static let replace = OptionSpecification(
+        name: "--replace", value: .flag, summary: "replace the file's clients, or its entry of this model")
 
     static let specification = CommandSpecification(
         name: .globusSetup, summary: "prepare Globus Auth and an endpoint for this site",
@@ -50,6 +65,7 @@ package enum GlobusSetupOptions {
             + "In a terminal it asks for what an endpoint needs. It can be run again, for example for another model.",
         options: [
             clientID, secretFile, computeClientID, computeSecretFile, nativeClientID, scheduler, style, model, weights,
-            serverOptions, account, queue, environment, gpus, walltime, directory, authURL,
+            serverOptions, account, queue, environment, gpus, walltime, directory, authURL, config, loginDomain, endpoint,
+            statusEndpoint, JobOptions.startFor, replace,
         ])
 }

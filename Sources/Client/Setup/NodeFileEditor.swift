@@ -28,12 +28,20 @@ package struct NodeFileEditor {
 
     package mutating func set(_ key: String, to json: String) throws(CommandFailure) { try set(key, to: json) { [$0] } }
 
+    /// The setting to which these keys lead.
+    package subscript(keys: [String]) -> JSON5Value? { keys.reduce((try? JSON5Reader.read(bytes))?.root) { $0?[$1] } }
+
     /// Sets a member of a section, which is added if the file lacks it.
     package mutating func set(_ key: String, of section: String, to json: String) throws(CommandFailure) {
         guard case .object? = self[section]?.content else {
             return try set(section, to: "{ \(Setting.json5(key: key)): \(json) }")
         }
-        try set(key, to: json) { [$0[section]].compactMap(\.self) }
+        try set(key, below: [section], to: json)
+    }
+
+    /// Sets a member of the object to which these keys lead.
+    package mutating func set(_ key: String, below keys: [String], to json: String) throws(CommandFailure) {
+        try set(key, to: json) { root in [keys.reduce(Optional(root)) { $0?[$1] }].compactMap(\.self) }
     }
 
     package mutating func set(_ key: String, inEachOf list: String, to json: String) throws(CommandFailure) {

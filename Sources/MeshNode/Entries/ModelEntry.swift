@@ -42,12 +42,13 @@ extension NodeFileChange {
     /// Adds an entry, unless the file has an equal one.
     ///
     /// - Throws: if another entry has its name, or follows the same list, unless `--replace` is given.
-    mutating func add(_ entry: ModelEntry) throws(CommandFailure) {
+    mutating func add(_ entry: ModelEntry, nameOption: OptionSpecification = AddOptions.name) throws(CommandFailure) {
         let index = index(ofEntryLike: entry)
         if let index, !has(entry.settings, at: index, inList: "models"), !invocation.flag(AddOptions.replace) {
             let problem =
                 switch entry.name {
-                case .id(let id): "the name \(Quoting.excerpt(id)) is taken in \(path): choose another with --name, or"
+                case .id(let id):
+                    "the name \(Quoting.excerpt(id)) is taken in \(path): choose another with \(nameOption.name), or"
                 case .discover: "\(path) follows this service already, with other settings:"
                 }
             throw CommandFailure(exitCode: 1, message: "\(problem) give --replace to overwrite that entry")

@@ -107,6 +107,19 @@ struct NodeFileChange {
         report += "// set in \(section): \(Setting.json5(key: key)): \(value.inline)\n"
     }
 
+    /// Sets these settings. An object that the file has already keeps its other members.
+    mutating func merge(_ settings: [Setting], below keys: [String] = []) throws(CommandFailure) {
+        for setting in settings {
+            let path = keys + [setting.key]
+            if case .object(let members) = setting.value, case .object? = editor[path]?.content {
+                try merge(members, below: path)
+            } else if editor[path]?.json != setting.value.inline {
+                try editor.set(setting.key, below: keys, to: setting.value.json5())
+                report += "// set:\n\(path.joined(separator: ".")): \(setting.value.json5()),\n"
+            }
+        }
+    }
+
     /// Removes an entry of a list, or a member of a section.
     mutating func remove(at index: Int, from key: String, named name: String) throws(CommandFailure) {
         try editor.remove(at: index, from: key)

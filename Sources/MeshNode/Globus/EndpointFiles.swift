@@ -4,33 +4,42 @@ import Configuration
 import Globus
 import Host
 
-/// What a login node needs for one model: the files of `deploy/globus` filled in, and the model's entry for the node's configuration.
+/// What a login node needs: the files of `deploy/globus` filled in, and a model's recipe and entry.
 struct EndpointFiles {
+    struct Model {
+        var id: String
+        /// What `vllm serve` loads: a repository or a path.
+        var weights: String
+        /// Its further arguments.
+        var serverOptions: [String]
+        var account: String
+        var queue: String
+        /// The Python environment that has vLLM and the endpoint's agent.
+        var environment: String
+        var gpus: Int
+        var walltimeHours: Int
+
+        var label: String { EndpointTemplates.label(of: id) }
+    }
+
     /// Whether Globus only starts and stops jobs. Otherwise each request is a task.
     var runsJobs: Bool
     var isSlurm: Bool
-    var model: String
-    /// What `vllm serve` loads: a repository or a path.
-    var weights: String
-    /// Its further arguments.
-    var serverOptions: [String]
-    var account: String
-    var queue: String
-    /// The Python environment that has vLLM and the endpoint's agent.
-    var environment: String
-    var gpus: Int
-    var walltimeHours: Int
+    /// An endpoint that runs jobs needs none.
+    var model: Model?
 
     private static let statusEndpoint = "meshnode-status"
     private static let jobsEndpoint = "meshnode-jobs"
-    private static let coresPerGPU = 4
+    /// What the templates for tasks allow.
+    private static let taskSlots = 32
+    private static let taskIdleSeconds = 7200
 
     /// Whether a value needs no quoting in YAML, Jinja or the shell.
     static func needsNoQuoting(_ value: String) -> Bool {
         !value.isEmpty && value.first != "-" && value.allSatisfy(isPlain)
     }
 
-    private static func isPlain(_ character: Character) -> Bool {
+    fileprivate static func isPlain(_ character: Character) -> Bool {
         character.isASCII && (character.isLetter || character.isNumber || "._-/:@+,~".contains(character))
     }
 
@@ -61,58 +70,65 @@ struct EndpointFiles {
         return quote == nil && !isEscaped && isText ? words : nil
     }
 
-    var label: String { EndpointTemplates.label(of: model) }
-
     /// The endpoints' names and templates.
     var endpoints: [(name: String, template: String)] {
-        guard runsJobs else { return [(label, taskTemplate), (Self.statusEndpoint, EndpointTemplates.login)] }
+        if !runsJobs, let model {
+            return [(model.label, model.taskTemplate(isSlurm: isSlurm)), (Self.statusEndpoint, EndpointTemplates.login)]
+        }
         return [(Self.jobsEndpoint, EndpointTemplates.jobs.replacing("=SCHEDULER", with: isSlurm ? "=slurm" : "=pbs"))]
     }
 
     /// What the model's jobs run, for the folder `MESHNODE_JOBS`; nil if its requests are tasks.
-    var recipe: String? {
-        guard runsJobs else { return nil }
-        let command =
-            [
-                "vllm", "serve", weights, "--served-model-name", model, "--uds", "{socket}", "--tensor-parallel-size",
-                "\(gpus)",
-            ]
-            + serverOptions
-        let cores = gpus * Self.coresPerGPU
-        let options =
-            isSlurm
-            ? [
-                "--account=\(account)", "--partition=\(queue)", "--nodes=1", "--gpus-per-node=\(gpus)",
-                "--cpus-per-task=\(cores)",
-            ]
-            : ["-A", account, "-q", queue, "-l", "select=1:ncpus=\(cores):ngpus=\(gpus)"]
-        return """
-            {
-              "setup": \(Quoting.json("source \(environment)/bin/activate")),
-              "command": [\(command.map(Quoting.json).joined(separator: ", "))],
-              "options": [\(options.map(Quoting.json).joined(separator: ", "))],
-              "walltimeSeconds": \(walltimeHours * 3600)
-            }
-
-            """
+    var recipe: (fileName: String, settings: [Setting])? {
+        guard runsJobs, let model else { return nil }
+        let resources = JobEntry.Resources(
+            scheduler: isSlurm ? .slurm : .pbs, account: model.account, queue: model.queue, environment: model.environment,
+            walltimeSeconds: model.walltimeHours * 3600)
+        let command = JobEntry.command(
+            weights: model.weights, model: model.id, gpus: model.gpus, options: model.serverOptions)
+        return ("\(model.label).json", resources.settings(gpus: model.gpus) + [Setting("command", .texts(command))])
     }
 
-    private var taskTemplate: String {
+    /// The model's entry. Without `endpoint`, it has placeholders for the UUIDs.
+    func entry(endpoint: String?, statusEndpoint: String?, startSites: [String]) -> ModelEntry? {
+        guard let model else { return nil }
+        let id = endpoint ?? "UUID of \(runsJobs ? Self.jobsEndpoint : model.label)"
+        let status = endpoint == nil ? "UUID of \(Self.statusEndpoint)" : statusEndpoint
+        return ModelEntry(
+            name: .id(model.id),
+            backend: runsJobs ? JobEntry.backend(atEndpoint: id) : Self.taskBackend(at: id, status: status),
+            more: [Setting("start", ["sites": .texts(startSites)])],
+            comment: #"start.sites are the other sites whose users may start a job, or "*" for all."#)
+    }
+
+    private static func taskBackend(at endpoint: String, status: String?) -> [Setting] {
+        let settings = [
+            Setting("kind", "globusCompute"), Setting("style", "task"), Setting("endpoint", .text(endpoint)),
+            Setting("server", ["url": "unix:/proc/self/cwd/vllm.sock", "keyEnvironment": "VLLM_API_KEY"]),
+            Setting("slots", .integer(taskSlots)), Setting("jobIdleSeconds", .integer(taskIdleSeconds)),
+        ]
+        guard let status else { return settings }
+        return settings + [Setting("status", ["endpoint": .text(status)])]
+    }
+}
+
+extension EndpointFiles.Model {
+    fileprivate func taskTemplate(isSlurm: Bool) -> String {
         let seconds = walltimeHours * 3600
         let drain = max(seconds - 3600, seconds / 3)
         // Jinja would act on an opening brace, as in a JSON value.
         let options = serverOptions.map { word in
             " "
-                + (!word.isEmpty && word.allSatisfy(Self.isPlain)
+                + (!word.isEmpty && word.allSatisfy(EndpointFiles.isPlain)
                     ? word : shellQuoted(word).replacing("{", with: "{{ '{'|safe }}"))
         }
         let replacements = [
             (#""LABEL""#, #""\#(label)""#), (#"account: "ACCOUNT""#, #"account: "\#(account)""#),
             (#"partition: "PARTITION""#, #"partition: "\#(queue)""#), (#"queue: "QUEUE""#, #"queue: "\#(queue)""#),
             ("source ENVIRONMENT", "source \(environment)"),
-            ("serve MODEL", "serve \(weights) --served-model-name \(model)"),
+            ("serve MODEL", "serve \(weights) --served-model-name \(id)"),
             ("gpus_per_node: 4", "gpus_per_node: \(gpus)"), ("ngpus=4", "ngpus=\(gpus)"),
-            ("_per_node: 16", "_per_node: \(gpus * Self.coresPerGPU)"),
+            ("_per_node: 16", "_per_node: \(gpus * JobEntry.coresPerGPU)"),
             (#"walltime: "12:"#, #"walltime: "\#(walltimeHours):"#),
             ("drain_period: 39600", "drain_period: \(drain)"), ("+ 37800", "+ \(max(drain - 1800, drain / 2))"),
             ("--tensor-parallel-size 4", "--tensor-parallel-size \(gpus)" + options.joined()),
@@ -120,32 +136,5 @@ struct EndpointFiles {
         return replacements.reduce(isSlurm ? EndpointTemplates.slurm : EndpointTemplates.pbs) {
             $0.replacing($1.0, with: $1.1)
         }
-    }
-
-    /// The `models` of a node's configuration.
-    var configuration: String {
-        let jobs = """
-                servers: { min: 0, max: 1 },
-                backend: { kind: "globusCompute", style: "job", endpoint: "UUID of \(Self.jobsEndpoint)" },
-            """
-        let tasks = """
-                backend: {
-                  kind: "globusCompute",
-                  endpoint: "UUID of \(label)",
-                  server: { url: "unix:/proc/self/cwd/vllm.sock", keyEnvironment: "VLLM_API_KEY" },
-                  slots: 32,
-                  jobIdleSeconds: 7200,
-                  status: { endpoint: "UUID of \(Self.statusEndpoint)" },
-                },
-            """
-        return """
-              models: [{
-                id: "\(model)",
-            \(runsJobs ? jobs : tasks)
-                // Other sites whose users may start a job; "*": all.
-                start: { sites: [] },
-              }],
-
-            """
     }
 }

@@ -1,14 +1,16 @@
+import Access
+import Base
 import Client
 import ClientSetup
 import Configuration
-import FoundationEssentials
 import Glibc
 import Globus
 import Host
 import Logins
 import Trust
 
-/// `meshnode globus setup`: registers what Globus Auth's API allows, writes the endpoints' templates, and prints the remaining steps.
+/// `meshnode globus setup`: registers what Globus Auth's API allows, writes the endpoints' templates and the node's settings, and prints
+/// the remaining steps.
 enum GlobusSetupCommand {
     private typealias Options = GlobusSetupOptions
 
@@ -20,58 +22,117 @@ enum GlobusSetupCommand {
         """
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let endpoint = try endpointFiles(invocation)
-        guard (invocation.text(Options.computeClientID) == nil) == (invocation.text(Options.computeSecretFile) == nil) else {
-            throw CommandFailure(
-                exitCode: 2, message: "globus setup: --compute-client-id and --compute-secret-file need each other")
+        let files = try endpointFiles(invocation)
+        if !invocation.has(Options.config) {
+            try invocation.refuse([Options.replace, Options.loginDomain], "needs --config")
         }
-        let (client, auth) = (invocation.text(Options.clientID) ?? "", invocation.text(Options.authURL) ?? "")
-        guard let address = WebAddress(auth), address.scheme == "https" || address.isLoopback else {
-            throw CommandFailure(exitCode: 2, message: "invalid --auth-url \(Quoting.excerpt(auth)): the secret needs https")
-        }
-        let (secret, folder) = (
-            absolute(invocation.text(Options.secretFile) ?? ""), absolute(invocation.text(Options.directory) ?? "")
-        )
+        var change = invocation.has(Options.config) ? try NodeFileChange(invocation) : nil
+        var clients = try SiteClients(invocation, file: change)
+        if let rule = try change.map(loginRule) { try change?.merge(rule) }
+        let endpoint = invocation.text(Options.endpoint)?.lowercased()
+        let entry = files?.entry(
+            endpoint: endpoint, statusEndpoint: invocation.text(Options.statusEndpoint)?.lowercased(),
+            startSites: invocation.list(JobOptions.startFor)?.uniqued ?? [])
+        if let entry, endpoint != nil { try change?.add(entry, nameOption: Options.model) }
+
+        let besideFile = change.map { "\($0.folder.path)/globus" }
+        let folder = ConfigurationFile.absolute(invocation.text(Options.directory) ?? besideFile ?? "globus")
         try orFail { try SecretFile.makeDirectory(folder) }
         let registration = ClientRegistration(
-            client: ConfidentialClient(clientID: client, secret: SecretSource(file: secret, environment: nil).read),
-            services: GlobusServices(everythingAt: address.origin), web: BlockingHTTP.client(for: auth))
-        let native = try register(
-            registration, native: invocation.text(Options.nativeClientID), storedIn: "\(folder)/native-client-of-\(client)")
-        let credentials = "clientId: \"\(client)\", secretFile: \(Quoting.json(secret))"
-        var lines = "  authentication: { globus: { \(credentials), nativeClientId: \"\(native)\" } },\n"
-        if let endpoint {
-            let account = invocation.text(Options.computeClientID) ?? client
-            let accountSecret = invocation.text(Options.computeSecretFile).map(absolute) ?? secret
-            let commands = try write(endpoint, in: folder, account: account, secret: accountSecret)
-            Output.write(
-                "\nOn a login node, as the user whose jobs these are (skip an endpoint that runs already):\n\n\(commands)")
-            lines += "  globusCompute: { clientId: \"\(account)\", secretFile: \(Quoting.json(accountSecret)) },\n"
-            lines += endpoint.configuration
+            client: ConfidentialClient(
+                clientID: clients.login.id, secret: SecretSource(file: clients.login.secretFile, environment: nil).read),
+            services: GlobusServices(everythingAt: clients.authURL), web: BlockingHTTP.client(for: clients.authURL))
+        clients.nativeID = try register(
+            registration, native: clients.nativeID, storedIn: "\(folder)/native-client-of-\(clients.login.id)")
+        if let files {
+            var commands = try writeRecipe(of: files, in: folder)
+            if endpoint == nil { commands += try writeTemplates(of: files, in: folder, owner: clients.compute) }
+            let heading = "\nOn a login node, as the user whose jobs these are (skip an endpoint that runs already):\n\n"
+            if !commands.isEmpty { Output.write(heading + commands.map { "  \($0)\n" }.joined()) }
         }
-        Output.write("\nInto node.json5:\n\n\(lines)\nThen restart the node")
-        Output.write(endpoint == nil ? ".\n" : " and run: meshnode globus check --config node.json5\n")
-        if let endpoint, !endpoint.serverOptions.contains("--enable-auto-tool-choice") {
-            Output.note(
-                "without --enable-auto-tool-choice and --tool-call-parser in --server-options, most models serve no coding agent"
-            )
+        Output.write("\n")
+        if var change {
+            try save(clients, for: files, in: &change)
+        } else {
+            printSettings(clients, hasEndpoint: files != nil, entry: entry)
+        }
+        Output.write(nextStep(files, path: change?.path, hasEntry: change == nil || endpoint != nil))
+        if let model = files?.model, let missing = JobEntry.missingToolOptions(in: model.serverOptions) {
+            Output.note("without \(missing) in --server-options, most models serve no coding agent")
         }
     }
 
-    /// Writes an endpoint's files.
-    ///
-    /// - Returns: the commands that install them and start it.
-    private static func write(_ files: EndpointFiles, in folder: String, account: String, secret: String)
-        throws(CommandFailure) -> String
+    /// Anybody can get a Globus identity, so a node gets such logins only with a rule, or if its operator wants none.
+    private static func loginRule(for change: NodeFileChange) throws(CommandFailure) -> [Setting] {
+        let access = change.configuration.access
+        guard let domains = change.invocation.list(Options.loginDomain)?.uniqued else {
+            let hasRule = access.roles.user != nil || access.federation != nil
+            if hasRule || change.configuration.authentication.globus != nil { return [] }
+            throw CommandFailure(
+                exitCode: 2,
+                message: "globus setup: anybody with a Globus identity could use this node: "
+                    + "say whose users may with --login-domain, such as example.edu, or '*' for all")
+        }
+        if let written = change["access"]?["roles"]?["user"], written["domains"]?.json != SettingValue.texts(domains).inline
+        {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "access.roles.user of \(change.path) says already who may log in: leave --login-domain out")
+        }
+        return domains == ["*"] ? [] : [Setting("access", ["roles": ["user": ["domains": .texts(domains)]]])]
+    }
+
+    private static func save(_ clients: SiteClients, for files: EndpointFiles?, in change: inout NodeFileChange)
+        throws(CommandFailure)
+    {
+        try change.merge([Setting("authentication", ["globus": .object(clients.loginSettings)])])
+        if files != nil { try change.merge([Setting("globusCompute", .object(clients.computeSettings))]) }
+        // The clients need a restart, which then serves for the port too.
+        let portNote = files?.runsJobs == true ? try MeshPortOpening.open(in: &change) : nil
+        _ = try change.commit()
+        if let portNote { Output.note(portNote) }
+    }
+
+    private static func printSettings(_ clients: SiteClients, hasEndpoint: Bool, entry: ModelEntry?) {
+        func object(_ settings: [Setting]) -> String {
+            "{ \(settings.map { "\($0.key): \($0.value.json5())" }.joined(separator: ", ")) }"
+        }
+        var lines = "\nauthentication: { globus: \(object(clients.loginSettings)) },"
+        if hasEndpoint { lines += "\nglobusCompute: \(object(clients.computeSettings))," }
+        if let entry { lines += "\nmodels: [\(entry.json5)]," }
+        Output.write(
+            "Into node.json5 (--config FILE writes them):\n\(lines.replacing("\n", with: "\n  "))\n\nRestart the node.\n")
+    }
+
+    private static func nextStep(_ files: EndpointFiles?, path: String?, hasEntry: Bool) -> String {
+        let file = "--config \(shellWord(path ?? "node.json5"))"
+        if let files, files.model == nil {
+            return
+                "Then add each model, with the endpoint's UUID:\n  \(NodeSetup.program) add ORG/MODEL \(file) --endpoint UUID "
+                + "--scheduler \(files.isSlurm ? "slurm" : "pbs") --account NAME --queue NAME --environment DIR --start-for SITE\n"
+        }
+        guard let files, !hasEntry else { return "Then run: \(NodeSetup.program) globus check \(file)\n" }
+        return
+            "To add the model, repeat this command with --endpoint UUID\(files.runsJobs ? "" : " --status-endpoint UUID").\n"
+    }
+
+    /// - Returns: the command that installs it, if there is one.
+    private static func writeRecipe(of files: EndpointFiles, in folder: String) throws(CommandFailure) -> [String] {
+        guard let recipe = files.recipe else { return [] }
+        let path = "\(folder)/\(recipe.fileName)"
+        let bytes = try orFail { try JSONSettings.merge(recipe.settings, into: []) }
+        try write(String(decoding: bytes, as: UTF8.self), to: path)
+        return [EndpointRecipe.installCommand(path: path, fileName: recipe.fileName)]
+    }
+
+    /// - Returns: the commands that install them and start the endpoints.
+    private static func writeTemplates(of files: EndpointFiles, in folder: String, owner: SiteClients.Credentials)
+        throws(CommandFailure) -> [String]
     {
         var commands = [
-            "export GLOBUS_COMPUTE_CLIENT_ID=\(account)", "export GLOBUS_COMPUTE_CLIENT_SECRET=$(cat \(shellWord(secret)))",
+            "export GLOBUS_COMPUTE_CLIENT_ID=\(owner.id)",
+            "export GLOBUS_COMPUTE_CLIENT_SECRET=$(cat \(shellWord(owner.secretFile ?? "FILE-WITH-ITS-SECRET")))",
         ]
-        if let recipe = files.recipe {
-            let name = "\(files.label).json"
-            try write(recipe, to: "\(folder)/\(name)")
-            commands.append("install -D -m 644 \(shellWord("\(folder)/\(name)")) ~/.meshnode/models/\(name)")
-        }
         let environment = "\(folder)/user_environment.yaml"
         try write(EndpointTemplates.userEnvironment, to: environment)
         for (name, template) in files.endpoints {
@@ -88,7 +149,7 @@ enum GlobusSetupCommand {
         commands += files.endpoints.map {
             "timeout 60 sh -c 'until grep -Hs endpoint_id ~/.globus_compute/\($0.name)/endpoint.json; do sleep 1; done'"
         }
-        return commands.map { "  \($0)\n" }.joined()
+        return commands
     }
 
     /// - Returns: the id of the client for logins.
@@ -121,14 +182,14 @@ enum GlobusSetupCommand {
 
     /// Returns nil if no endpoint was requested.
     private static func endpointFiles(_ invocation: Invocation) throws(CommandFailure) -> EndpointFiles? {
+        let ofModel = [
+            Options.model, Options.weights, Options.serverOptions, Options.account, Options.queue, Options.environment,
+            Options.endpoint, Options.statusEndpoint, JobOptions.startFor,
+        ]
         guard let kind = invocation.text(Options.scheduler) else {
-            let dependent = [
-                Options.style, Options.model, Options.weights, Options.serverOptions, Options.account, Options.queue,
-                Options.environment, Options.computeClientID,
-            ]
-            guard let option = dependent.first(where: { invocation.text($0) != nil }) else { return nil }
-            throw CommandFailure(
-                exitCode: 2, message: "globus setup: \(option.name) needs --scheduler slurm or --scheduler pbs")
+            try invocation.refuse(
+                [Options.style, Options.computeClientID] + ofModel, "needs --scheduler slurm or --scheduler pbs")
+            return nil
         }
         func ask(_ question: String) -> String? {
             guard isatty(0) == 1 else { return nil }
@@ -152,6 +213,11 @@ enum GlobusSetupCommand {
             throw CommandFailure(
                 exitCode: 2, message: "globus setup: invalid style \(Quoting.excerpt(style)): use job or task")
         }
+        var files = EndpointFiles(runsJobs: style == "job", isSlurm: kind == "slurm")
+        if files.runsJobs || !invocation.has(Options.endpoint) {
+            try invocation.refuse([Options.statusEndpoint], "needs --style task and --endpoint")
+        }
+        if files.runsJobs, !ofModel.contains(where: invocation.has) { return files }
         let id = try requiredValue(Options.model)
         let line = invocation.text(Options.serverOptions) ?? ask(Options.serverOptions.summary) ?? ""
         guard let serverOptions = EndpointFiles.words(of: line) else {
@@ -161,12 +227,13 @@ enum GlobusSetupCommand {
                     "globus setup: invalid --server-options \(Quoting.excerpt(line)): write them as for a shell, and close each quotation"
             )
         }
-        return EndpointFiles(
-            runsJobs: style == "job", isSlurm: kind == "slurm", model: id,
+        files.model = EndpointFiles.Model(
+            id: id,
             weights: try requiredValue(Options.weights, default: id), serverOptions: serverOptions,
             account: try requiredValue(Options.account), queue: try requiredValue(Options.queue),
             environment: try requiredValue(Options.environment), gpus: invocation.integer(Options.gpus) ?? 4,
             walltimeHours: invocation.integer(Options.walltime) ?? 12)
+        return files
     }
 
     /// Never replaces a file, which may have been edited.
@@ -179,13 +246,5 @@ enum GlobusSetupCommand {
         }
         try orFail { try PublicFile.write(path, Array(text.utf8)) }
         Output.write("wrote \(path)\n")
-    }
-
-    private static func absolute(_ path: String) -> String {
-        path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
-    }
-
-    private static func shellWord(_ text: String) -> String {
-        EndpointFiles.needsNoQuoting(text) ? text : shellQuoted(text)
     }
 }

@@ -61,7 +61,11 @@ struct EndpointRecipe {
     var installationNote: String? {
         guard path != "\(Environment.value("HOME") ?? "")/\(Self.installedFolder)/\(fileName)" else { return nil }
         return "install its recipe on the login node, as the endpoint's user:\n"
-            + "    install -D -m 644 \(shellWord(path)) ~/\(Self.installedFolder)/\(fileName)"
+            + "    \(Self.installCommand(path: path, fileName: fileName))"
+    }
+
+    static func installCommand(path: String, fileName: String) -> String {
+        "install -D -m 644 \(shellWord(path)) ~/\(installedFolder)/\(fileName)"
     }
 
     private func requireReplace(_ change: NodeFileChange) throws(CommandFailure) {
