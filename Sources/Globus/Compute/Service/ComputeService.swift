@@ -252,10 +252,11 @@ extension ComputeService {
         }
     }
 
-    /// A single failure is not logged: it is retried, or logged as a refusal.
+    /// A single failure is not logged: it is retried, or logged as a refusal. The rate limit has its metric.
     private func recordTaskCall(failure: CallFailure?) {
         let previous = state.withLock { exchange(&$0.taskCallFailure, with: failure) }
-        if let failure, previous != nil { log("calls to Globus Compute fail repeatedly: \(failure.detail)") }
+        guard let failure, previous != nil, failure.kind != .status(429) else { return }
+        log("calls to Globus Compute fail repeatedly: \(failure.detail)")
     }
 }
 
