@@ -74,6 +74,8 @@ def test_a_request_starts_a_job_that_is_released_when_idle(site):
     assert submitted["options"][-6:] == ["-A", "a b", "-N", job["name"], "-l", "walltime=01:30:00"]
     assert SECRET.encode() not in pathlib.Path(f"/proc/{submitted['pid']}/environ").read_bytes()
     assert site.gpu.await_jobs("ended", name="org/m")[0]["detail"] == "no request for 5 s"
+    log = site.gpu.command("jobs", "log", "1").stdout
+    assert "loading org/m" in log and "only on the login node" in log and "is attached" not in log
 
     # What follows the first request may quote prompts.
     with (site.home / f".meshnode/jobs/{job['name']}.log").open("a") as log:
@@ -130,6 +132,25 @@ def test_a_mistake_in_the_recipe_is_named(site):
         assert said in site.call(action="rehearse", model="org-m")["error"]
     site.recipe.unlink()
     assert "org-m.json in MESHNODE_JOBS cannot be read" in site.sites.entry.ask(name="org/m").text
+
+
+def test_a_recipe_that_does_not_fit_its_model_is_a_finding(site):
+    def await_problems(recipe, said):
+        site.recipe.write_text(json.dumps(recipe))
+        site.gpu.reload()
+        wait_for(said, lambda: said in str(site.gpu.plan("org/m")["problems"]), SECONDS)
+
+    await_problems({**RECIPE, "option": []}, 'unknown field "option"')
+    await_problems({"command": ["vllm", "serve", "/w", "--uds", "{socket}"]}, "serves /w instead of org/m")
+    assert "serves /w instead of org/m" in failed_step(site.gpu.path)["says"]
+    await_problems({"command": ["vllm", "serve", "/w", "--served_model_name", "x", "org/m", "--uds={socket}"]}, "[]")
+
+
+def test_doctor_submits_through_the_endpoint_and_quotes_its_refusal(site):
+    site.globus.fault(match={"route": "submit"}, status=422, body={"reason": "'user_runtime' is undefined"}, times=9)
+    result = run("doctor", "--config", site.gpu.path, "--submit", "--json")
+    finding = str(json.loads(result.stdout)["findings"][-1])
+    assert "/submit answered 422: 'user_runtime' is undefined" in finding and "userRuntime" in finding
 
 
 def test_check_says_whether_compute_nodes_reach_the_node(site):

@@ -280,6 +280,9 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
             assert [start["share"] for start in sites.starts()] == [0.5, 0.5]
             assert (tmp_path / "checked").read_text().split().count("0") >= 2
             assert "its job has no command for it" in sites.gpu.ask(name="unknown").text
+            assert "gpus.json in MESHNODE_JOBS has no command for unknown" in str(sites.shared()["problems"])
+            log = sites.gpu.command("jobs", "log", sites.gpu.plan("a")["jobs"][0]["name"]).stdout
+            assert "only on the login node" in log and "is attached" not in log
 
             # A removal replaces no job. A node that starts reads the recipe at once.
             del commands["a"]
@@ -298,7 +301,7 @@ def test_an_endpoint_fixes_the_commands(tmp_path, pbs):  # noqa: F811
     ({}, [{"command": []}], "has no backend.command"),
     ({}, [{"gpus": 0.6}] * 3, "take 2 such jobs; raise max or gpus, or lower a min"),
     ({"gpuMemoryFraction": 90}, [{}], "a number from 0.1 to 1"),
-    ({"scheduler": "globusCompute", "endpoint": ENDPOINT, "gpuCheck": "true"}, [{}], "unknown key"),
+    ({"scheduler": "globusCompute", "endpoint": ENDPOINT, "gpuCheck": "true"}, [{}], "belongs in the recipe"),
     ({"max": 2}, [{}], "a second local job would have the same GPUs"),
     ({"options": ["-p", "gpu"]}, [{}], "unknown key")])
 def test_bad_settings_are_named(tmp_path, job, backends, words):
