@@ -82,8 +82,8 @@ def broker(folder: pathlib.Path) -> Iterator[str]:
 
 
 class Facility(contextlib.ExitStack):
-    def __init__(self, style: str, changes: dict[str, str] | None = None):
-        """`changes` are made to the template of the model's endpoint."""
+    def __init__(self, style: str, changes: dict[str, str] | None = None, is_bare: bool = False):
+        """`changes` are made to the template of the model's endpoint. A bare facility has no endpoint yet."""
         super().__init__()
         self.style, self.endpoint = style, MODEL if style == "task" else "meshnode-jobs"
         self.folder = pathlib.Path(
@@ -97,7 +97,7 @@ class Facility(contextlib.ExitStack):
             self.cloud = Cloud(self.globus.url, self.enter_context(broker(self.folder)), CLIENT)
             self.callback(self.cloud.close)
             self.authority = Authority("tests", self.folder / "ca")
-            self.configuration = self._follow_the_guide({**SMALLER[style], **(changes or {})})
+            self.configuration = {} if is_bare else self._follow_the_guide({**SMALLER[style], **(changes or {})})
             self.hub = self.enter_context(self.node("hub"))
             self.other_server = self.enter_context(inference(self.folder, MODEL))
         except BaseException:
@@ -128,39 +128,46 @@ class Facility(contextlib.ExitStack):
             return output.read()
 
     def setup(self, scheduler: str) -> str:
+        return self.run_setup(
+            "--directory", self.home / scheduler, "--scheduler", scheduler, "--model", MODEL, "--server-options",
+            SERVER_OPTIONS, "--account", "0123", "--queue", "gpu", "--gpus", "1", "--environment",
+            self.home / "environment")
+
+    def run_setup(self, *options: object) -> str:
         secret = self.folder / "globus.secret"
         secret.touch(0o600)
         secret.write_text(SECRET)
         result = run("globus", "setup", "--client-id", CLIENT, "--secret-file", secret, "--auth-url", self.cloud.url,
-                     "--directory", self.home / scheduler, "--scheduler", scheduler, "--style", self.style,
-                     "--model", MODEL, "--server-options", SERVER_OPTIONS, "--account", "0123", "--queue", "gpu",
-                     "--gpus", "1", "--environment", self.home / "environment")
+                     "--style", self.style, *options)
         assert result.returncode == 0, result
         # Here, the node's user is not the one on the login node.
         shutil.copy(secret, self.home)
         subprocess.run(["chown", "-R", f"{USER.pw_uid}:{USER.pw_gid}", self.home], check=True)
         return result.stdout
 
+    def start_endpoints(self, commands: str) -> str:
+        """Runs the commands that `globus setup` has printed."""
+        commands = commands.replace(f"{self.folder}/globus.secret", "~/globus.secret")
+        self.exports = "".join(re.findall(r".*export.*\n", commands))
+        self.callback(subprocess.run,
+                      ["pkill", "-KILL", "--ns", str(os.getpid()), "--nslist", "net", "-U", USER.pw_name])
+        output = self.shell(commands)
+        wait_for("the agents", lambda: sum(one.is_online for one in self.cloud.endpoints.values())
+                 == commands.count(" start "), SECONDS)
+        return output
+
     def _follow_the_guide(self, changes: dict[str, str]) -> dict:
         """Runs the commands that `globus setup` prints, and returns the configuration that it prints."""
         _, _, commands, _, lines, _ = self.setup("slurm").split("\n\n")
-        commands = commands.replace(f"{self.folder}/globus.secret", "~/globus.secret")
         template = self.home / f"slurm/{self.endpoint}.yaml.j2"
         for old, new in changes.items():
             assert old in template.read_text(), old
             template.write_text(template.read_text().replace(old, new))
-        self.exports = "".join(re.findall(r".*export.*\n", commands))
-        self.callback(subprocess.run,
-                      ["pkill", "-KILL", "--ns", str(os.getpid()), "--nslist", "net", "-U", USER.pw_name])
-        self.shell(commands)
-        wait_for("the agents", lambda: sum(one.is_online for one in self.cloud.endpoints.values())
-                 == commands.count(" start "), SECONDS)
+        self.start_endpoints(commands)
         lines = re.sub(r'UUID of ([^"]+)', lambda found: self.cloud.id_of(found[1]), lines)
         lines = re.sub(r"(\w+): ", r'"\1": ', re.sub(r" // .*", "", lines))
         configuration = json.loads(re.sub(r",\s*}", "}", "{" + lines + "}"))
-        services = dict.fromkeys(("auth", "groups", "compute"), self.cloud.url)
-        configuration["authentication"]["globus"]["services"] = services
-        configuration["globusCompute"].update(services=services, statusSeconds=5)
+        configuration["globusCompute"].update(statusSeconds=5)
         configuration["models"][0]["start"]["sites"] = ["hub"]
         configuration["models"][0]["backend"].get("status", {})["intervalSeconds"] = 5
         return configuration

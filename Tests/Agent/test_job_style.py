@@ -106,6 +106,7 @@ def test_servers_answer_while_globus_is_down(facility: Facility, gpu: Node):
         wait_for("status says so", lambda: "new starts wait" in facility.hub.command("status").stdout, SECONDS)
         traffic.await_answer_of(job)
     assert traffic.failures == []
+    assert "calls to Globus Compute fail repeatedly: POST /v" in gpu.log
     gpu.kill()
     gpu.start()
     facility.warm()
