@@ -73,7 +73,8 @@ def test_a_site_with_only_logins_is_checked(site):
         site.globus.fault(match={"route": route}, status=403, body={"message": "not today"}, times=2)
         doctor = run("doctor", "--config", site.path)
         assert doctor.returncode == 1
-        assert all(call in text and "403 (not today)" in text for text in (failed_step(site.path)["says"], doctor.stdout))
+        for text in (failed_step(site.path)["says"], doctor.stdout):
+            assert call in text and "403 (not today)" in text
     site.globus.fault(match={"route": "token"}, status=400, body={"error": "invalid_scope"}, times=3)
     assert all("no token" in step["says"] for step in check(site.path)[1:])
 
