@@ -1,13 +1,16 @@
 # Names for the commands people look for here. Each is one script or one command; none needs make.
-.PHONY: demo install test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
+.PHONY: demo install uninstall test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
 .PHONY: deb rpm tarball packages check-floor check-packages
 
 demo:
 	scripts/demo
 
-# Reads PREFIX and DESTDIR.
+# Both read PREFIX and DESTDIR.
 install:
 	@scripts/install
+
+uninstall:
+	@scripts/install --remove
 
 test:
 	scripts/test

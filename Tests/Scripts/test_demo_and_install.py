@@ -80,6 +80,25 @@ def test_install_builds_the_release_and_installs_it_again(checkout: Checkout, tm
     assert all("--static-swift-stdlib" in build for build in checkout.builds())
 
 
+@pytest.mark.parametrize("place", [["PREFIX={top}/my programs"], ["DESTDIR={top}", "PREFIX=/my programs"]])
+def test_uninstall_removes_exactly_what_was_installed(checkout: Checkout, tmp_path: pathlib.Path, place: list[str]):
+    for name in ("CHANGELOG.md", "docs/old.md", "docs/internals/a.md", "docs/images/a.png", "docs/reference/a.md"):
+        checkout.write(name, "")
+    prefix = tmp_path / "top/my programs"
+    for name in ("share/man/man1/meshnode-mine.1", "share/doc/meshnode/notes.md", "state/meshnode/node.key"):
+        checkout.write(prefix / name, "mine")
+    (prefix / "share/zsh").mkdir()
+    before = set(prefix.rglob("*"))
+    place = [setting.format(top=prefix.parent) for setting in place]
+    checkout.run("make", "install", "PROGRAM=/bin/true", *place)
+    (checkout.root / "docs/old.md").rename(checkout.root / "docs/new.md")
+    checkout.run("make", "install", "PROGRAM=/bin/true", *place)
+    assert (prefix / "share/doc/meshnode/new.md").exists()
+    checkout.run("make", "uninstall", *place)
+    assert set(prefix.rglob("*")) == before
+    assert "give the PREFIX" in checkout.run("make", "uninstall", *place, status=2)
+
+
 def test_a_prefix_that_cannot_be_written_is_named_before_the_build(checkout: Checkout):
     output = checkout.run("make", "install", "PREFIX=/proc/meshnode", status=2)
     assert "cannot write to /proc/meshnode/bin" in output
