@@ -100,10 +100,11 @@ def test_share_twice(shared):
     assert (shared.workstation.shared / "node.json5").read_bytes() == before
 
 
-def test_without_a_server_nothing_is_written(bare_lab):
-    result = bare_lab.workstation.attempt("share")
-    assert result.returncode == 1 and "11434" in result.stderr and "--server" in result.stderr
-    assert not bare_lab.workstation.shared.exists()
+def test_without_a_server_it_starts_and_points_to_add(bare_lab):
+    output = bare_lab.workstation.start("share")
+    assert "11434" in output and "add URL --key-file FILE" in output
+    assert "--queue" not in output and "ssh" not in output
+    assert bare_lab.models(bare_lab.workstation.run("users", "add", "alice", "--key")) == []
 
 
 def test_a_port_in_use(lab):

@@ -115,9 +115,12 @@ extension CommandSpecification {
         CommandSpecification(
             name: .share, summary: "serve this machine's models to your network",
             discussion:
-                "Finds Ollama, vLLM or llama.cpp. The first time, it founds a federation of one in ~/.local/state/meshnode, where "
+                "Finds Ollama, vLLM or llama.cpp, except on a login node; add offers other models. "
+                + "The first time, it founds a federation of one in ~/.local/state/meshnode, where "
                 + "your other commands find it. Nobody gets in before users add. See docs/lab.md.",
-            options: [.server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .systemd]),
+            options: [
+                .server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .localDirectory, .systemd,
+            ]),
         CommandSpecification(
             name: .hostname, summary: "give a shared node another host name or address",
             discussion:

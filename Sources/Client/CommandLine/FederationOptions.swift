@@ -106,10 +106,13 @@ extension OptionSpecification {
 
     package static let sharedAPI = OptionSpecification(
         name: "--listen-api", value: .listenAddress, placeholder: "ADDRESS:PORT",
-        summary: "listen address for clients (default: 0.0.0.0:8101, or the next free port)")
+        summary: "listen address for clients (default: 0.0.0.0:8101, or the next free port; on a login node, loopback)")
     package static let sharedMesh = OptionSpecification(
         name: "--listen-mesh", value: .listenAddress, placeholder: "ADDRESS:PORT",
         summary: "listen address for other nodes (default: on loopback, until federation join)")
+    package static let localDirectory = OptionSpecification(
+        name: "--local-directory", value: .text, placeholder: "DIR",
+        summary: "keep the state below this directory (default: /var/tmp, if your home is not on a local disk)")
     package static let sharedSite = OptionSpecification(
         name: "--site", value: .label, placeholder: "SITE", summary: "the site's name (default: this machine's)")
 }

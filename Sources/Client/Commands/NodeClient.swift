@@ -39,6 +39,7 @@ package struct NodeClient {
         self.node = node.withoutTrailingSlashes
         self.credential = credential
         self.timeoutSeconds = timeoutSeconds
+        if let problem = credential?.recipient?.deliveryProblem { throw CommandFailure(exitCode: 1, message: problem) }
     }
 
     /// The caller's token, if it is an API key.
@@ -61,12 +62,20 @@ package struct NodeClient {
 
     /// - Throws: if the node cannot be reached.
     func send(_ request: WebRequest) throws(CommandFailure) -> WebResponse {
-        do throws(WebError) { return try BlockingHTTP.send(request) } catch {
+        do throws(WebError) { return try transfer(request) } catch {
             let advice =
                 error.code == .tls && BlockingHTTP.rootsFile(for: node) == nil
                 ? "; if the node has a root of its own, name that file in MESHNODE_CA" : ""
             throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)\(advice)")
         }
+    }
+
+    /// Every request goes through here, because a command that watches can outlast its node.
+    func transfer(_ request: WebRequest) throws(WebError) -> WebResponse {
+        if let problem = credential?.recipient?.deliveryProblem {
+            throw WebError(.unreachable, problem, mayHaveArrived: false)
+        }
+        return try BlockingHTTP.send(request)
     }
 
     /// Builds a request that carries the caller's credential.

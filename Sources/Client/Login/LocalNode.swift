@@ -31,7 +31,7 @@ package struct LocalNode: Sendable {
         }
 
         fileprivate init?(ofRunning folder: JoinFolder) {
-            guard StateDirectory.isInUse(folder.stateDirectory),
+            guard StateLink(folder)?.problem == nil, StateDirectory.isInUse(folder.stateDirectory),
                 let bytes = try? PublicFile.read("\(folder.stateDirectory)/\(Self.fileName)"),
                 let address = JSONCoding.decode(Self.self, bytes)
             else { return nil }
@@ -40,8 +40,11 @@ package struct LocalNode: Sendable {
 
         /// Does nothing unless the node has a folder in which commands would look. If it fails, they go by the configuration.
         package func save(for configuration: NodeConfiguration) {
-            let folder = JoinFolder(ConfigurationFile.directory(of: configuration.stateDirectory))
-            guard access(folder.operatorTokenFile, F_OK) == 0 else { return }
+            // The state may be behind a link, and then only the key shows where the folder is.
+            let folders = [configuration.stateDirectory, configuration.trust.keyFile].map {
+                JoinFolder(ConfigurationFile.directory(of: $0))
+            }
+            guard folders.contains(where: { access($0.operatorTokenFile, F_OK) == 0 }) else { return }
             try? PublicFile.write("\(configuration.stateDirectory)/\(Self.fileName)", JSONCoding.encode(self) ?? [])
         }
 
@@ -54,6 +57,8 @@ package struct LocalNode: Sendable {
     package let folder: JoinFolder
     package let address: Address
     private let isAuthority: Bool
+    /// The usual one and the configured one, since the file may have been edited while the node runs.
+    private let stateDirectories: [String]
 
     /// Nil if the node is not running and its configuration cannot be read.
     package init?(_ folder: JoinFolder) {
@@ -63,6 +68,7 @@ package struct LocalNode: Sendable {
         self.folder = folder
         self.address = address
         isAuthority = configuration?.trust.issuer != nil
+        stateDirectories = [folder.stateDirectory, configuration?.stateDirectory].compactMap(\.self)
     }
 
     /// The node of `meshnode share`.
@@ -77,9 +83,28 @@ package struct LocalNode: Sendable {
     /// The node at a URL.
     static func at(_ url: String) -> LocalNode? { all.first { $0.address.matches(url) } }
 
+    /// Why a token that is sent to the node's address now could reach someone else; nil if it cannot.
+    ///
+    /// Without TLS nothing proves who answers, and any user can take a port that is free.
+    var deliveryProblem: String? {
+        guard let url = WebAddress(address.url), url.scheme == "http", url.isLoopback else { return nil }
+        if let problem = StateLink(folder)?.problem { return problem }
+        // A node holds its state before it opens its port, and after it has closed it.
+        let stranger = PortOwners.of(url.port).first { $0 != folder.owner && $0 != 0 }
+        let taken = stranger.map { "user \($0) listens on the port of \(address.url), so no token is sent there" }
+        guard !stateDirectories.contains(where: StateDirectory.isInUse) else { return taken }
+        return "your node is not running: start it with meshnode share" + (taken.map { "; \($0)" } ?? "")
+    }
+
+    /// A token for this node. That of `share` gets it only while it has no `deliveryProblem`.
+    func credential(_ token: String) -> (node: String, CallerCredential) {
+        let isShared = folder.path == JoinFolder.forSharing?.path || StateLink(folder) != nil
+        return (address.url, CallerCredential(token: token, source: .explicit, recipient: isShared ? self : nil))
+    }
+
     /// The operator's token, and the URL to send it to.
     var operatorCredential: (node: String, CallerCredential)? {
         guard let bytes = try? SecretFile.read(folder.operatorTokenFile) else { return nil }
-        return (address.url, CallerCredential(token: SecretText.token(in: bytes), source: .explicit))
+        return credential(SecretText.token(in: bytes))
     }
 }

@@ -170,6 +170,8 @@ package struct CallerCredential: Sendable {
 
     let token: String
     let source: Source
+    /// The node of this machine that alone may get the token.
+    var recipient: LocalNode?
 
     static let defaultNode = "http://127.0.0.1:8101"
 
@@ -180,7 +182,8 @@ package struct CallerCredential: Sendable {
     static func find(_ invocation: Invocation) throws(CommandFailure) -> (node: String, CallerCredential) {
         let node = invocation.text(.node)
         if let token = try explicitToken(invocation) {
-            return (node ?? LocalNode.shared?.address.url ?? defaultNode, CallerCredential(token: token, source: .explicit))
+            if node == nil, let shared = LocalNode.shared { return shared.credential(token) }
+            return (node ?? defaultNode, CallerCredential(token: token, source: .explicit))
         }
         let store = try TokenStore.forCurrentUser()
         let hasLogin = !(try store.read()).federations.isEmpty

@@ -184,7 +184,7 @@ package enum ConfigurationFile {
     }
 
     /// Resolves symbolic links in the part of the path that exists.
-    static func resolvingLinks(_ path: String) -> String {
+    package static func resolvingLinks(_ path: String) -> String {
         guard let found = realpath(path, nil) else {
             guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return path }
             return resolvingLinks(String(path[..<slash])) + path[slash...]

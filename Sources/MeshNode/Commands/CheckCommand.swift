@@ -17,6 +17,7 @@ enum CheckCommand {
         guard let path = invocation.positional(CommandSpecification.file) ?? JoinFolder.shared?.configurationFile else {
             throw CommandFailure(exitCode: 2, message: "check: FILE is missing: \(CommandSpecification.file.summary)")
         }
+        try StateLink.check(file: path)
         let file: CheckedFile
         do throws(ConfigurationErrors) { file = try CheckedFile.load(path: path) } catch {
             if invocation.flag(.json) { Output.write(error.json + "\n") }

@@ -39,6 +39,8 @@ struct StateLocation {
     init(_ invocation: Invocation) throws(CommandFailure) {
         switch (invocation.text(.stateConfig), invocation.text(.stateDirectory)) {
         case (let config?, nil):
+            if invocation.command == .restore, let link = StateLink(ofFile: config) { try LocalState.prepare(link) }
+            try StateLink.check(file: config)
             let (node, files) = try orFail(exitCode: 2) { try NodeConfiguration.loadWithFiles(path: config) }
             directory = node.stateDirectory
             self.files = [ConfigurationFile.absolute(config)] + files

@@ -24,7 +24,9 @@ enum DoctorCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) {
-        let configuration = try ServeCommand.read(invocation.text(.doctorConfig) ?? "")
+        let path = invocation.text(.doctorConfig) ?? ""
+        try StateLink.check(file: path)
+        let configuration = try ServeCommand.read(path)
         let asJSON = invocation.flag(.json)
         if invocation.flag(.firewall) {
             let request = FirewallRequest(configuration)

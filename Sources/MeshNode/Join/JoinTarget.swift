@@ -17,6 +17,7 @@ struct JoinTarget {
             invocation.text(.joinDirectory).map(JoinFolder.init) ?? Self.sharedFolder(joining: federation)
             ?? JoinFolder(site)
         statementsFile = folder.statementsFile
+        try StateLink.check(file: folder.configurationFile)
         let certified = try? SPIFFEID(of: try Certificate(pemFile: folder.certificateFile))
         let isReadable = (try? NodeConfiguration.loadCore(path: folder.configurationFile)) != nil
         // A member's certificate can be replaced even while its configuration has errors.

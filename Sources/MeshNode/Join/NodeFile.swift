@@ -224,7 +224,7 @@ struct NodeAddresses: Sendable, Equatable {
 
     /// The first free port from `first` upwards.
     static func freePort(_ address: String, from first: Int) -> Int {
-        (first..<first + maxPortAttempts).first { isFree(address, $0) } ?? first
+        (first...Int(UInt16.max)).prefix(maxPortAttempts).first { isFree(address, $0) } ?? first
     }
 
     private static func isFree(_ address: String, _ port: Int) -> Bool {

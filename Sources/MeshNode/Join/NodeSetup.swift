@@ -89,7 +89,8 @@ struct NodeSetup {
     /// The command for this program: its bare name if it was invoked that way, otherwise its path.
     static var program: String {
         let invokedAs = CommandLine.arguments.first ?? ""
-        return invokedAs.contains("/") || invokedAs.isEmpty ? ChildProcess.executablePath : invokedAs
+        let isRelative = invokedAs.contains("/") && !invokedAs.hasPrefix("/")
+        return shellWord(isRelative || invokedAs.isEmpty ? ChildProcess.executablePath : invokedAs)
     }
 
     private func text(_ report: Report) -> String {
@@ -154,6 +155,10 @@ struct SystemdUnit {
     let folder: JoinFolder
     /// Whether the node runs a setuid program, as the commands of PBS do to authenticate.
     var needsPrivileges = false
+    /// The only machine on which it starts. All login nodes of a cluster read a user's units from the same home.
+    var host: String?
+    /// The `PATH` that has the scheduler's commands.
+    var searchPath: String?
     let isSystemUnit = geteuid() == 0
 
     var name: String { "meshnode-\(site)-\(node).service" }
@@ -166,30 +171,33 @@ struct SystemdUnit {
 
     /// Renders the unit file (systemd.service(5)). The node finishes its in-flight requests and exits within 30 s of SIGTERM.
     func render() -> String {
-        """
-        [Unit]
-        Description=MeshNode \(site)/\(node) of \(federation)
-        Documentation=file:\(folder.configurationFile.replacing("%", with: "%%"))
-        Wants=network-online.target
-        After=network-online.target
+        let condition = host.map { "\nConditionHost=\($0)" } ?? ""
+        // systemd expands no variables in this setting.
+        let environment = searchPath.map { "\nEnvironment=" + Self.quoted("PATH=\($0)").replacing("$$", with: "$") } ?? ""
+        return """
+            [Unit]
+            Description=MeshNode \(site)/\(node) of \(federation)
+            Documentation=file:\(folder.configurationFile.replacing("%", with: "%%"))
+            Wants=network-online.target
+            After=network-online.target\(condition)
 
-        [Service]
-        Type=notify
-        ExecStart=\(Self.quoted(ChildProcess.executablePath)) serve --config \(Self.quoted(folder.configurationFile))
-        ExecReload=\(Self.quoted(ChildProcess.executablePath)) check \(Self.quoted(folder.configurationFile))
-        ExecReload=/bin/kill -HUP $MAINPID
-        Restart=on-failure
-        RestartSec=5
-        TimeoutStopSec=45
-        WatchdogSec=60
-        LimitNOFILE=65536
-        NoNewPrivileges=\(needsPrivileges ? "no" : "yes")
-        UMask=0077
+            [Service]
+            Type=notify
+            ExecStart=\(Self.quoted(ChildProcess.executablePath)) serve --config \(Self.quoted(folder.configurationFile))
+            ExecReload=\(Self.quoted(ChildProcess.executablePath)) check \(Self.quoted(folder.configurationFile))
+            ExecReload=/bin/kill -HUP $MAINPID
+            Restart=on-failure
+            RestartSec=5
+            TimeoutStopSec=45
+            WatchdogSec=60
+            LimitNOFILE=65536
+            NoNewPrivileges=\(needsPrivileges ? "no" : "yes")
+            UMask=0077\(environment)
 
-        [Install]
-        WantedBy=\(isSystemUnit ? "multi-user.target" : "default.target")
+            [Install]
+            WantedBy=\(isSystemUnit ? "multi-user.target" : "default.target")
 
-        """
+            """
     }
 
     /// Quotes an argument for systemd and escapes specifiers and variables.
@@ -198,6 +206,7 @@ struct SystemdUnit {
         for character in text {
             switch character {
             case "\"", "\\": out += "\\" + String(character)
+            case "\n": out += "\\n"
             case "%": out += "%%"
             case "$": out += "$$"
             default: out.append(character)

@@ -28,16 +28,25 @@ enum ServeCommand {
         let manager = ServiceManager()
         try PackagedService.refuseRoot(in: configuration.stateDirectory)
         Descriptors.raiseLimit()
-        let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
-        onListening()
-        node.run(path, under: manager)
+        try LocalState.holding(StateLink(ofFile: path)) { () throws(CommandFailure) in
+            let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
+            onListening()
+            node.run(path, under: manager)
+        }
     }
 
     /// Loads the configuration and enforces FIPS if it requires that. Call this before anything else uses OpenSSL.
-    static func load(_ path: String) throws(CommandFailure) -> NodeConfiguration {
+    ///
+    /// - Parameter localDirectory: where the node of `share` gets a new state, if it has lost its own.
+    static func load(_ path: String, localDirectory: String? = nil) throws(CommandFailure) -> NodeConfiguration {
         let configuration = try read(path)
         if configuration.fips == .required { try FIPSRequirement.enforce() }
-        return configuration
+        guard let link = StateLink(ofFile: path) else { return configuration }
+        try LocalState.prepare(link, in: localDirectory)
+        // The link may lead somewhere else now.
+        let prepared = try read(path)
+        try LocalState.check(link, leadsTo: prepared.stateDirectory)
+        return prepared
     }
 
     /// Loads the configuration without enforcing FIPS.

@@ -2,6 +2,7 @@ import Backends
 import Client
 import ClientSetup
 import Configuration
+import Glibc
 import Host
 import Trust
 
@@ -12,41 +13,60 @@ enum ShareCommand {
             throw CommandFailure(
                 exitCode: 1, message: "neither HOME nor XDG_STATE_HOME is an absolute path: cannot choose the node's folder")
         }
-        if folder.isComplete {
-            try refuseOtherSettings(invocation, try ServeCommand.read(folder.configurationFile), folder)
-        } else {
-            if let problem = StateDirectory.problem(folder.path) {
-                throw CommandFailure(
-                    exitCode: 1, message: "\(folder.path) cannot hold a node's state: \(problem). XDG_STATE_HOME moves it")
-            }
-            try SharedNodeSetup(folder: folder, invocation: invocation).run()
+        let machine = try SharingMachine(folder)
+        let isNew = !folder.isComplete
+        if isNew { try SharedNodeSetup(folder: folder, machine: machine, invocation: invocation).run() }
+        var configuration = try ServeCommand.load(folder.configurationFile, localDirectory: invocation.text(.localDirectory))
+        if !isNew { try refuseOtherSettings(invocation, configuration, folder) }
+        let state = StateLink(folder).map(LocalState.summary) ?? ""
+        if invocation.flag(.systemd) {
+            try writeUnit(configuration, folder, machine)
+            return Output.write(state + machine.welcome(configuration))
         }
-        let configuration = try ServeCommand.load(folder.configurationFile)
-        if invocation.flag(.systemd) { return try writeUnit(configuration, folder) }
         guard !StateDirectory.isInUse(configuration.stateDirectory) else {
             throw CommandFailure(
                 exitCode: 1,
-                message:
-                    "this machine's models are shared already, at \(configuration.apiURL). To let someone in: \(nextCommand)"
-            )
+                message: "this machine's models are shared already, at \(configuration.apiURL). "
+                    + "To let someone in: \(SharingMachine.inviteCommand)")
         }
-        try ServeCommand.serve(configuration, from: folder.configurationFile) { Output.write(welcome(configuration)) }
+        if machine.isLoginNode { configuration = try avoidStrangersPorts(configuration, folder, invocation) }
+        try ServeCommand.serve(configuration, from: folder.configurationFile) {
+            Output.write(state + machine.welcome(configuration))
+        }
     }
 
-    private static var nextCommand: String { "\(NodeSetup.program) users add NAME" }
-
-    private static func welcome(_ configuration: NodeConfiguration) -> String {
-        let address = WebAddress(configuration.apiURL)
-        let names = ((try? configuration.tls?.authority())?.scopes.flatMap(\.names) ?? []).filter { $0 != address?.host }
-        // An address that this machine has lost is no way to it.
-        let current = names.filter { !HostAndPort.isAddress($0) || ListenAddress(address: $0, port: 0).bindProblem == nil }
-        let others = current.isEmpty ? "" : " (also as \(current.joined(separator: ", ")))"
-        return """
-            the page is at \(configuration.apiURL)\(others)
-            nobody gets in without a key; to let someone in, run in another terminal:
-              \(nextCommand)
-
-            """
+    /// While a node is down, the `share` of another user takes the same ports. Those that no other machine knows can change.
+    private static func avoidStrangersPorts(
+        _ configuration: NodeConfiguration, _ folder: JoinFolder, _ invocation: Invocation
+    )
+        throws(CommandFailure) -> NodeConfiguration
+    {
+        let ports = [
+            (
+                name: "api", address: configuration.listen.api,
+                fixedBy: configuration.advertise.api ?? invocation.text(.sharedAPI)
+            ),
+            (
+                name: "mesh", address: configuration.listen.mesh,
+                fixedBy: configuration.advertise.mesh ?? invocation.text(.sharedMesh)
+            ),
+        ]
+        for (name, address, fixedBy) in ports where PortOwners.of(address.port).contains(where: { $0 != geteuid() }) {
+            guard address.bindProblem != nil else { continue }
+            let free = ListenAddress(
+                address: address.address, port: NodeAddresses.freePort(address.address, from: address.port))
+            guard address.isLoopback, fixedBy == nil, free.bindProblem == nil else {
+                throw CommandFailure(
+                    exitCode: 1,
+                    message:
+                        "another user has taken \(address): change that port wherever \(folder.configurationFile) has it")
+            }
+            var editor = try NodeFileEditor(path: folder.configurationFile)
+            try editor.set(name, of: "listen", to: Quoting.json(free.description))
+            try editor.save()
+            Output.note("warning: another user has taken \(address), so send no key there: listen.\(name) is now \(free)")
+        }
+        return try ServeCommand.read(folder.configurationFile)
     }
 
     /// The options apply only the first time. The same command can be repeated, but another must not seem to have worked.
@@ -67,6 +87,9 @@ enum ShareCommand {
         }
         compare(.sharedAPI, "listen.api") { ListenAddress($0) == listen.api }
         compare(.sharedSite, "site", isSame: sites.contains)
+        compare(.localDirectory, "stateDirectory") {
+            (try? LocalDirectory($0))?.path == ConfigurationFile.directory(of: configuration.stateDirectory)
+        }
         // `hostname` and `federation join` change these, and the command that the user is used to must still work.
         if configuration.formerNames.isEmpty {
             compare(.sharedMesh, "listen.mesh") { ListenAddress($0) == listen.mesh }
@@ -77,6 +100,12 @@ enum ShareCommand {
                 || WebAddress(url).flatMap { try? configuration.tls?.authority()?.covers($0.host) } == true
         }
         guard let (option, field) = differing.first else { return }
+        if option == .localDirectory, StateLink(folder) != nil {
+            throw CommandFailure(
+                exitCode: 2,
+                message: "the node's state is in \(configuration.stateDirectory) already: to move it, stop the node, "
+                    + "move that folder, and point the link \(folder.stateDirectory) to it")
+        }
         throw CommandFailure(
             exitCode: 2,
             message:
@@ -84,12 +113,17 @@ enum ShareCommand {
                 + "and run meshnode share without that option")
     }
 
-    private static func writeUnit(_ configuration: NodeConfiguration, _ folder: JoinFolder) throws(CommandFailure) {
+    private static func writeUnit(_ configuration: NodeConfiguration, _ folder: JoinFolder, _ machine: SharingMachine)
+        throws(CommandFailure)
+    {
         // The unit keeps its name after a join.
         let name = configuration.firstName
-        let unit = SystemdUnit(federation: name.federation, site: name.site, node: name.node, folder: folder)
+        let unit = SystemdUnit(
+            federation: name.federation, site: name.site, node: name.node, folder: folder,
+            needsPrivileges: machine.scheduler == "PBS", host: machine.isLoginNode ? NodeName.hostName : nil,
+            searchPath: machine.scheduler == nil ? nil : Environment.value("PATH"))
         try orFail { try PublicFile.write(unit.path, Array(unit.render().utf8)) }
         let linger = unit.isSystemUnit ? "" : "  loginctl enable-linger    # keeps it running after you log out\n"
-        Output.write("start it:\n  \(unit.command)\n\(linger)" + welcome(configuration))
+        Output.write("start it:\n  \(unit.command)\n\(linger)")
     }
 }

@@ -9,28 +9,36 @@ import Trust
 /// The first `meshnode share`: founds a federation of one, and writes its node. An interrupted setup can be run again.
 struct SharedNodeSetup {
     let folder: JoinFolder
+    let machine: SharingMachine
     let invocation: Invocation
 
     /// Checks all that can fail for a reason of the user's before it writes anything.
     func run() throws(CommandFailure) {
+        let localDirectory = try chooseLocalDirectory()
         let detected = try detectServers()
         let (addresses, names) = try addresses()
         try orFail { try SecretFile.makeDirectory(folder.path) }
         let lock = try FileLock.take("\(folder.path)/setup.lock", seconds: Self.lockSeconds)
         defer { withExtendedLifetime(lock) {} }
         guard !folder.isComplete else { return }
+        if let localDirectory { try LocalState.create(for: folder, in: localDirectory) }
+        if let link = StateLink(folder) { try LocalState.prepare(link, in: invocation.text(.localDirectory)) }
 
         let earlier = try? SPIFFEID(of: try Certificate(pemFile: folder.certificateFile))
         let site = invocation.text(.sharedSite) ?? earlier?.site ?? MachineNames.label
         let firstNode = FirstNode(
             authority: try orFail { try authority(of: site) }, directory: folder.federationDirectory, site: site)
         let response = try firstNode.certify(earlier?.node ?? MachineNames.label, in: folder, names: [], domains: [])
+        if let link = StateLink(folder) { LocalState.keepStatements(link) }
         if !addresses.api.isLoopback { try folder.makeAPIRoot(for: names) }
         try NodeSetup(
             folder: folder, response: response, addresses: addresses, detected: detected, relays: [],
             proxy: NodeSetup.environmentProxy(), isAuthority: true, isShared: true
         ).write()
         for server in detected.servers { Output.write("found \(server.url): \(server.summary)\n") }
+        if machine.isLoginNode, !hasAPIAddress {
+            Output.write("the API is on loopback, since no --listen-api is given\n")
+        }
         Output.write("set up \(site) in \(folder.path); its settings are in node.json5\n")
         Output.write("the passphrase of the federation's root key is in \(folder.passphraseFile)\n")
     }
@@ -39,25 +47,39 @@ struct SharedNodeSetup {
 
     // MARK: Checks
 
+    /// Nil if the state has its place: in the node's folder, or where an interrupted setup has put it.
+    private func chooseLocalDirectory() throws(CommandFailure) -> LocalDirectory? {
+        let given = invocation.text(.localDirectory)
+        guard StateLink(folder) == nil, given != nil || StateDirectory.problem(folder.stateDirectory) != nil else {
+            return nil
+        }
+        return try LocalDirectory.choose(given: given)
+    }
+
+    private var hasAPIAddress: Bool { invocation.text(.sharedAPI) != nil || invocation.text(.advertiseAPI) != nil }
+
     /// Without `--server`, only servers that list their models are taken: other programs use the same ports.
     private func detectServers() throws(CommandFailure) -> DetectedServices {
-        var detected = try DetectedServices.probeMachine(servers: invocation.list(.server))
-        guard invocation.list(.server) == nil else { return detected }
+        if let servers = invocation.list(.server) { return try DetectedServices.probeMachine(servers: servers) }
+        if let sign = machine.signOfLoginNode {
+            Output.write("this seems to be a login node (\(sign)): its servers may be strangers', so none is taken\n")
+            return try DetectedServices.probeMachine(servers: [])
+        }
+        var detected = try DetectedServices.probeMachine(servers: nil)
         let others = detected.servers.compactMap { server in server.problem.map { "; at \(server.url), \($0)" } }
         detected.servers.removeAll { $0.models == nil }
         guard detected.servers.isEmpty else { return detected }
         let ports = DetectedServices.defaultPorts.map(String.init).joined(separator: ", ")
-        throw CommandFailure(
-            exitCode: 1,
-            message: "no inference server was found at this machine's ports \(ports)\(others.joined()). Start one, such as "
-                + "with ollama serve, or name it: meshnode share --server http://HOST:PORT")
+        Output.write("no inference server was found at this machine's ports \(ports)\(others.joined())\n")
+        return detected
     }
 
     /// - Returns: also the names for which the API's root is to vouch.
     private func addresses() throws(CommandFailure) -> (NodeAddresses, names: [String]) {
         var invocation = invocation
+        let apiAddress = machine.isLoginNode && !hasAPIAddress ? "127.0.0.1" : "0.0.0.0"
         for (option, address, port) in [
-            (OptionSpecification.sharedAPI, "0.0.0.0", NodeAddresses.defaultAPIPort),
+            (OptionSpecification.sharedAPI, apiAddress, NodeAddresses.defaultAPIPort),
             (.sharedMesh, "127.0.0.1", NodeAddresses.defaultMeshPort),
         ] {
             if let given = invocation.text(option).flatMap({ ListenAddress($0) }) {

@@ -63,7 +63,7 @@ package struct StatementStore: Sendable {
     }
 
     /// Enough for a full ledger of typically sized statements.
-    private static let maximumBytes = 64 << 20
+    package static let maximumBytes = 64 << 20
 
     package static func isBundle(_ token: [UInt8]) -> Bool {
         (try? Statement(unverified: token)).map { if case .bundle = $0.body { true } else { false } } ?? false

@@ -175,7 +175,7 @@ extension NodeClient {
         upload.reportStall(until: isDone)
         let response: WebResponse
         do throws(WebError) {
-            response = try BlockingHTTP.send(request)
+            response = try transfer(request)
             upload.clearProgress()
         } catch {
             upload.clearProgress()
@@ -198,6 +198,6 @@ extension NodeClient {
         request.sink = download
         request.timeoutSeconds = Self.transferTimeoutSeconds
         request.stallSeconds = Self.stallSeconds
-        return try BlockingHTTP.send(request)
+        return try transfer(request)
     }
 }

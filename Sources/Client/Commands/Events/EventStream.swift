@@ -47,7 +47,7 @@ final class EventStream: WebResponseSink {
         request.sink = self
         request.timeoutSeconds = Self.maximumStreamSeconds
         request.stallSeconds = Self.stallSeconds
-        return try BlockingHTTP.send(request)
+        return try client.transfer(request)
     }
 }
 
