@@ -1,6 +1,6 @@
 # Names for the commands people look for here. Each is one script or one command; none needs make.
 .PHONY: demo install uninstall test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
-.PHONY: deb rpm tarball packages check-floor check-packages
+.PHONY: deb rpm tarball wheel packages check-floor check-packages
 
 demo:
 	scripts/demo
@@ -33,11 +33,11 @@ bench-globus:
 fuzz:
 	scripts/fuzz
 
-deb rpm tarball:
+deb rpm tarball wheel:
 	scripts/package $@
 
 packages:
-	scripts/package deb rpm tarball
+	scripts/package deb rpm tarball wheel
 
 check-floor:
 	scripts/check-floor

@@ -35,6 +35,11 @@ jobs:
             echo "::error::the tag is $GITHUB_REF_NAME, but the program is $version"
             exit 1
           fi
+      - name: Install the wheel, and run its program
+        run: |
+          python3 -m venv /tmp/wheel
+          /tmp/wheel/bin/pip install --no-index .build-packages/meshnode-*.whl
+          /tmp/wheel/bin/meshnode --version
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.machine }}

@@ -13,7 +13,7 @@ TOOLS = pathlib.Path(sys.executable).parent
 
 
 def packages() -> list[pathlib.Path]:
-    return sorted(path for kind in ("*.deb", "*.rpm", "*.tar.gz") for path in PACKAGES.glob(kind))
+    return sorted(path for kind in ("*.deb", "*.rpm", "*.tar.gz", "*.whl") for path in PACKAGES.glob(kind))
 
 
 def test_every_package_is_in_the_sums():
