@@ -213,8 +213,9 @@ struct NodeFileChange {
 
     private func write(_ bytes: [UInt8], to file: SideFile) throws(CommandFailure) {
         let directory = ConfigurationFile.directory(of: file.path)
+        let isNewDirectory = !FileText.exists(directory)
         try orFail {
-            if file.isSecret || !FileText.exists(directory) { try SecretFile.makeDirectory(directory) }
+            if file.isSecret || isNewDirectory { try SecretFile.makeDirectory(directory) }
             file.isSecret ? try SecretFile.write(file.path, bytes) : try PublicFile.write(file.path, bytes)
         }
         // The node runs as the owner of its state.
@@ -222,7 +223,8 @@ struct NodeFileChange {
         guard geteuid() == 0, directory.hasPrefix("\(folder.path)/"),
             stat(configuration.stateDirectory, &owner) == 0 || stat(path, &owner) == 0
         else { return }
-        for written in [directory, file.path] { lchown(written, owner.st_uid, owner.st_gid) }
+        if file.isSecret || isNewDirectory { lchown(directory, owner.st_uid, owner.st_gid) }
+        lchown(file.path, owner.st_uid, owner.st_gid)
     }
 
     private func withoutChange(_ failure: CommandFailure) -> CommandFailure {
