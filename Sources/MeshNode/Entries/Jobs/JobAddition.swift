@@ -190,6 +190,7 @@ struct JobAddition {
         }
         let cache = place.isElsewhere ? "the Hugging Face cache of the jobs' user" : HubCache.folder
         guard !place.isLocal else { return "its first start downloads the weights to \(cache)" }
+        if place.resources?.setup?.contains("HF_HUB_OFFLINE") == true { return "the weights must be in \(cache)" }
         return
             "if compute nodes have no internet, the weights must be in \(cache): give --setup 'export HF_HUB_OFFLINE=1', and run\n"
             + "    hf download \(repository)\(revision.map { " --revision \(shellWord($0))" } ?? "")"
