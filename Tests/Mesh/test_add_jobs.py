@@ -62,13 +62,16 @@ def test_a_job_on_another_host_answers_the_printed_request_without_a_restart(lab
 
     output = login.run(*add)
     assert "reloaded the node" in output and "restart" not in output
-    answer = login.execute("sh", "-c", re.search("ask it:\n(.*)\nor about", output, re.DOTALL)[1])
+    request = re.search("ask it:\n(.*)\nor about", output, re.DOTALL)[1]
+    answer = login.execute("sh", "-c", request)
     assert json.loads(answer.stdout)["choices"][0]["message"]["content"] == "1 Name the capital of France."
     assert not list(lab.folder.rglob("pwned"))
     assert "loopback" not in login.attempt("federation", "invite", "second").stderr
 
     login.run("remove", "tiny")
     wait_for("the job ends", lambda: slurm_stand_in.read_jobs(lab.slurm)[0]["state"] != "RUNNING", SECONDS)
+    login.stop()
+    assert "your node is not running" in login.execute("sh", "-c", request).stderr
 
 
 def test_a_model_with_a_batch_is_removed_only_by_force(lab, model):

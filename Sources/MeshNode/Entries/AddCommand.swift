@@ -53,9 +53,12 @@ enum AddCommand {
         let roots = node?.address.rootsFile.flatMap { url.hasPrefix("https:") ? " --cacert \(shellWord($0))" : nil } ?? ""
         // In an argument of curl, other users of the machine could read the token.
         let token = node.map { "$(cat \(shellWord($0.folder.operatorTokenFile)))" } ?? "$\(ClientKey.variable)"
+        // While the node is down, another user may have its port. A command of the node's own fails then, and curl would not.
+        let isShared = change.path == JoinFolder.shared?.configurationFile
+        let check = isShared && url.hasPrefix("http:") ? "\(shellWord(NodeSetup.program)) peers >/dev/null && " : ""
         let curl = """
             ask it:
-              echo "Authorization: Bearer \(token)" |
+              \(check)echo "Authorization: Bearer \(token)" |
                 curl -sS\(roots) \(shellWord(url + request.path)) -H @- -H 'Content-Type: application/json' \\
                 \(deadline)-d \(shellQuoted(request.body(model: model).inline))
 
