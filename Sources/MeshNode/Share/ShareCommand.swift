@@ -92,7 +92,12 @@ enum ShareCommand {
         }
         // `hostname` and `federation join` change these, and the command that the user is used to must still work.
         if configuration.formerNames.isEmpty {
-            compare(.sharedMesh, "listen.mesh") { ListenAddress($0) == listen.mesh }
+            compare(.sharedMesh, "listen.mesh") { text in
+                let given = ListenAddress(text)
+                let isOpenedByAdd =
+                    given?.isLoopback == true && listen.mesh.isWildcard && !configuration.submittedJobs.isEmpty
+                return given == listen.mesh || isOpenedByAdd && given?.port == listen.mesh.port
+            }
             compare(.advertiseMesh, "advertise.mesh") { configuration.advertise.mesh == "https://\($0)" }
         }
         compare(.advertiseAPI, "advertise.api") { url in
