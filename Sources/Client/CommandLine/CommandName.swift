@@ -1,8 +1,7 @@
 /// The commands of the program; the raw value is what is typed.
 package enum CommandName: String, CaseIterable, Sendable {
-    case demo, up, simulate, share, hostname, serve, reload, status, top, events, history, models, route, why, receipts,
-        usage
-    case add, remove
+    case demo, up, simulate, share, hostname, add, remove, serve, reload
+    case status, top, events, history, models, route, why, receipts, usage
     case usageReport = "usage report"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"
