@@ -235,7 +235,8 @@ package final class BackendsCapability: Capability {
         }
     }
 
-    private func publishModels() async {
+    /// Returns once the routing view has the models as they are now.
+    package func publishModels() async {
         await mesh.serve {
             isPublicationPending.store(false, ordering: .sequentiallyConsistent)
             return refreshServedModels()

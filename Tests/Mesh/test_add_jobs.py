@@ -25,11 +25,6 @@ def write_script(path, text):
     path.chmod(0o755)
 
 
-def await_offer(command):
-    """A node publishes that it can start a model a moment after its reload."""
-    wait_for("a start is offered", lambda: '"start":{' in command("route", "tiny", "--json").stdout, SECONDS)
-
-
 @pytest.fixture
 def model(tmp_path):
     """The arguments of `add` for a model named `tiny`. Its server ends unless it finds the weights."""
@@ -67,7 +62,6 @@ def test_a_job_on_another_host_answers_the_printed_request_without_a_restart(lab
 
     output = login.run(*add)
     assert "reloaded the node" in output and "restart" not in output
-    await_offer(login.attempt)
     request = re.search("ask it:\n(.*)\nor about", output, re.DOTALL)[1]
     answer = login.execute("sh", "-c", request)
     assert json.loads(answer.stdout)["choices"][0]["message"]["content"] == "1 Name the capital of France."
@@ -84,7 +78,6 @@ def test_a_model_with_a_batch_is_removed_only_by_force(lab, model):
     login = lab.workstation
     (lab.slurm / "gpu.full").touch()
     login.run("add", *model, "--scheduler", "slurm")
-    await_offer(login.attempt)
     (login.home / "table.csv").write_text("id,text\n1,Hello\n")
     login.run("batch", "submit", "table.csv", "--model", "tiny", "--prompt", "{text}")
     wait_for("a job is queued", lambda: slurm_stand_in.read_jobs(lab.slurm), SECONDS)
@@ -107,7 +100,6 @@ def test_any_nodes_file_takes_a_model_for_its_own_gpus_and_for_one_person(tmp_pa
         node = sites.gpu
         result = run("add", *model, "--scheduler", "local", "--offer", "me", "--config", node.path)
         assert "signalled the node" in result.stdout, result.stderr
-        await_offer(node.command)
         try:
             assert node.ask(name="tiny", headers=OPERATOR).status_code == 200
             assert node.ask(name="tiny").status_code == 403

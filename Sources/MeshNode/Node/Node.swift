@@ -63,6 +63,7 @@ final class Node {
     private let ports: Ports
     private let meshService: HTTPService
     private let capabilities: [any Capability]
+    private let backends: BackendsCapability
     private let reloads = ReloadRequests()
     /// The active configuration.
     private var configuration: NodeConfiguration
@@ -91,6 +92,7 @@ final class Node {
 
         let list = try CapabilityList(parts)
         capabilities = list.all
+        backends = list.backends
         var registry = list.registry
         ports.register(in: &registry)
         reloads.register(in: &registry)
@@ -180,6 +182,8 @@ final class Node {
             for apply in steps { apply() }
             configuration = next
             announceAddress()
+            // Whoever has asked for the reload may send a request for a new model as soon as it is answered.
+            Blocking.run { [backends] in await backends.publishModels() }
             return .success(report(change))
         } catch {
             for line in error.message.split(separator: "\n") { log.error("\(line)") }
