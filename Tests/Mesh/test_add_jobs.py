@@ -99,7 +99,7 @@ def test_any_nodes_file_takes_a_model_for_its_own_gpus_and_for_one_person(tmp_pa
     with Sites(tmp_path, []) as sites:
         node = sites.gpu
         result = run("add", *model, "--scheduler", "local", "--offer", "me", "--config", node.path)
-        assert "signalled the node" in result.stdout, result.stderr
+        assert "reloaded the node" in result.stdout, result.stderr
         try:
             assert node.ask(name="tiny", headers=OPERATOR).status_code == 200
             assert node.ask(name="tiny").status_code == 403

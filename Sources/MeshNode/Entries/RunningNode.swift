@@ -28,7 +28,7 @@ struct RunningNode {
 
     /// Has the node read its file again: by its API, or else by a signal.
     ///
-    /// - Returns: nil after a signal, whose outcome is only in the node's log.
+    /// - Returns: nil after a signal to a node of an earlier release, whose outcome is only in its log.
     func reload() throws(CommandFailure) -> ReloadOutcome? {
         var failure = CommandFailure(
             exitCode: 1, message: "the running node cannot be reloaded from here: run this as its user, or stop it first")
@@ -38,8 +38,9 @@ struct RunningNode {
                 failure = error
             }
         }
-        guard let process, kill(process, SIGHUP) == 0 else { throw failure }
-        return nil
+        return try ReloadReport(stateDirectory: stateDirectory).read { () throws(CommandFailure) in
+            guard let process, kill(process, SIGHUP) == 0 else { throw failure }
+        }
     }
 
     /// The node that has the state's lock open. Other commands take that lock too, and a SIGHUP would end them.

@@ -132,7 +132,7 @@ final class Node {
             case SIGHUP:
                 manager.notify(.reloading)
                 reloads.answer {
-                    let result = reload(path)
+                    let result = ReloadReport(stateDirectory: configuration.stateDirectory).write { reload(path) }
                     manager.notify(.ready, Self.summary(of: result))
                     return result
                 }

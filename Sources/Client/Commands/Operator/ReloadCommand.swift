@@ -3,7 +3,7 @@ import Host
 import Transport
 
 /// What a reload has done. Settings go by their names in the file.
-package struct ReloadOutcome: Decodable, Sendable {
+package struct ReloadOutcome: Codable, Sendable {
     package var applied: [String]
     /// The changed settings that need a restart.
     package var waiting: [String]
@@ -44,7 +44,13 @@ package enum ReloadCommand {
         guard response.status == 422, let message = ErrorBody.message(response.body) else {
             throw CommandFailure(exitCode: 1, message: client.explain(response))
         }
+        throw refusal(message)
+    }
+
+    /// - Parameter message: the errors that the node has found in its file, one on each line.
+    package static func refusal(_ message: String) -> CommandFailure {
         let errors = message.split(separator: "\n").map { Quoting.cut(String($0), scalars: maxLineScalars) + "\n" }
-        throw CommandFailure(exitCode: 2, message: errors.joined() + "not reloaded: the previous configuration stays active")
+        return CommandFailure(
+            exitCode: 2, message: errors.joined() + "not reloaded: the previous configuration stays active")
     }
 }
