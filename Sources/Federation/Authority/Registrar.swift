@@ -117,7 +117,7 @@ final class Registrar: Enrolment {
 
     /// Prevents assigning a site name twice by mistake.
     private func checkSite(_ request: InviteRequest, now: Int64) async throws(APIError) {
-        let isRevoked = ledger.revocation(site: request.site, node: "-", notBefore: 0, now: now) != nil
+        let isRevoked = ledger.isRevoked(site: request.site, now: now)
         var isKnown = ledger.admission(of: request.site) != nil && !isRevoked
         isKnown = isKnown || mesh().nodes.contains { $0.id.site == request.site && $0.state == .alive }
         if !isKnown, !isRevoked { isKnown = (try? await store.hasMembers(site: request.site)) ?? false }

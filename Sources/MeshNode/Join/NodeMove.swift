@@ -37,12 +37,7 @@ struct NodeMove {
     private static func sitesCertified(by configuration: NodeConfiguration) throws(CommandFailure) -> [String] {
         guard configuration.trust.issuer != nil else { return [] }
         let ledger = try MeshTrust.open(configuration, Logger(level: .error, json: false, source: "join")).0.ledger
-        let admitted = ledger.held.compactMap {
-            if case .admission(let admission) = $0.statement.body { admission.site } else { nil }
-        }
-        return admitted.filter { site in
-            site != configuration.site && ledger.revocation(site: site, node: "", notBefore: .min, now: PeerGate.now) == nil
-        }.sorted()
+        return ledger.memberSites(now: PeerGate.now).filter { $0 != configuration.site }
     }
 
     /// Fails if the settings would not be valid in the new federation. Call this before the invitation is used up.

@@ -83,6 +83,9 @@ public struct Revocation: Codable, Sendable, Equatable {
     public var expires: UInt64
     public var reason: String
 
+    /// The reason of a revocation for which the member itself has asked.
+    public static let departureReason = "it has left the federation"
+
     public init(site: String, node: String? = nil, revokedAt: UInt64, expires: UInt64, reason: String) {
         self.site = site
         self.node = node
