@@ -95,7 +95,7 @@ extension TrustService {
         async
     {
         let gate = trust.gate
-        await mesh.forget { gate.isWithdrawn($0, $1) }
+        await mesh.forgetNodes(withdrawnBy: gate)
         guard !revoked.isEmpty else { return }
         let revokedPeers = peers.filter { Self.isRevoked($0.id, by: revoked) }
         gate.beginRevocationNotice(to: revokedPeers.map(\.id))

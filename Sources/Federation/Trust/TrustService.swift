@@ -145,9 +145,15 @@ package actor TrustService {
             )
         }
         guard !meshState.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
-            meshState.blocks.current == nil, let address = recovery.addresses.randomElement()
+            meshState.blocks.current == nil
         else { return }
-        Task(executorPreference: loop) { _ = await self.recover(at: address, request: nil) }
+        Task(executorPreference: loop) {
+            let former = await self.mesh.formerMemberAddresses
+            guard let address = self.recovery.addresses.filter({ !former.contains($0.description) }).randomElement() else {
+                return
+            }
+            _ = await self.recover(at: address, request: nil)
+        }
     }
 
     func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Response, RenewalFailure> {

@@ -116,6 +116,7 @@ extension GossipMachine {
         let busy = pending.values.map(\.contact.address)
         let candidates = seeds.filter { seed in
             guard !busy.contains(seed.address), isAlone || !seed.isRemembered else { return false }
+            guard !formerMemberAddresses.contains(seed.address) else { return false }
             guard let node = seed.node, let entry = nodes[node] else { return true }
             return !entry.isLive
         }

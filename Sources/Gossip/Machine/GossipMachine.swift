@@ -18,6 +18,8 @@ public struct GossipMachine: Sendable {
     var random: SeededGenerator
     var seeds: [Seed]
     var seedIndex = 0
+    /// The addresses of nodes that are no longer members. No seed among them is tried.
+    public var formerMemberAddresses: Set<String> = []
 
     var nodes: NodeTable
     var active = ActiveView()

@@ -21,8 +21,12 @@ extension Doctor {
 
     mutating func checkReachability(_ worker: Worker, _ trust: MeshTrust, _ links: MeshLinks, isRunning: Bool) {
         let relays = configuration.outbound?.carriers ?? []
-        let seeds = Array((relays + configuration.seeds.filter { !relays.contains($0) }).prefix(Self.maximumSeeds))
-        let known = knownPeers
+        let peers = KnownPeers(of: configuration, ledger: trust.ledger)
+        let former = configuration.seeds.filter { peers.formerMemberAddresses.contains($0.description) }
+        add(former.map { .ok("seed", "\($0) is no longer a member, and is not dialed: you can remove it from seeds") })
+        let seeds = Array(
+            (relays + configuration.seeds.filter { !(relays + former).contains($0) }).prefix(Self.maximumSeeds))
+        let known = Self.lastRunning(among: peers)
         let addresses = seeds + known.map(\.address).filter { !seeds.contains($0) }.prefix(Self.maximumPeers)
         // An authority needs none, because the nodes that it invites have it as their seed.
         if seeds.isEmpty, configuration.trust.issuer == nil {
@@ -73,14 +77,9 @@ extension Doctor {
         }
     }
 
-    /// The other nodes in this node's saved view of the mesh, from its current or last run.
-    private var knownPeers: [(address: HostAndPort, site: String)] {
-        let path = configuration.stateDirectory + "/" + KnownPeerWriter.fileName
-        let nodes = (try? KnownPeerStore.readOnly(at: path, now: Int64(wallSeconds()))) ?? []
-        return nodes.filter {
-            $0.state != "dead" && $0.state != "left" && ($0.site, $0.node) != (configuration.site, configuration.node)
-        }
-        .compactMap { node in HostAndPort(node.address).map { ($0, node.site) } }
+    private static func lastRunning(among peers: KnownPeers) -> [(address: HostAndPort, site: String)] {
+        peers.members.filter { !["dead", "left", KnownPeerStore.goneState].contains($0.state) }
+            .compactMap { node in HostAndPort(node.address).map { ($0, node.site) } }
     }
 
     /// Probes all addresses concurrently, because an unresponsive one takes the full timeout.

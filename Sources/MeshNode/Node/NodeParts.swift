@@ -50,16 +50,19 @@ struct NodeParts {
         let choice = Choice()
         recorder = try UsageRecorder(environment, choice: choice, proxy: links.proxy)
         path = Self.requestPath(environment, choice, trust, access, quotas, recorder, ports.memory)
-        let (memory, remembered) = KnownPeerWriter.open(
-            directory: configuration.stateDirectory, me: environment.me, thread: environment.disk, log: log)
+        let (memory, peers) = KnownPeerWriter.open(
+            directory: configuration.stateDirectory, me: environment.me, ledger: trust.ledger, thread: environment.disk,
+            log: log)
+        let remembered = peers.fallbackAddresses
         recovery = Recovery(configuration, remembered: remembered, dialPath: links.dialPath)
         let expectsOthers = !(configuration.seeds.isEmpty && remembered.isEmpty && configuration.outbound == nil)
         let generations = GenerationStore(directory: configuration.stateDirectory, log: log)
-        let machine = GossipMachine(
+        var machine = GossipMachine(
             federation: configuration.federation, me: environment.me, generation: try generations.next(),
             settings: configuration.gossip, seeds: configuration.seeds.map(\.description), remembered: remembered,
             random: UInt64.random(in: 0 ... .max), now: Instant(nanoseconds: mesh_monotonic_ns()), wallSeconds: wallSeconds()
         )
+        machine.formerMemberAddresses = peers.formerMemberAddresses
         var identity = Identity(
             api: ports.apiURL, mesh: ports.meshURL, certificate: Base64.encode(trust.current.certificate.der),
             certificateExpires: UInt64(max(0, trust.current.certificate.notAfter)), software: Version.text,

@@ -1,3 +1,4 @@
+import Gossip
 import Storage
 
 /// Persists the last known peers across restarts, as addresses to try when no seed responds. The data is only a hint: it is never shown, used for
@@ -14,10 +15,12 @@ package actor KnownPeerStore {
         /// `host:port` of its mesh port.
         package var address: String
         var generation: UInt64
-        /// The node's gossip state.
+        /// The node's gossip state, or `goneState`.
         package var state: String
         /// Seconds since 1970.
         package var lastContactAt: Int64
+
+        package var id: NodeID { NodeID(site: site, node: node) }
     }
 
     /// The result of opening the store.
@@ -40,6 +43,9 @@ package actor KnownPeerStore {
     package static let maxNodes = 1024
     /// A node that has not been seen for this long is deleted.
     package static let keptSeconds: Int64 = 30 * 86_400
+
+    /// The state of a former member. Its row does not age, because its address may still be among the seeds.
+    package static let goneState = "gone"
 
     /// Rows dated further than this in the future are ignored.
     private static let maxFutureSeconds: Int64 = 86_400
@@ -82,7 +88,7 @@ package actor KnownPeerStore {
                 try insert.run()
                 insert.reset()
             }
-            var old = try database.prepare("DELETE FROM nodes WHERE heardAt < ?1")
+            var old = try database.prepare("DELETE FROM nodes WHERE heardAt < ?1 AND state <> '\(Self.goneState)'")
             try old.bind(1, now - Self.keptSeconds)
             try old.run()
             var excess = try database.prepare(
@@ -99,7 +105,8 @@ package actor KnownPeerStore {
     private static func read(_ database: borrowing Database, now: Int64) throws(StorageError) -> [Node] {
         var rows = try database.prepare(
             """
-            SELECT site, node, address, generation, state, heardAt FROM nodes WHERE heardAt BETWEEN ?1 AND ?3
+            SELECT site, node, address, generation, state, heardAt FROM nodes
+            WHERE (heardAt >= ?1 OR state = '\(goneState)') AND heardAt <= ?3
             ORDER BY state = 'alive' DESC, heardAt DESC, site, node LIMIT ?2
             """)
         try rows.bind(1, now - keptSeconds)

@@ -5,6 +5,7 @@ import Host
 import Routing
 import Storage
 import Synchronization
+import Trust
 
 /// Saves the last known mesh off the event loop: changes every 30 seconds, and everything at shutdown.
 ///
@@ -12,12 +13,12 @@ import Synchronization
 package final class KnownPeerWriter {
     private let writer: Writer
     private var saved: [NodeID: KnownPeerStore.Node] = [:]
+    /// The rows of the nodes that are not in the view: those of earlier runs, and those that gossip has dropped.
+    private var absent: [NodeID: KnownPeerStore.Node] = [:]
     private var nextSaveAt: UInt64 = 0
     private var lastView: RoutingView?
 
     package static let fileName = "mesh.db"
-    /// Maximum number of saved addresses that are tried when no seed responds.
-    static let maxFallbackAddresses = 64
     private static let saveIntervalSeconds: UInt64 = 30
     /// Interval between checks that find nothing to write. A check reads all nodes, so a large mesh gets a second for each ten.
     private static let checkIntervalSeconds: UInt64 = 5
@@ -47,22 +48,25 @@ package final class KnownPeerWriter {
         }
     }
 
-    private init(_ writer: Writer) { self.writer = writer }
+    private init(_ writer: Writer, stored: [KnownPeerStore.Node]) {
+        self.writer = writer
+        for row in stored { absent[row.id] = row }
+    }
 
-    /// - Returns: the writer, or nil if the database cannot be opened, and the addresses to try when no seed responds.
+    /// - Returns: the writer, or nil if the database cannot be opened, and the peers of earlier runs.
     package static func open(
-        directory: String, me: NodeID, thread: StorageThread, log: Logger
-    ) -> (writer: KnownPeerWriter?, remembered: [String]) {
+        directory: String, me: NodeID, ledger: TrustLedger, thread: StorageThread, log: Logger
+    ) -> (writer: KnownPeerWriter?, peers: KnownPeers) {
         do throws(StorageError) {
             let opened = try KnownPeerStore.open(directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }
             let others = opened.nodes.filter { $0.site != me.site || $0.node != me.node }
-            return (KnownPeerWriter(Writer(opened.store, log)), others.prefix(maxFallbackAddresses).map(\.address))
+            return (KnownPeerWriter(Writer(opened.store, log), stored: others), KnownPeers(others, ledger: ledger))
         } catch {
             log.warning("the last known mesh cannot be saved, this node needs its seeds: \(error.message)")
-            return (nil, [])
+            return (nil, KnownPeers([], ledger: ledger))
         }
     }
 
@@ -93,6 +97,19 @@ package final class KnownPeerWriter {
         await writer.write(changed, now)
     }
 
+    /// Marks the nodes that are no longer members, and returns their addresses. Call this while the view still has them.
+    func markFormerMembers(in mesh: MeshView, me: NodeID, ledger: TrustLedger) -> Set<String> {
+        let now = PeerGate.now
+        var rows = absent.merging(saved) { $1 }
+        for node in mesh.nodes where node.id != me { rows[node.id] = row(node, mesh.at, now) }
+        let peers = KnownPeers(rows.values, ledger: ledger)
+        var marked = peers.gone.filter { $0.state != KnownPeerStore.goneState }
+        for index in marked.indices { marked[index].state = KnownPeerStore.goneState }
+        for row in marked { saved[row.id] = row }
+        if !marked.isEmpty { Task { [writer, marked] in await writer.write(marked, now) } }
+        return peers.formerMemberAddresses
+    }
+
     /// The nodes that differ from their saved rows.
     private func takeChanges(
         _ mesh: MeshView, _ me: NodeID, _ now: Int64, where differs: (KnownPeerStore.Node, KnownPeerStore.Node) -> Bool
@@ -108,6 +125,7 @@ package final class KnownPeerWriter {
                 changed.append(row)
             }
         }
+        for (id, row) in saved where found[id] == nil && absent.count < KnownPeerStore.maxNodes { absent[id] = row }
         saved = found
         return changed
     }

@@ -312,11 +312,15 @@ extension MeshShell {
         applyLocalChange()
     }
 
-    /// Removes nodes that are no longer trusted from gossip and routing.
-    package func forget(where isWithdrawn: @Sendable (NodeID, Identity) -> Bool) {
-        perform(machine.forget(where: isWithdrawn, now: now, wallSeconds: wallSeconds))
+    /// Removes nodes that are no longer trusted from gossip and routing, and stops dialing former members.
+    package func forgetNodes(withdrawnBy gate: PeerGate) {
+        machine.formerMemberAddresses =
+            memory?.markFormerMembers(in: machine.view, me: machine.me, ledger: gate.ledger) ?? []
+        perform(machine.forget(where: gate.isWithdrawn, now: now, wallSeconds: wallSeconds))
         applyLocalChange()
     }
+
+    package var formerMemberAddresses: Set<String> { machine.formerMemberAddresses }
 
     /// Applies a local change immediately, so that its author sees it in the next response.
     func applyLocalChange() {
