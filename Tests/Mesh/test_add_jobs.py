@@ -86,8 +86,11 @@ def test_a_model_with_a_batch_is_removed_only_by_force(lab, model):
     wait_for("the job ends", lambda: slurm_stand_in.read_jobs(lab.slurm)[0]["state"] == "CANCELLED", SECONDS)
 
 
-def test_the_file_is_restored_if_the_node_refuses_it(lab, model):
+@pytest.mark.parametrize("has_token", [True, False])
+def test_the_file_is_restored_if_the_node_refuses_it(lab, model, has_token):
     login = lab.workstation
+    if not has_token:
+        (login.shared / "operator.token").unlink()
     before = (login.shared / "node.json5").read_text()
     with login.host.entered(), socket.create_server((login.host.address, 8201)):
         result = login.attempt("add", *model, "--scheduler", "slurm")
