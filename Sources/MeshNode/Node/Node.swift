@@ -31,7 +31,7 @@ enum ServeCommand {
         try LocalState.holding(StateLink(ofFile: path)) { () throws(CommandFailure) in
             let node = try manager.extendingTimeout { () throws(CommandFailure) in try Node(configuration) }
             onListening()
-            node.run(path, under: manager)
+            try node.run(path, under: manager)
         }
     }
 
@@ -67,6 +67,7 @@ final class Node {
     private let reloads = ReloadRequests()
     /// The active configuration.
     private var configuration: NodeConfiguration
+    private var pendingRestart: PendingRestart?
     /// Keeps other processes out of the state directory.
     private let directoryLock: FileLock
 
@@ -116,7 +117,7 @@ final class Node {
     /// Runs until a termination signal arrives, then leaves the mesh, finishes in-flight requests and returns. SIGHUP reloads the configuration.
     ///
     /// - Parameter path: the configuration file.
-    func run(_ path: String, under manager: ServiceManager) {
+    func run(_ path: String, under manager: ServiceManager) throws(CommandFailure) {
         var heartbeat = WatchdogHeartbeat(of: environment.workers, watchdog: manager.watchdog)
         var isReady = !manager.isPresent
         while true {
@@ -125,10 +126,13 @@ final class Node {
                 manager.notify(.ready, "serves")
             }
             if heartbeat.isDue() { manager.notify(.alive) }
-            switch Signals.wait(milliseconds: isReady ? heartbeat.milliseconds : Self.readinessPollMilliseconds) {
+            if pendingRestart?.isDue(environment.workers) == true { return try restart(under: manager) }
+            let isPolling = !isReady || pendingRestart != nil
+            switch Signals.wait(milliseconds: isPolling ? Self.pollMilliseconds : heartbeat.milliseconds) {
             case SIGINT, SIGTERM:
                 manager.notify(.stopping, "ends \(api.inFlightCount) requests in flight")
-                return stop()
+                pendingRestart = nil
+                return stop(because: "a signal came")
             case SIGHUP:
                 manager.notify(.reloading)
                 reloads.answer {
@@ -146,7 +150,7 @@ final class Node {
         }
     }
 
-    private static let readinessPollMilliseconds = 10
+    private static let pollMilliseconds = 10
 
     /// Whether requests would find every model: this node's servers were polled, and other nodes have sent their catalogs.
     private var isSettled: Bool {
@@ -170,7 +174,14 @@ final class Node {
     /// Reads the configuration again and applies what needs no restart. An invalid file changes nothing.
     private func reload(_ path: String) -> Result<ReloadOutcome, CommandFailure> {
         do throws(CommandFailure) {
-            let change = ConfigurationChange(from: configuration, to: try ServeCommand.read(path, validatingFiles: true))
+            let file = try ServeCommand.read(path, validatingFiles: true)
+            let change = ConfigurationChange(from: configuration, to: file)
+            pendingRestart = PendingRestart(from: configuration, to: file, sockets: ports.sockets)
+            guard pendingRestart == nil else {
+                log.info("restarting once the running requests have ended: federation=\(file.federation)")
+                return .success(
+                    ReloadOutcome(applied: [], waiting: change.applied + change.waiting, warnings: [], restarts: true))
+            }
             let next = change.next
             var steps = [try ports.prepareReload(next), try environment.prepareReload()]
             for capability in capabilities { steps.append(try capability.prepareReload(next)) }
@@ -223,9 +234,16 @@ final class Node {
 
     // MARK: Stopping
 
-    private func stop() {
+    private func restart(under manager: ServiceManager) throws(CommandFailure) {
+        manager.notify(.reloading, "changes its federation")
+        manager.notify(.alive)
+        stop(because: "it changes its federation")
+        if pendingRestart != nil { try PendingRestart.execute() }
+    }
+
+    private func stop(because reason: String) {
         log.info("stopping: leaving the mesh, \(api.inFlightCount) requests in flight")
-        environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: a signal came")
+        environment.audit.record(.operator, actor: "\(environment.me)", subject: "node", detail: "stops: \(reason)")
         reloads.close()
         for capability in capabilities { capability.beginShutdown() }
         let (workers, mesh, hasLeft) = (environment.workers, mesh, Flag())
@@ -242,8 +260,9 @@ final class Node {
         while mesh_monotonic_ns() < deadline,
             !(hasLeft.isRaised && api.inFlightCount == 0 && capabilities.allSatisfy(\.isIdle))
         {
-            // A second signal stops the node immediately.
-            if let signal = Signals.wait(milliseconds: 20), signal == SIGINT || signal == SIGTERM { break }
+            guard let signal = Signals.wait(milliseconds: 20), signal == SIGINT || signal == SIGTERM else { continue }
+            // A signal turns a restart into a stop, and a second one ends a stop immediately.
+            if pendingRestart.take() == nil { break }
         }
         for capability in capabilities { capability.stop() }
         environment.stop()

@@ -18,8 +18,9 @@ final class ReloadRequests: Sendable {
             "reload", .post, ReloadCommand.path, role: .operate, handler: reload,
             .init(
                 .operators, "Read the configuration file again",
-                text: "`waiting`: the changes that need a restart. An invalid file gets 422 and changes nothing.",
-                response: ["applied": [.text], "waiting": [.text], "warnings": [.text]]))
+                text:
+                    "`waiting`: the changes that need a restart. `restarts`: the node does that itself, after a change of its federation. An invalid file gets 422 and changes nothing.",
+                response: ["applied": [.text], "waiting": [.text], "warnings": [.text], "restarts": .boolean]))
     }
 
     /// Runs a reload, and answers the requests that came before it began.
@@ -52,6 +53,7 @@ final class ReloadRequests: Sendable {
                 $0.field("applied", outcome.applied)
                 $0.field("waiting", outcome.waiting)
                 $0.field("warnings", outcome.warnings)
+                $0.field("restarts", outcome.restarts)
             })
     }
 }

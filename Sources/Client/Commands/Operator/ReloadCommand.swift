@@ -8,11 +8,14 @@ package struct ReloadOutcome: Codable, Sendable {
     /// The changed settings that need a restart.
     package var waiting: [String]
     package var warnings: [String]
+    /// Whether the node restarts by itself; nil from older versions.
+    package var restarts: Bool?
 
-    package init(applied: [String], waiting: [String], warnings: [String]) {
+    package init(applied: [String], waiting: [String], warnings: [String], restarts: Bool = false) {
         self.applied = applied
         self.waiting = waiting
         self.warnings = warnings
+        self.restarts = restarts
     }
 }
 
@@ -27,6 +30,9 @@ package enum ReloadCommand {
         let body = try reload(invocation)
         if invocation.flag(.json) { return Output.writeLine(body) }
         let outcome = try decode(ReloadOutcome.self, body)
+        if outcome.restarts == true {
+            return Output.write("the node restarts in its new federation once its requests have ended\n")
+        }
         for warning in outcome.warnings { Output.note("warning: \(Quoting.cut(warning, scalars: maxLineScalars))") }
         if outcome.applied.isEmpty, outcome.waiting.isEmpty { Output.write("nothing has changed\n") }
         for setting in outcome.applied { Output.write("applied: \(Quoting.cut(setting, scalars: maxLineScalars))\n") }
