@@ -43,7 +43,7 @@ package struct ConfigurationSettings {
             switch member.value.content {
             case .object(let members): for inner in members { add("\(member.key).\(inner.key)", inner.value) }
             case .array(let items) where member.key == "models":
-                for item in items { add("model \(item.name)", item) }
+                for item in items { add("model \(item.modelEntryName)", item) }
             // The order of the models is also their order in the catalog.
             default: add(member.key, member.value)
             }
@@ -64,7 +64,7 @@ package struct ConfigurationSettings {
 
 extension JSON5Value {
     /// A model entry's `id`, or the pattern and the server of a `discover` entry.
-    fileprivate var name: String {
+    package var modelEntryName: String {
         if let id = self["id"]?.text { return id }
         let server = self["backend"]?["url"]?.text ?? self["backend"]?["urls"]?.json
         return "\(self["discover"]?.text ?? "") at \(server ?? "")"

@@ -5,7 +5,7 @@ import Host
 
 /// Changes settings in a node's configuration file, and keeps its other settings and its comments. Values are written in JSON5.
 package struct NodeFileEditor {
-    private let file: FileText
+    private var file: FileText
     /// The file's owner and mode, without which its node might not read it.
     private var status = stat()
     /// The file with all changes so far.
@@ -15,12 +15,20 @@ package struct NodeFileEditor {
         file = try orFail { try FileText(reading: path) }
         bytes = file.bytes
         stat(file.path, &status)
+        // After a join with release 0.3.0, the usual backup is the only copy of the settings from before it.
+        if let earlier = try? JSON5Reader.read(FileText(reading: file.backup).bytes).root["federation"],
+            earlier.json != self["federation"]?.json
+        {
+            file.backup = "\(file.path).before-last-change"
+        }
     }
 
     /// Where `save` keeps the previous content.
     package var backup: String { file.backup }
     /// The file's path, with symbolic links resolved.
     package var path: String { file.path }
+    /// The file as it was read.
+    package var originalBytes: [UInt8] { file.bytes }
     package var hasChanges: Bool { bytes != file.bytes }
 
     /// A top-level setting, with all changes so far.
@@ -44,8 +52,10 @@ package struct NodeFileEditor {
         try set(key, to: json) { root in [keys.reduce(Optional(root)) { $0?[$1] }].compactMap(\.self) }
     }
 
-    package mutating func set(_ key: String, inEachOf list: String, to json: String) throws(CommandFailure) {
-        try set(key, to: json) { $0[list]?.children ?? [] }
+    package mutating func set(
+        _ key: String, inEachOf list: String, to json: String, where isMeant: (JSON5Value) -> Bool = { _ in true }
+    ) throws(CommandFailure) {
+        try set(key, to: json) { $0[list]?.children.filter(isMeant) ?? [] }
     }
 
     /// Puts an element in the place of another, or at the end of a list, which is added if the file lacks it.

@@ -8,6 +8,8 @@ package struct FileText {
     /// The file's content, or empty if it does not exist.
     package let bytes: [UInt8]
     private let mode: mode_t?
+    /// Where `replace` keeps the previous content.
+    package var backup: String
 
     package static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
 
@@ -15,6 +17,7 @@ package struct FileText {
         let target = realpath(path, nil)
         defer { free(target) }
         self.path = target.map { String(cString: $0) } ?? path
+        backup = Self.usualBackup(of: self.path)
         var status = stat()
         guard stat(self.path, &status) == 0 else {
             (bytes, mode) = ([], nil)
@@ -24,8 +27,7 @@ package struct FileText {
         mode = status.st_mode
     }
 
-    /// The path of the backup of the previous content.
-    package var backup: String { "\(path).before-meshnode" }
+    package static func usualBackup(of path: String) -> String { "\(path).before-meshnode" }
 
     /// Replaces the file without widening its permissions. New files are readable only by their owner.
     package func replace(with text: [UInt8], isSecret: Bool) throws(TrustError) {

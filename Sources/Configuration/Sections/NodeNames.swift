@@ -14,9 +14,12 @@ package struct FullNodeName: Equatable, Sendable {
 
     package var id: NodeID { NodeID(site: site, node: node) }
 
+    private static let maxFormerNames = 256
+
     static func visit(former names: inout [FullNodeName], _ table: SettingsTable) {
-        table.comment("What this node was called before it joined its federation. Its keys and files may have those names.")
-            .objects("formerly", &names, initial: Self(federation: "", site: "", node: ""), atMost: 16) { name, table in
+        table.comment("What this node was called before it changed its federation. Its keys and files may have those names.")
+            .objects("formerly", &names, initial: Self(federation: "", site: "", node: ""), atMost: maxFormerNames) {
+                name, table in
                 table.text("federation", &name.federation) { $0.federation() }
                 table.text("site", &name.site) { $0.label() }
                 table.text("node", &name.node) { $0.label() }
@@ -29,4 +32,9 @@ extension NodeConfiguration {
 
     /// The name that the node had at first. What it has named after itself outside its state directory keeps that name.
     package var firstName: FullNodeName { formerNames.first ?? fullName }
+
+    /// Its former names after another change: the first stays first, the present one is last, and going back and forth adds none.
+    package var namesSoFar: [FullNodeName] {
+        formerNames.prefix(1) + formerNames.dropFirst().filter { $0 != fullName && $0 != firstName } + [fullName]
+    }
 }

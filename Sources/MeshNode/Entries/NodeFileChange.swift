@@ -61,7 +61,7 @@ struct NodeFileChange {
     /// A top-level setting as it is written, with the changes so far.
     subscript(key: String) -> JSON5Value? { editor[key] }
 
-    private static func findFile(_ invocation: Invocation) throws(CommandFailure) -> String {
+    static func findFile(_ invocation: Invocation) throws(CommandFailure) -> String {
         if let given = invocation.text(AddOptions.config) { return ConfigurationFile.absolute(given) }
         let files = (JoinFolder.shared.map { [$0] } ?? JoinFolder.nearby).map(\.configurationFile)
         if files.count == 1 { return files[0] }
@@ -72,7 +72,8 @@ struct NodeFileChange {
         throw CommandFailure(exitCode: 2, message: "\(problem) with --config")
     }
 
-    private static func lock(_ path: String) throws(CommandFailure) -> FileLock {
+    /// Keeps other commands from changing a file.
+    static func lock(_ path: String) throws(CommandFailure) -> FileLock {
         let file = try NodeFileEditor(path: path)
         guard !file.isReadOnly else {
             throw CommandFailure(
@@ -162,7 +163,7 @@ struct NodeFileChange {
         Output.write(report)
         for warning in next.warnings where !configuration.warnings.contains(warning) { Output.note("warning: \(warning)") }
         guard node != nil else {
-            Output.write("saved \(path); the node is not running here, so start it:\n  \(startCommand)\n")
+            Output.write("saved \(path); the node is not running here, so start it:\n  \(folder.startCommand(of: path))\n")
             return .saved
         }
         let how = reload == nil ? "signalled the node to reload; its log has the outcome" : "reloaded the node"
@@ -184,10 +185,6 @@ struct NodeFileChange {
             }
         }
         return Set(files.filter { ConfigurationFile.directory(of: $0) == "\(folder.path)/\(Self.keysFolder)" })
-    }
-
-    private var startCommand: String {
-        path == folder.configurationFile ? folder.startCommand : "\(NodeSetup.program) serve --config \(shellWord(path))"
     }
 
     private func save(reloading node: RunningNode?) throws(CommandFailure) -> ReloadOutcome? {
@@ -231,7 +228,7 @@ struct NodeFileChange {
         CommandFailure(exitCode: failure.exitCode, message: "\(failure.message)\n\(path) is unchanged")
     }
 
-    private static func decode(_ bytes: [UInt8], path: String, validatingFiles: Bool) throws(CommandFailure)
+    static func decode(_ bytes: [UInt8], path: String, validatingFiles: Bool) throws(CommandFailure)
         -> NodeConfiguration
     {
         try orFail(exitCode: 2) {

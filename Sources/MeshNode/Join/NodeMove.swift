@@ -10,9 +10,6 @@ import Selection
 import Trust
 
 /// Moves a node that is in use to another federation.
-///
-/// The new key and certificate get files of their own, so the move takes effect in one step, when the configuration is replaced. Until then
-/// the old node starts as before. `FederationChange` completes the move at the next start.
 struct NodeMove {
     /// With the names of the new identity's files.
     let folder: JoinFolder
@@ -46,7 +43,7 @@ struct NodeMove {
             throw CommandFailure(
                 exitCode: 1, message: "this node has a link to \(name.federation): remove it from links, and run this again")
         }
-        _ = try edited(as: name, seeds: [], local: NodeAddresses.outboundAddress)
+        _ = try edited(as: name, seeds: [], local: NodeAddresses.outboundAddress).result()
     }
 
     /// Replaces the configuration, and prints what has happened.
@@ -54,54 +51,38 @@ struct NodeMove {
     /// - Parameter local: this machine's address on the route to the federation.
     func finish(_ response: JoinResponse, local: String, statementsFile: String) throws(CommandFailure) {
         let name = FullNodeName(federation: response.federation, site: response.site, node: response.node)
-        let (editor, next) = try edited(as: name, seeds: response.seeds, local: local)
-        if needsNewRoot { try folder.makeAPIRoot(for: try apiNames().filter { !SharedNames.isLoopback($0) }) }
+        let edit = try edited(as: name, seeds: response.seeds, local: local)
+        let next = try edit.result()
         try PackagedService.transferOwnership(folder, also: [statementsFile])
-        try editor.save()
-        try PackagedService.transferOwnership(folder, also: [editor.backup])
-        printWarnings()
-        Output.write(invocation.flag(.json) ? try encode(report(next)) : text(next, backup: editor.backup))
+        try JoinCopy.adoptEarlier(edit.editor, of: previous)
+        let copy = try JoinCopy.keep(edit.editor)
+        try edit.save()
+        printWarnings(next)
+        let effect = edit.takeEffect(next, invocation)
+        Output.write(invocation.flag(.json) ? try encode(report(next)) : text(next, backup: copy) + edit.text(of: effect))
     }
 
     // MARK: The new configuration
 
-    private func edited(as name: FullNodeName, seeds: [String], local: String) throws(CommandFailure)
-        -> (NodeFileEditor, NodeConfiguration)
-    {
-        var editor = try NodeFileEditor(path: folder.configurationFile)
-        for (key, text) in [("federation", name.federation), ("site", name.site), ("node", name.node)] {
-            try editor.set(key, to: Quoting.json(text))
-        }
-        let formerNames = (previous.formerNames + [previous.fullName]).map {
-            #"{ federation: "\#($0.federation)", site: "\#($0.site)", node: "\#($0.node)" }"#
-        }
-        try editor.set("formerly", to: "[\(formerNames.uniqued.joined(separator: ", "))]")
-        let prefix = folder.identityPrefix
-        try editor.set(
-            "trust",
-            to: #"{ caFile: "\#(prefix)ca.pem", certificateFile: "\#(prefix)node.pem", keyFile: "\#(prefix)node.key" }"#)
-        try editor.set("seeds", to: Self.json(seeds))
-        try editMeshAddress(&editor, local: local)
-        try editTLS(&editor)
-        if !invocation.flag(.offerModels) { try editor.set("policy", inEachOf: "models", to: #""local""#) }
-        let next = try orFail(exitCode: 2) {
-            try Decoding.decode(
-                editor.bytes, file: folder.configurationFile, directory: folder.path, validatingFiles: false,
-                NodeConfiguration.decode)
-        }
-        return (editor, next)
+    private func edited(as name: FullNodeName, seeds: [String], local: String) throws(CommandFailure) -> FederationEdit {
+        var edit = try FederationEdit(
+            folder.configurationFile, from: previous, to: name, trust: folder.trustSettings(isAuthority: false), seeds: seeds
+        )
+        try editMeshAddress(&edit.editor, local: local)
+        if !invocation.flag(.offerModels) { try edit.editor.set("policy", inEachOf: "models", to: #""local""#) }
+        return edit
     }
 
     /// A mesh port on loopback moves to all addresses, so that the node still starts when its own address changes.
     private func editMeshAddress(_ editor: inout NodeFileEditor, local: String) throws(CommandFailure) {
         if let carriers = invocation.list(.carrier) {
-            try editor.set("carriers", to: Self.json(carriers))
+            try editor.set("carriers", to: FederationEdit.json(carriers))
         } else if previous.outbound != nil {
             try editor.set("carriers", to: "null")
         }
         if previous.proxy == nil, let proxy = NodeSetup.environmentProxy() {
             try editor.set("url", of: "proxy", to: Quoting.json(proxy.url))
-            if let hosts = proxy.noProxy { try editor.set("noProxy", of: "proxy", to: Self.json(hosts)) }
+            if let hosts = proxy.noProxy { try editor.set("noProxy", of: "proxy", to: FederationEdit.json(hosts)) }
         }
         var invocation = invocation
         if invocation.text(.listenMesh) == nil, invocation.text(.advertiseMesh) == nil {
@@ -117,31 +98,9 @@ struct NodeMove {
         }
     }
 
-    /// An API that presents the node's certificate needs another, because the old federation no longer renews that. An authority goes on
-    /// issuing it by the old issuer, which its users trust.
-    private func editTLS(_ editor: inout NodeFileEditor) throws(CommandFailure) {
-        guard presentsNodeCertificate else { return }
-        guard let issuer = previous.trust.issuer else { return try editor.set("tls", to: JoinFolder.apiRootSettings) }
-        let files = "certificateFile: \(relative(issuer.certificateFile)), keyFile: \(relative(issuer.keyFile))"
-        try editor.set("tls", to: "{ issuer: { \(files) }, names: \(Self.json(try apiNames())) }")
-    }
-
-    private var presentsNodeCertificate: Bool { previous.tls?.files?.certificateFile == previous.trust.certificateFile }
-    private var needsNewRoot: Bool { presentsNodeCertificate && previous.trust.issuer == nil }
-
-    private func apiNames() throws(CommandFailure) -> [String] {
-        let certificate = try orFail { try Certificate(pemFile: previous.trust.certificateFile) }
-        return ([WebAddress(previous.apiURL)?.host].compactMap(\.self) + certificate.dnsNames + certificate.addresses)
-            .uniqued
-    }
-
-    private func relative(_ path: String) -> String { Quoting.json(String(path.trimmingPrefix(folder.path + "/"))) }
-
-    private static func json(_ texts: [String]) -> String { "[\(texts.map { Quoting.json($0) }.joined(separator: ", "))]" }
-
     // MARK: The report
 
-    private func printWarnings() {
+    private func printWarnings(_ next: NodeConfiguration) {
         let ignored = [OptionSpecification.server, .listenAPI, .advertiseAPI, .systemd].filter {
             invocation.list($0) != nil || invocation.text($0) != nil || invocation.flag($0)
         }
@@ -150,10 +109,8 @@ struct NodeMove {
                 "warning: the node keeps its settings, so these have no effect: \(ignored.map(\.name).joined(separator: ", "))"
             )
         }
-        if needsNewRoot {
-            Output.note(
-                "warning: the API's certificate was one of \(previous.federation): its users must now trust \(folder.apiRootFile)"
-            )
+        if next.links.contains(where: { !$0.link.offers.isEmpty }), !invocation.flag(.offerModels) {
+            Output.note("warning: its links offer no model that is for its own users only")
         }
     }
 
@@ -171,15 +128,11 @@ struct NodeMove {
             next.models.contains { $0.policy == .federation }
             ? "other sites' users may use its models"
             : #"its models are for its own users only; to offer one, remove its policy: "local", and run meshnode reload"#
-        let start =
-            StateDirectory.isInUse(previous.stateDirectory) ? "stop the running node, and start it again" : "start it"
         return """
             joined \(next.federation) as \(next.site)/\(next.node); the node keeps its settings, users, keys, files, usage and audit log
               \(offer)
               its API stays at \(next.apiURL), and other nodes reach it at \(report(next).mesh)
               \(folder.configurationFile) is changed; the previous one is \(backup)
-            to take effect, \(start):
-              \(folder.startCommand)
 
             """
     }

@@ -140,6 +140,10 @@ struct NodeSetup {
 }
 
 extension JoinFolder {
+    func startCommand(of file: String) -> String {
+        file == configurationFile ? startCommand : "\(NodeSetup.program) serve --config \(shellWord(file))"
+    }
+
     var startCommand: String {
         if path == JoinFolder.forSharing?.path { return "\(NodeSetup.program) share" }
         return path == PackagedService.directory && PackagedService.isInstalled
