@@ -7,7 +7,7 @@ import Trust
 /// nodes while it was down. A node whose certificate has expired asks them first.
 ///
 /// They are persisted in `stateDirectory/authorities`, each as a line `SITE/NODE NOTBEFORE URL`. Earlier releases wrote only the name.
-final class KnownAuthorities: Sendable {
+package final class KnownAuthorities: Sendable {
     static let fileName = "authorities"
 
     private struct Authority: Equatable {
@@ -22,7 +22,7 @@ final class KnownAuthorities: Sendable {
     /// The start of each certificate in the last view, by its base64.
     private let certificates = Locked<[String: Int64]>([:])
 
-    init(directory: String) {
+    package init(directory: String) {
         path = "\(directory)/\(Self.fileName)"
         var found: [NodeID: Authority] = [:]
         for line in String(decoding: (try? PublicFile.read(path)) ?? [], as: UTF8.self).split(separator: "\n") {
@@ -34,7 +34,7 @@ final class KnownAuthorities: Sendable {
         known = Locked(found)
     }
 
-    var names: [String] { known.withLock { $0 }.keys.map(\.description).sorted() }
+    package var names: [String] { known.withLock { $0 }.keys.map(\.description).sorted() }
     var addresses: [String] { known.withLock { $0 }.values.compactMap(\.address) }
 
     /// Adds the authorities of a view, and drops those that were revoked or are ordinary nodes now.

@@ -93,7 +93,9 @@ package struct Recovery: Sendable {
 
     /// Handles another node's message.
     package func handle(_ token: [UInt8], _ trustService: TrustService) async -> EnrolmentResponse {
-        guard let parsed = try? JWS.parse(token, maxBytes: EnrolmentRoutes.bodyBytes), parsed.type == Self.messageType,
+        let parsed = try? JWS.parse(token, maxBytes: EnrolmentRoutes.bodyBytes)
+        if let parsed, parsed.type == DepartureNotice.messageType { return await trustService.answerDeparture(parsed) }
+        guard let parsed, parsed.type == Self.messageType,
             let message = JSONCoding.decode(Message.self, parsed.payload),
             let chain = try? EncodedCertificates.decode(message.certificates, atMost: JoinResponse.maxCertificates),
             let leaf = chain.first, (try? JWS.verify(parsed, certificate: leaf)) != nil
