@@ -79,6 +79,7 @@ struct Program {
             case .federationInvite: try InviteCommand.run(invocation)
             case .federationInvites: try InviteCommand.list(invocation)
             case .federationJoin: try JoinCommand.run(invocation)
+            case .federationLeave: try LeaveCommand.run(invocation)
             case .federationSign: try SignCommand.run(invocation)
             case .drain: try DrainCommand.drain(invocation)
             case .undrain: try DrainCommand.undrain(invocation)

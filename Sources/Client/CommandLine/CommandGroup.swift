@@ -72,7 +72,7 @@ struct CommandGroup {
                 Row(
                     [.share, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
                     "share one machine's models, and let people in"),
-                Row([.federationCreate, .federationJoin], "start a federation, or join one"),
+                Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
                 Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
                 Row([.federationMembers, .federationRevoke], "list and remove members"),
                 Row([.federationRenew, .federationRollover, .federationSiteRoot], "manage certificates and roots"),

@@ -30,6 +30,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case federationInvite = "federation invite"
     case federationInvites = "federation invites"
     case federationJoin = "federation join"
+    case federationLeave = "federation leave"
     case federationSign = "federation sign"
     case drain, undrain, block, unblock, blocks, issuers, isolate, pin, probe, jobs
     case jobsLog = "jobs log"

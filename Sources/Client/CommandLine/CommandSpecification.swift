@@ -332,6 +332,10 @@ extension CommandSpecification {
                 .requestOut, .certificateIn, .pin, .joiningSite, .joiningFederation, .json,
             ]),
         CommandSpecification(
+            name: .federationLeave, summary: "leave a federation, and go on alone",
+            discussion: "Reverses join: the node keeps its settings, users and data. If interrupted, run it again.",
+            options: [AddOptions.config, .leavingDirectory, .leaveMembers, .json]),
+        CommandSpecification(
             name: .federationSign, summary: "sign a node's certificate manually, with an offline issuer",
             discussion: "Writes the file that the facility passes to join --cert-in.", positionals: [request],
             options: [.signingDirectory, .signedSite, .signedNode, .vouchedDomain, .nodes, .seedNode, .out]),

@@ -70,6 +70,10 @@ extension OptionSpecification {
         fallback: "24h")
     package static let addNodes = OptionSpecification(
         name: "--add-nodes", value: .flag, summary: "add nodes to a site that is already a member")
+    package static let leavingDirectory = OptionSpecification(
+        name: "--directory", value: .text, placeholder: "DIR", summary: "the node's folder, as for join")
+    package static let leaveMembers = OptionSpecification(
+        name: "--force", value: .flag, summary: "also as the last authority of other members")
     package static let inviteAddress = OptionSpecification(
         name: "--address", value: .hostAndPort, placeholder: "HOST:PORT",
         summary: "where the facility reaches this node's mesh port (default: as it is advertised)")

@@ -7,7 +7,7 @@ import Trust
 package struct JoinFolder {
     /// The folder's absolute path.
     package let path: String
-    /// Begins the names of the key, the certificate and the roots. A node that changes its federation keeps those of the old one.
+    /// Begins the names of the files that belong to one federation. Empty for the node's first.
     package var identityPrefix = ""
 
     package var keyFile: String { "\(path)/\(identityPrefix)node.key" }
@@ -16,13 +16,20 @@ package struct JoinFolder {
     package var stateDirectory: String { path + "/state" }
     package var configurationFile: String { path + "/node.json5" }
     package var operatorTokenFile: String { path + "/operator.token" }
-    package var issuerFile: String { path + "/issuer.pem" }
-    package var issuerKeyFile: String { path + "/issuer.key" }
+    package var issuerFile: String { "\(path)/\(identityPrefix)issuer.pem" }
+    package var issuerKeyFile: String { "\(path)/\(identityPrefix)issuer.key" }
 
     package init(_ argument: String) {
         var path = argument.hasPrefix("/") ? argument : Self.workingDirectory + "/" + argument
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
         self.path = path
+    }
+
+    /// With the names of the files for a later federation.
+    package func inFederation(_ federation: String) -> JoinFolder {
+        var folder = self
+        folder.identityPrefix = "\(federation)."
+        return folder
     }
 
     package static var workingDirectory: String {

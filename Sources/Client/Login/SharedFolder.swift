@@ -16,7 +16,14 @@ extension JoinFolder {
     /// The folder of `meshnode share`; nil until a node is set up in it.
     package static var shared: JoinFolder? { forSharing.flatMap { $0.isComplete ? $0 : nil } }
 
-    package var federationDirectory: String { path + "/federation" }
+    package var federationDirectory: String { "\(path)/\(identityPrefix)federation" }
+    /// That of the federation which `leave` has founded for the node, or else that of `share`.
+    fileprivate var ownFederationDirectory: String {
+        let later = (try? NodeConfiguration.loadCore(path: configurationFile)).map {
+            inFederation($0.federation).federationDirectory
+        }
+        return later.flatMap { access($0, F_OK) == 0 ? $0 : nil } ?? federationDirectory
+    }
     package var passphraseFile: String { path + "/root.passphrase" }
     package static let apiRootName = "api-root.pem"
     package static let apiRootKeyName = "api-root.key"
@@ -38,10 +45,10 @@ package enum SharedNodeDefaults {
                 command == .restore
                 && invocation.positional(CommandSpecification.backupSource).map(StateDirectory.isFile) == true
             return isCopy || invocation.text(.stateDirectory) != nil ? nil : folder.configurationFile
-        case .signingDirectory: return folder.federationDirectory
-        case .directory where command != .federationRevoke: return folder.federationDirectory
+        case .signingDirectory: return folder.ownFederationDirectory
+        case .directory where command != .federationRevoke: return folder.ownFederationDirectory
         case .passphraseFile where command != .federationCreate:
-            let isOwn = invocation.text(.directory).map { JoinFolder($0).path == folder.federationDirectory } ?? true
+            let isOwn = invocation.text(.directory).map { JoinFolder($0).path == folder.ownFederationDirectory } ?? true
             let isAvailable = Environment.value("MESHNODE_PASSPHRASE") == nil && access(folder.passphraseFile, F_OK) == 0
             return isOwn && isAvailable ? folder.passphraseFile : nil
         case .rootFile where Environment.value("MESHNODE_CA") == nil:

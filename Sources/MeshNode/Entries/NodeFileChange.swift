@@ -48,7 +48,9 @@ struct NodeFileChange {
         path = try Self.findFile(invocation)
         // FIPS must be settled before anything uses OpenSSL.
         _ = try ServeCommand.load(path)
-        lock = invocation.flag(AddOptions.dryRun) ? nil : try Self.lock(path)
+        lock =
+            invocation.flag(AddOptions.dryRun)
+            ? nil : try Self.lock(path, alternative: ", or print the change with --dry-run")
         editor = try NodeFileEditor(path: path)
         configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
     }
@@ -73,12 +75,12 @@ struct NodeFileChange {
     }
 
     /// Keeps other commands from changing a file.
-    static func lock(_ path: String) throws(CommandFailure) -> FileLock {
+    static func lock(_ path: String, alternative: String = "") throws(CommandFailure) -> FileLock {
         let file = try NodeFileEditor(path: path)
         guard !file.isReadOnly else {
             throw CommandFailure(
                 exitCode: 1,
-                message: "\(file.path) or its folder is read-only: make both writable, or print the change with --dry-run")
+                message: "\(file.path) or its folder is read-only: make both writable\(alternative)")
         }
         // The file itself is replaced, and its lock would go with it.
         let lock = try FileLock.take("\(file.path).lock", seconds: lockSeconds)

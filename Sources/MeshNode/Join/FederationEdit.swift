@@ -11,10 +11,6 @@ import Trust
 /// Each federation's key and certificate have files of their own, so the change is made in one step, when the configuration is
 /// replaced. Until then the old node starts as before. `FederationChange` completes it at the next start.
 struct FederationEdit {
-    enum Effect {
-        case restarted, notRunning, needsRestart
-    }
-
     var editor: NodeFileEditor
     private let path: String
     private let previous: NodeConfiguration
@@ -51,22 +47,6 @@ struct FederationEdit {
         try PackagedService.transferOwnership(folder)
         try editor.save()
         for warning in warnings { Output.note("warning: \(warning)") }
-    }
-
-    /// Has a running node restart, and waits for it.
-    func takeEffect(_ next: NodeConfiguration, _ invocation: Invocation) -> Effect {
-        guard let node = RunningNode(previous, path: path, invocation) else { return .notRunning }
-        if FederationChange.restart(node, as: next) { return .restarted }
-        return StateDirectory.isInUse(previous.stateDirectory) ? .needsRestart : .notRunning
-    }
-
-    func text(of effect: Effect) -> String {
-        switch effect {
-        case .restarted: "the running node has restarted with this\n"
-        case .notRunning: "to take effect, start it:\n  \(folder.startCommand(of: path))\n"
-        case .needsRestart:
-            "to take effect, it must restart: stop the running node, and start it again:\n  \(folder.startCommand(of: path))\n"
-        }
     }
 
     // MARK: Warnings

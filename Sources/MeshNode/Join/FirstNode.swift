@@ -35,14 +35,15 @@ struct FirstNode {
     /// Writes the node's key, its certificate and its copy of the issuer.
     ///
     /// - Parameter domains: those whose users the site may vouch for.
-    func certify(_ node: String, in folder: JoinFolder, names: [String], domains: [String]) throws(CommandFailure)
+    func certify(_ node: String, in folder: JoinFolder, names: [String], domains: [String], statementsFile: String? = nil)
+        throws(CommandFailure)
         -> JoinResponse
     {
         do throws(TrustError) {
             let response = try admit(node, folder, names: names, domains: domains.map { $0.lowercased() })
             let ledger = TrustLedger(federation: authority.federation, roots: [authority.root])
             for statement in response.statements { _ = try? ledger.take(Array(statement.utf8), now: PeerGate.now) }
-            try folder.write(response, ledger)
+            try folder.write(response, ledger, statementsFile: statementsFile)
             try copyIssuer(to: folder)
             return response
         } catch { throw CommandFailure(exitCode: 1, message: error.message) }

@@ -23,8 +23,7 @@ struct JoinTarget {
         // A member's certificate can be replaced even while its configuration has errors.
         guard folder.isComplete, isReadable || certified?.federation != federation else { return }
         let configuration = try orFail(exitCode: 2) { try NodeConfiguration.loadCore(path: folder.configurationFile) }
-        var joined = folder
-        joined.identityPrefix = "\(federation)."
+        let joined = folder.inFederation(federation)
         if configuration.federation != federation {
             folder = joined
             move = try NodeMove(joined, invocation)
@@ -34,11 +33,12 @@ struct JoinTarget {
         }
     }
 
-    /// The node of `share`, unless it has joined another federation: that one it leaves only if its folder is named.
+    /// The node of `share`, unless it is in another's federation: that one it leaves only if its folder is named.
     private static func sharedFolder(joining federation: String) -> JoinFolder? {
         guard let folder = JoinFolder.shared else { return nil }
         guard let configuration = try? NodeConfiguration.loadCore(path: folder.configurationFile) else { return folder }
-        return configuration.formerNames.isEmpty || configuration.federation == federation ? folder : nil
+        let isOnItsOwn = configuration.formerNames.isEmpty || configuration.trust.issuer != nil
+        return isOnItsOwn || configuration.federation == federation ? folder : nil
     }
 
     /// The node's name: that of a node in use, unless another is given.

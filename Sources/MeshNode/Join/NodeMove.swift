@@ -58,8 +58,8 @@ struct NodeMove {
         let copy = try JoinCopy.keep(edit.editor)
         try edit.save()
         printWarnings(next)
-        let effect = edit.takeEffect(next, invocation)
-        Output.write(invocation.flag(.json) ? try encode(report(next)) : text(next, backup: copy) + edit.text(of: effect))
+        let restart = NodeRestart(of: next, path: folder.configurationFile, invocation)
+        Output.write(invocation.flag(.json) ? try encode(report(next)) : text(next, backup: copy) + restart.text)
     }
 
     // MARK: The new configuration

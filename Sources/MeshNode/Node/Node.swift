@@ -5,6 +5,7 @@ import CLinux
 import Client
 import ClientSetup
 import Configuration
+import Federation
 import Glibc
 import Gossip
 import Host
@@ -84,6 +85,7 @@ final class Node {
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
         PendingRestore.run(in: configuration.stateDirectory, log: log)
+        let departure = FederationChange.isPending(configuration) ? DepartureNotice(pendingFor: configuration) : nil
         try FederationChange.complete(configuration, log: log)
         environment = try NodeEnvironment(configuration, log: log)
         for warning in configuration.warnings { log.warning(warning) }
@@ -109,6 +111,7 @@ final class Node {
         for warning in stateWarnings { log.warning(warning) }
         announceAddress()
         list.mesh.maintainLinks(meshService)
+        if let departure { deliver(departure) }
         log.info(
             "listening: API \(ports.apiURL), mesh \(ports.meshURL), \(environment.workers.count) loops, \(parts.local.backends.models.count) models"
         )
@@ -167,6 +170,16 @@ final class Node {
         guard url != api.url else { return }
         api.advertisedURL.replace(with: url)
         Task { [mesh] in await mesh.update { $0.api = url } }
+    }
+
+    /// `federation leave` does this too, unless it was interrupted or could not restart the node.
+    private func deliver(_ notice: DepartureNotice) {
+        Task { [configuration, log, worker = environment.workers[0]] in
+            guard let problem = await notice.deliver(from: configuration, on: worker) else { return }
+            log.warning(
+                "the former federation was not told of the departure: run meshnode federation leave again; reason=\(problem)"
+            )
+        }
     }
 
     // MARK: Reloading

@@ -27,7 +27,9 @@ struct SharedNodeSetup {
         let earlier = try? SPIFFEID(of: try Certificate(pemFile: folder.certificateFile))
         let site = invocation.text(.sharedSite) ?? earlier?.site ?? MachineNames.label
         let firstNode = FirstNode(
-            authority: try orFail { try authority(of: site) }, directory: folder.federationDirectory, site: site)
+            authority: try orFail {
+                try folder.ownAuthority(of: JoinFolder.federationName(of: site, unique: Random.bytes(3)))
+            }, directory: folder.federationDirectory, site: site)
         let response = try firstNode.certify(earlier?.node ?? MachineNames.label, in: folder, names: [], domains: [])
         if let link = StateLink(folder) { LocalState.keepStatements(link) }
         if !addresses.api.isLoopback { try folder.makeAPIRoot(for: names) }
@@ -105,26 +107,29 @@ struct SharedNodeSetup {
         }
         return (addresses, names)
     }
-
-    // MARK: Keys
-
-    private func authority(of site: String) throws -> FederationAuthority {
-        let directory = folder.federationDirectory
-        guard access("\(directory)/federation.json", F_OK) != 0 else {
-            return try FederationAuthority.load(directory: directory)
-        }
-        // Nothing trusts a federation that was not finished.
-        removeTree(directory)
-        let passphrase = Digest.hex(Random.bytes(32))
-        try SecretFile.write(folder.passphraseFile, Array("\(passphrase)\n".utf8))
-        // Many machines have the same name, and two federations that are to be linked or joined must not.
-        return try FederationAuthority.create(
-            federation: "\(site.prefix(48))-\(Digest.hex(Random.bytes(3)))", directory: directory,
-            root: .generated(passphrase: Array(passphrase.utf8)))
-    }
 }
 
 extension JoinFolder {
+    /// Many machines have the same name, and two federations that are to be linked or joined must not.
+    static func federationName(of site: String, unique: [UInt8]) -> String {
+        "\(site.prefix(48))-\(Digest.hex(Array(unique.prefix(3))))"
+    }
+
+    /// Founds a federation whose root key stays in this folder, unless an earlier attempt has.
+    func ownAuthority(of federation: String) throws(TrustError) -> FederationAuthority {
+        guard access("\(federationDirectory)/federation.json", F_OK) != 0 else {
+            return try FederationAuthority.load(directory: federationDirectory)
+        }
+        // Nothing trusts a federation that was not finished.
+        removeTree(federationDirectory)
+        if !FileText.exists(passphraseFile) {
+            try SecretFile.write(passphraseFile, Array("\(Digest.hex(Random.bytes(32)))\n".utf8))
+        }
+        let passphrase = try SecretFile.read(passphraseFile).prefix { $0 != UInt8(ascii: "\n") }
+        return try FederationAuthority.create(
+            federation: federation, directory: federationDirectory, root: .generated(passphrase: Array(passphrase)))
+    }
+
     /// Makes the API's own root, unless the folder has one for these names: users may trust that already.
     func makeAPIRoot(for names: [String]) throws(CommandFailure) {
         let existing = try? APIAuthority(certificateFile: apiRootFile, keyFile: apiRootKeyFile, names: [])

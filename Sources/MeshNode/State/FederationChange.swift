@@ -1,9 +1,9 @@
-import Client
 import Configuration
 import Glibc
 import Host
 import NodeCore
 import Storage
+import Trust
 
 /// Brings the state directory of a node that has joined or left a federation up to date. Each step can be repeated after a crash.
 enum FederationChange {
@@ -27,6 +27,20 @@ enum FederationChange {
         StateDirectory.isFile(stagedStatements(of: configuration.federation, in: configuration.stateDirectory))
     }
 
+    /// All that a node has stored of the federation that a configuration names, whether that is its former, present or next one.
+    static func ledger(of configuration: NodeConfiguration) throws(CommandFailure) -> TrustLedger {
+        let federation = configuration.federation
+        let state = configuration.stateDirectory
+        let ledger = TrustLedger(
+            federation: federation, roots: try orFail { try Certificate.load(pemFile: configuration.trust.caFile) })
+        let stored = [folder(ofFormer: federation, in: state), state].map { "\($0)/\(StatementStore.fileName)" }
+        for file in stored + [stagedStatements(of: federation, in: state)] {
+            StatementStore(path: file, log: Logger(level: .error, json: false, source: "leave")).load(
+                into: ledger, now: PeerGate.now)
+        }
+        return ledger
+    }
+
     /// - Parameter configuration: its state directory is locked by this process, and no database is open.
     static func complete(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         guard let former = configuration.formerNames.last else { return }
@@ -47,32 +61,6 @@ enum FederationChange {
             try AuditFiles.handOver(
                 in: directory, from: configuration.formerNames.map(\.auditOwner), to: configuration.fullName.auditOwner)
         }
-    }
-}
-
-/// The side of the command that has changed the file.
-extension FederationChange {
-    /// How long a node may take to start. An idle one has also stopped by then.
-    private static let startSeconds = 15
-
-    /// Has a running node restart, and returns whether it has.
-    static func restart(_ node: RunningNode, as next: NodeConfiguration) -> Bool {
-        do throws(CommandFailure) {
-            guard try node.reload()?.restarts == true else { return false }
-        } catch {
-            Output.note("warning: \(error.message)")
-            return false
-        }
-        Output.note("the node restarts once its running requests have ended")
-        let seconds = PendingRestart.maxWaitSeconds + Int(next.timeouts.drainSeconds) + startSeconds
-        func isRunning() -> Bool { Blocking.wait(seconds: startSeconds) { StateDirectory.isInUse(next.stateDirectory) } }
-        _ = Blocking.wait(seconds: seconds) { !isPending(next) || !isRunning() }
-        guard !isPending(next) else { return false }
-        // A node whose peers do not answer is not ready, but serves.
-        if let client = node.client {
-            _ = Blocking.wait(seconds: startSeconds) { (try? client.fetch("/readyz"))?.status == 200 }
-        }
-        return StateDirectory.isInUse(next.stateDirectory)
     }
 }
 

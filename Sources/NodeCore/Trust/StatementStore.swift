@@ -14,8 +14,10 @@ package struct StatementStore: Sendable {
     private static let maxBundles = 16
     private static let newline = UInt8(ascii: "\n")
 
-    package init(directory: String, log: Logger) {
-        path = "\(directory)/\(Self.fileName)"
+    package init(directory: String, log: Logger) { self.init(path: "\(directory)/\(Self.fileName)", log: log) }
+
+    package init(path: String, log: Logger) {
+        self.path = path
         self.log = log
     }
 
