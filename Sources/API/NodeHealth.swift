@@ -24,6 +24,8 @@ package struct NodeHealth: Codable, Sendable, Equatable {
     package var overdueWaits: [OverdueWait]?
     /// Whether peers have tried to connect to it and none has succeeded.
     package var isUnreachable: Bool?
+    /// When and why it was revoked. Only the asking node can say so: no other gets an answer from it.
+    package var revocation: String?
     /// Nodes with excessive clock skew, and how many seconds each is ahead.
     package var wrongClocks: [String: Double]?
     /// Connections that it has closed at `limits.connections` since it started, if it did so in the last 15 minutes.

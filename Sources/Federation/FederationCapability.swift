@@ -47,6 +47,7 @@ package struct FederationCapability: Capability {
         registry.peerRoutes += trustService.routes
         registry.metrics.append { await trustService.addMetrics(to: &$0) }
         registry.healthReports.append { $0.isUnreachable = reachability.isUnreachable }
+        registry.healthReports.append { $0.revocation = trustService.ownRevocation }
         registry.readinessChecks.append { trustService.ownRevocation.map { "this node was revoked: \($0)" } }
     }
 

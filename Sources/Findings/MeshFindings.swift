@@ -33,7 +33,7 @@ package struct MeshFindings {
 
     package var all: [Finding] {
         let findings =
-            nodes + forgottenNodes + links + certificates + models + successors + machines + limits + extremeClockSkews
+            membership + certificates + models + successors + machines + limits + extremeClockSkews
             + versions + jobs + SiteDifferences(catalog).findings
             + WaitFindings(catalog: catalog, health: health, now: now).all
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
@@ -56,6 +56,15 @@ package struct MeshFindings {
     private var reachableNames: Set<String> { Set(members.filter(\.isReachable).map(\.name)) }
 
     // MARK: Nodes and links
+
+    /// To a revoked node all others look lost.
+    private var membership: [Finding] {
+        guard let own = health.nodes.first, let reason = own.revoked else { return nodes + forgottenNodes + links }
+        let finding = Finding.fail(
+            "node", "\(own.name) is no longer a member, and serves only its own models: \(reason)",
+            "ask the federation's operator, or go on alone: meshnode federation leave")
+        return [finding.about(site: own.site, node: own.node)]
+    }
 
     private var nodes: [Finding] {
         members.compactMap { member in

@@ -98,6 +98,7 @@ package struct HealthResponse: Decodable {
         package var heldEntries: Int?
         package var globusQueueSeconds: Double?
         var isolated: Bool?
+        var revoked: String?
         var refusedConnections: Int?
         var modelsBeyondRecord: Int?
         var unofferedModels: Int?

@@ -102,10 +102,11 @@ struct HealthExchange {
         } catch { return HealthResult(node: node.id, problem: error.message) }
         if withOutcomes, response.status == 404 { return await query(node, withOutcomes: false) }
         let endedAt = mesh_realtime_ns()
-        guard response.status == 200, let health = JSONCoding.decode(NodeHealth.self, response.body) else {
+        guard response.status == 200, var health = JSONCoding.decode(NodeHealth.self, response.body) else {
             let problem = response.status == 404 ? "its version does not report health" : "it answered \(response.status)"
             return HealthResult(node: node.id, problem: problem)
         }
+        health.revocation = nil
         // Assume that it read its clock halfway through the exchange.
         let midpoint = Double(startedAt) / 2 + Double(endedAt) / 2
         return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - midpoint / 1e9)

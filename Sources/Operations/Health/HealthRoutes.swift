@@ -8,6 +8,7 @@ import NodeCore
 import Routing
 import Selection
 import Transport
+import Trust
 
 /// The cached findings for `/metrics`. A scrape never waits for other nodes; it triggers a refresh for the next scrape.
 final class ScrapedFindings: Sendable {
@@ -92,8 +93,18 @@ extension OperationsCapability {
         let findings =
             healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
-                history: historyFile.history.changes)
+                history: historyOfMembers)
         return (text(findings), findings)
+    }
+
+    /// A node that was lost is not missed once it is revoked.
+    private var historyOfMembers: [StateChange] {
+        historyFile.history.changes.filter { change in
+            // The last change is that gossip drops the node, just after its revocation.
+            let seenAt = (Timestamp.seconds(change.at) ?? 0) - TrustLedger.leewaySeconds
+            return node.trust.ledger.revocation(site: change.site, node: change.node, notBefore: seenAt, now: PeerGate.now)
+                == nil
+        }
     }
 
     /// The sum of the nodes' request counts, for the models and sites in the catalog.
@@ -176,6 +187,7 @@ extension HealthResult {
         writer.field("failures", health?.failures)
         writer.field("lastFailure", health?.lastFailure.map { String($0.unicodeScalars.prefix(200)) })
         writer.field("unreachable", health?.isUnreachable)
+        writer.field("revoked", health?.revocation)
         writer.field("refusedConnections", health?.refusedConnections)
         writer.field("modelsBeyondRecord", health?.modelsBeyondRecord)
         writer.field("unofferedModels", health?.unofferedModels)
@@ -219,7 +231,7 @@ extension Schema {
                 "wrongClocks": [["node": .text, "aheadSeconds": .maybe(.number)]], "inOutcomes": .boolean,
                 "refusedConnections": .maybe(.integer), "modelsBeyondRecord": .maybe(.integer),
                 "unofferedModels": .maybe(.integer), "firstUnofferedModel": .maybe(.text),
-                "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
+                "revoked": .maybe(.text), "modelsWithoutScheduler": .maybe(.integer), "firstSchedulerError": .maybe(.text),
                 "jobProblems": [["model": .text, "what": .text, "advice": .text, "waiting": [.text]]],
                 "overdueWaits": [
                     [
