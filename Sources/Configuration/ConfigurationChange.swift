@@ -12,7 +12,7 @@ package struct ConfigurationChange {
         if old.tls != nil, new.tls != nil { next.tls = new.tls }
         // A node that certifies itself can get a new name while it runs.
         if old.tls?.issuer != nil, new.tls != nil { next.advertise.api = new.advertise.api }
-        // A mesh port on loopback can be opened to the network, for compute nodes.
+        // A mesh port on loopback can be opened to the network, for compute nodes or invited sites.
         if old.listen.mesh.isLoopback, new.listen.mesh.isWildcard, new.listen.mesh.port == old.listen.mesh.port,
             new.listen.mesh.port != 0
         {

@@ -84,7 +84,7 @@ package enum SharedNames {
         "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "127.0.0.0/8", "fc00::/7", "fe80::/10", "::1",
     ].compactMap { AddressRange($0) }
 
-    static func contains(_ name: String) -> Bool { name == "localhost" || ranges.contains { $0.contains(name) } }
+    package static func contains(_ name: String) -> Bool { name == "localhost" || ranges.contains { $0.contains(name) } }
 
     /// Whether the name is a loopback name, which every certificate already has.
     package static func isLoopback(_ name: String) -> Bool {

@@ -66,6 +66,9 @@ package struct CatalogResponse: Decodable {
         package var startsFor: [String]?
         package var retires: String?
         package var successor: String?
+        package var policy: String?
+        /// Whether access rules limit who may use it.
+        package var restricted: Bool?
         var parent: String?
         var withdrawn: [String]?
         var probe: ProbeResults?

@@ -49,7 +49,7 @@ package struct LocalNode: Sendable {
         }
 
         /// Whether a URL leads to this node.
-        func matches(_ other: String) -> Bool {
+        package func matches(_ other: String) -> Bool {
             WebAddress(other).map { [url, advertised].map { WebAddress($0)?.origin }.contains($0.origin) } ?? false
         }
     }

@@ -43,14 +43,18 @@ struct NodeFileChange {
     private var report = ""
 
     /// Opens the file that `--config` names, or that of this machine's node.
-    init(_ invocation: Invocation) throws(CommandFailure) {
+    init(_ invocation: Invocation) throws(CommandFailure) { try self.init(invocation, path: try Self.findFile(invocation)) }
+
+    init(_ invocation: Invocation, path: String) throws(CommandFailure) {
         self.invocation = invocation
-        path = try Self.findFile(invocation)
+        self.path = path
         // FIPS must be settled before anything uses OpenSSL.
         _ = try ServeCommand.load(path)
         lock =
             invocation.flag(AddOptions.dryRun)
-            ? nil : try Self.lock(path, alternative: ", or print the change with --dry-run")
+            ? nil
+            : try Self.lock(
+                path, alternative: invocation.command == .federationInvite ? "" : ", or print the change with --dry-run")
         editor = try NodeFileEditor(path: path)
         configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
     }
@@ -147,32 +151,32 @@ struct NodeFileChange {
     }
 
     /// Checks and saves the changes, reloads the node if it runs, and prints what it has done.
-    func commit() throws(CommandFailure) -> Outcome {
+    func commit(print: (String) -> Void = { Output.write($0) }) throws(CommandFailure) -> Outcome {
         defer { withExtendedLifetime(lock) {} }
         guard hasChanges else {
-            Output.write("\(path) has this already: nothing has changed\n")
+            print("\(path) has this already: nothing has changed\n")
             return .unchanged
         }
         let next = try result()
         guard !isDryRun else {
-            Output.write(report)
+            print(report)
             Output.note("this was a dry run: \(path) is unchanged")
             return .dryRun
         }
         let node = runningNode
         let reload = try save(reloading: node)
         for file in storedKeys(of: configuration).subtracting(storedKeys(of: next)) { unlink(file) }
-        Output.write(report)
+        print(report)
         for warning in next.warnings where !configuration.warnings.contains(warning) { Output.note("warning: \(warning)") }
         guard node != nil else {
-            Output.write("saved \(path); the node is not running here, so start it:\n  \(folder.startCommand(of: path))\n")
+            print("saved \(path); the node is not running here, so start it:\n  \(folder.startCommand(of: path))\n")
             return .saved
         }
         let how = reload == nil ? "signalled the node to reload; its log has the outcome" : "reloaded the node"
-        Output.write("saved \(path), and \(how)\n")
+        print("saved \(path), and \(how)\n")
         let waiting = reload?.waiting ?? ConfigurationChange(from: configuration, to: next).waiting
         guard !waiting.isEmpty else { return .reloaded }
-        Output.write(
+        print(
             "restart the node, so that these take effect: \(waiting.map { Quoting.cut($0) }.joined(separator: ", "))\n")
         return .saved
     }

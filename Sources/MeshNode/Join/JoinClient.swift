@@ -34,32 +34,55 @@ struct JoinClient: Sendable {
 
     /// Timeout of the whole join.
     private static let timeoutSeconds: UInt64 = 20
+    private static let probeNanoseconds: UInt64 = 5_000_000_000
     private static let maxBundleBytes = 1 << 18
 
     /// Performs the join and blocks until it ends. Call this on the main thread only.
-    func run() throws(JoinFailure) -> Outcome {
+    func run() throws(JoinFailure) -> Outcome { try Self.onWorker(join) }
+
+    /// Takes the first step of a join, which does not use the invitation up.
+    static func probe(_ token: InviteToken) throws(JoinFailure) {
+        try onWorker { (worker) throws(JoinFailure) in
+            let upstream = try upstream(of: token, proxy: nil)
+            let reply: BufferedHTTPResponse
+            do throws(TransportError) {
+                reply = try await worker.pool.request(
+                    upstream, method: "GET", target: EnrolmentRoutes.bundlePath.description, body: [], limit: maxBundleBytes,
+                    deadline: worker.loop.now &+ probeNanoseconds)
+            } catch { throw JoinFailure("cannot reach \(token.address): \(error.message)") }
+            _ = try JoinCheck(token: token).ledger(reply)
+        }
+    }
+
+    private static func onWorker<Value: Sendable>(
+        _ work: nonisolated(nonsending) @escaping @Sendable (WorkerContext) async throws(JoinFailure) -> Value
+    ) throws(JoinFailure) -> Value {
         let worker: Worker
         do throws(TransportError) {
             worker = try Worker(index: 0)
         } catch { throw JoinFailure(error.message) }
         worker.start()
         defer { worker.stop() }
-        let result = Blocking.run { () async -> Result<Outcome, JoinFailure> in
+        let result = Blocking.run { () async -> Result<Value, JoinFailure> in
             await worker.run { context in
                 do throws(JoinFailure) {
-                    return .success(try await join(context))
+                    return .success(try await work(context))
                 } catch { return .failure(error) }
             }
         }
         return try result.get()
     }
 
-    private func join(_ worker: WorkerContext) async throws(JoinFailure) -> Outcome {
+    private static func upstream(of token: InviteToken, proxy: HTTPProxy?) throws(JoinFailure) -> Upstream {
         guard let target = HostPort(token.address) else {
             throw JoinFailure("invalid address \(Quoting.excerpt(token.address)) in the invitation: expected HOST:PORT")
         }
-        let upstream = Upstream(
+        return Upstream(
             target: target, tls: try Self.tlsContext(), dialPath: proxy?.dialPath(to: target.host) ?? .direct)
+    }
+
+    private func join(_ worker: WorkerContext) async throws(JoinFailure) -> Outcome {
+        let upstream = try Self.upstream(of: token, proxy: proxy)
         let deadline = mesh_monotonic_ns() &+ Self.timeoutSeconds * 1_000_000_000
         var local = ""
         // 1) Fetch the federation's trust bundle and verify it against the invitation's pin.

@@ -219,7 +219,7 @@ final class Node {
     private func widenMesh(to next: NodeConfiguration) throws(CommandFailure) {
         try ports.widenMesh(to: next.listen.mesh, for: meshService)
         guard let url = next.advertise.mesh else { return }
-        Task { [mesh] in await mesh.update { $0.mesh = url } }
+        Blocking.run { [mesh] in await mesh.update { $0.mesh = url } }
     }
 
     private func report(_ change: ConfigurationChange) -> ReloadOutcome {

@@ -94,9 +94,9 @@ enum ShareCommand {
         if configuration.formerNames.isEmpty {
             compare(.sharedMesh, "listen.mesh") { text in
                 let given = ListenAddress(text)
-                let isOpenedByAdd =
-                    given?.isLoopback == true && listen.mesh.isWildcard && !configuration.submittedJobs.isEmpty
-                return given == listen.mesh || isOpenedByAdd && given?.port == listen.mesh.port
+                // `add` and `federation invite` open the port.
+                let isOpened = given?.isLoopback == true && listen.mesh.isWildcard
+                return given == listen.mesh || isOpened && given?.port == listen.mesh.port
             }
             compare(.advertiseMesh, "advertise.mesh") { configuration.advertise.mesh == "https://\($0)" }
         }

@@ -60,6 +60,7 @@ extension OperationsCapability {
             if let probe = variant.probe { $0.object("probe") { describe(probe, &$0) } }
             $0.field("parent", variant.parent)
             $0.field("policy", variant.policy)
+            $0.field("restricted", variant.access.contains { !$0.rule.isEmpty })
             $0.field("highAssurance", variant.highAssurance)
             $0.field("dataClasses", variant.dataClasses)
             $0.field("path", variant.path?.rawValue)
@@ -148,7 +149,8 @@ extension Schema {
                     [
                         "site": .text, "node": .text, "state": modelState, "stateReason": .maybe(.text), "backend": .text,
                         "aliases": [.text], "contextTokens": .maybe(.integer), "capabilities": [.text],
-                        "policy": .maybe(.text), "retires": .maybe(.text), "successor": .maybe(.text),
+                        "policy": .maybe(.text), "restricted": .boolean, "retires": .maybe(.text),
+                        "successor": .maybe(.text),
                         "maintenance": maintenance, "withdrawn": [.text], "probe": .optional(.probeResults),
                         "parent": .maybe(.text),
                         "version": ["generation": .maybe(.integer), "sequence": .maybe(.integer)],

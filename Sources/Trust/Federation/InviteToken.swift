@@ -107,6 +107,8 @@ public struct InviteToken: Sendable, Equatable {
 
     /// The hash of the secret, which the node that accepts the join stores.
     public var digest: SHA256Digest { secret.withUnsafeBytes { Digest.sha256($0) } }
+    /// Its name in the list of open invitations.
+    public var id: String { Digest.hex(Array(digest.bytes.prefix(6))) }
 
     private static func checksum(of body: [UInt8]) -> [UInt8] { Array(Digest.sha256(body).prefix(checksumBytes)) }
 
