@@ -1,3 +1,4 @@
+import Client
 import Configuration
 import Glibc
 import Host
@@ -41,6 +42,13 @@ enum FederationChange {
         return ledger
     }
 
+    /// After `leave`, so that a later join makes a new key. After `join`, the key of the node's own federation is its way back.
+    static func discardFormerKey(_ configuration: NodeConfiguration) {
+        guard configuration.trust.issuer != nil, let former = configuration.formerNames.last else { return }
+        let folder = JoinFolder(ConfigurationFile.directory(of: configuration.trust.keyFile)).inFederation(former.federation)
+        for file in [folder.keyFile, folder.certificateFile] { unlink(file) }
+    }
+
     /// - Parameter configuration: its state directory is locked by this process, and no database is open.
     static func complete(_ configuration: NodeConfiguration, log: Logger) throws(CommandFailure) {
         guard let former = configuration.formerNames.last else { return }
@@ -54,6 +62,7 @@ enum FederationChange {
                     throw .system("move", name)
                 }
             }
+            discardFormerKey(configuration)
             guard rename(staged, "\(directory)/\(StatementStore.fileName)") == 0 else { throw .system("move", staged) }
             log.info("this node has changed its federation: from=\(former.federation) to=\(configuration.federation)")
         }

@@ -115,8 +115,7 @@ struct LeaveCommand {
         let restart = NodeRestart(of: node, path: path, invocation)
         var problem: String?
         if restart.effect != .needsRestart {
-            // A later join gets a new key.
-            for file in [folder.inFederation(former).keyFile, folder.inFederation(former).certificateFile] { unlink(file) }
+            FederationChange.discardFormerKey(node)
             if let notice { problem = try Self.deliver(notice, from: node) }
         } else if notice != nil {
             problem = "the node does so when it restarts"
