@@ -25,6 +25,11 @@ package enum StateDirectory {
         return directoryLock
     }
 
+    /// Where the files of a former federation are.
+    package static func folder(ofFormer federation: String, in stateDirectory: String) -> String {
+        "\(stateDirectory)/before-join-\(federation)"
+    }
+
     /// Whether a node or a command is using the directory.
     package static func isInUse(_ path: String) -> Bool { FileLock.isHeld("\(path)/\(lockName)") }
 

@@ -98,7 +98,9 @@ package struct DepartureNotice: Codable, Sendable {
     /// - Returns: why none has; nil on success.
     package func deliver(from configuration: NodeConfiguration, on worker: Worker) async -> String? {
         let proxy = try? configuration.proxy?.httpProxy()
-        let attempts = addresses.compactMap { HostPort($0) }.map { address in
+        // A node saves its latest peers only when it stops, which was after the notice was written.
+        let latest = KnownPeers.lastAlive(in: StateDirectory.folder(ofFormer: federation, in: configuration.stateDirectory))
+        let attempts = (addresses + latest).uniqued.prefix(Self.maxAddresses).compactMap { HostPort($0) }.map { address in
             Task { await send(to: address, through: proxy, on: worker).map { "\(address): \($0)" } }
         }
         var problems: [String] = []

@@ -18,11 +18,6 @@ enum FederationChange {
         "\(stateDirectory)/statements-\(federation).next"
     }
 
-    /// Where the files of a former federation are.
-    static func folder(ofFormer federation: String, in stateDirectory: String) -> String {
-        "\(stateDirectory)/before-join-\(federation)"
-    }
-
     /// Whether the node has yet to start in the federation that its configuration names.
     static func isPending(_ configuration: NodeConfiguration) -> Bool {
         StateDirectory.isFile(stagedStatements(of: configuration.federation, in: configuration.stateDirectory))
@@ -34,7 +29,9 @@ enum FederationChange {
         let state = configuration.stateDirectory
         let ledger = TrustLedger(
             federation: federation, roots: try orFail { try Certificate.load(pemFile: configuration.trust.caFile) })
-        let stored = [folder(ofFormer: federation, in: state), state].map { "\($0)/\(StatementStore.fileName)" }
+        let stored = [StateDirectory.folder(ofFormer: federation, in: state), state].map {
+            "\($0)/\(StatementStore.fileName)"
+        }
         for file in stored + [stagedStatements(of: federation, in: state)] {
             StatementStore(path: file, log: Logger(level: .error, json: false, source: "leave")).load(
                 into: ledger, now: PeerGate.now)
@@ -55,7 +52,7 @@ enum FederationChange {
         let directory = configuration.stateDirectory
         let staged = stagedStatements(of: configuration.federation, in: directory)
         if isPending(configuration) {
-            let aside = folder(ofFormer: former.federation, in: directory)
+            let aside = StateDirectory.folder(ofFormer: former.federation, in: directory)
             guard mkdir(aside, 0o700) == 0 || errno == EEXIST else { throw .system("make", aside) }
             for name in outdatedFiles.flatMap({ name in ([""] + StateDirectory.auxiliaryFileSuffixes).map { name + $0 } }) {
                 guard rename("\(directory)/\(name)", "\(aside)/\(name)") == 0 || errno == ENOENT else {

@@ -1,4 +1,5 @@
 import Configuration
+import Gossip
 import Trust
 
 /// The last known other nodes, divided by whether they are still members.
@@ -19,9 +20,17 @@ package struct KnownPeers {
 
     /// Reads them from the state of a node, which may be running.
     package init(of configuration: NodeConfiguration, ledger: TrustLedger) {
-        let path = "\(configuration.stateDirectory)/\(KnownPeerWriter.fileName)"
-        let nodes = (try? KnownPeerStore.readOnly(at: path, now: PeerGate.now)) ?? []
+        let nodes = Self.read(from: configuration.stateDirectory)
         self.init(nodes.filter { $0.site != configuration.site || $0.node != configuration.node }, ledger: ledger)
+    }
+
+    /// The addresses of the nodes that were alive when a node last wrote to a directory.
+    package static func lastAlive(in directory: String) -> [String] {
+        read(from: directory).filter { $0.state == NodeState.alive.rawValue }.map(\.address)
+    }
+
+    private static func read(from directory: String) -> [KnownPeerStore.Node] {
+        (try? KnownPeerStore.readOnly(at: "\(directory)/\(KnownPeerWriter.fileName)", now: PeerGate.now)) ?? []
     }
 
     /// The addresses that are not worth dialing. A node can advertise any address, so those of members are left out.
