@@ -1,5 +1,7 @@
 """A lab's workstation in the federation of a released program, which knows no people by name."""
 
+import shlex
+
 import pytest
 
 from testkit.processes import wait_for
@@ -19,3 +21,10 @@ def test_a_person_uses_the_models_of_a_release(tmp_path, released):
         assert lab.await_answer(key, "big").headers["x-mesh-site"] == "hpc"
         lab.await_answer(key, "smol")
         wait_for("the release uses a discovered model", lambda: lab.ask_at_facility("smol").is_success, SECONDS)
+
+        # A release cannot be told of a departure, so its operator gets a command.
+        printed = workstation.run("federation", "leave")
+        assert "it runs a release before" in printed
+        [command] = [line for line in printed.splitlines() if "federation revoke" in line]
+        assert "revoked physics" in lab.facility.run(*shlex.split(command)[1:])
+        assert lab.await_answer(key, "smol").headers["x-mesh-site"] == "gpu1"
