@@ -26,9 +26,9 @@ def refusal(host, *arguments) -> str:
 def test_two_labs_pair_with_one_command_each(labs):
     host, guest, _ = labs
     guest.share()
-    backend = f'upstreamModel: "{host.model}", backend: {{ kind: "openai", url: "{host.ollama.url}" }}'
+    host.ollama.cards += [{"id": "private"}, {"id": "guarded"}]
+    backend = f'backend: {{ kind: "openai", url: "{host.ollama.url}" }}'
     entries = f"""
-        {{ id: "{host.model}", {backend} }},
         {{ id: "private", policy: "local", {backend} }},
         {{ id: "guarded", access: {{ users: ["alice"] }}, {backend} }},"""
     host.settings.write_text(host.settings.read_text().replace("models: [", "models: [" + entries))
