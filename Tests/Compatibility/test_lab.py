@@ -3,6 +3,7 @@
 import shlex
 
 import pytest
+from releases import RELEASES
 
 from testkit.processes import wait_for
 from testkit.rigs.lab import SECONDS, Lab, stand_in_ollama
@@ -28,3 +29,17 @@ def test_a_person_uses_the_models_of_a_release(tmp_path, released):
         [command] = [line for line in printed.splitlines() if "federation revoke" in line]
         assert "revoked physics" in lab.facility.run(*shlex.split(command)[1:])
         assert lab.await_answer(key, "smol").headers["x-mesh-site"] == "gpu1"
+
+
+@pytest.mark.parametrize("release", RELEASES[3:])
+def test_a_backup_of_a_release_is_restored_on_a_new_machine(tmp_path, released):
+    with Lab(tmp_path) as lab, stand_in_ollama(lab, "smol"):
+        lab.workstation.start("share", program=released)
+        key = lab.workstation.run("users", "add", "alice", "--key")
+        assert lab.workstation.execute(released, "backup", tmp_path / "backup").returncode == 0
+        new = lab.replace_workstation()
+        said = new.run("restore", tmp_path / "backup")
+        assert ("lacks the root key" in said) != (new.shared / "federation/root.key").exists()
+        new.start("share")
+        assert "alice" in new.run("users", "list")
+        lab.await_answer(key, "smol")

@@ -399,13 +399,14 @@ extension CommandSpecification {
             name: .backup, summary: "back up a node's state while it runs",
             discussion:
                 "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
-                + "node. docs/backup.md lists the contents.",
+                + "node. That of meshnode share has its whole folder, with the root key. docs/backup.md lists the contents.",
             positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
         CommandSpecification(
             name: .restore, summary: "replace a node's state with a backup",
             discussion:
-                "The previous state is moved to a separate directory. Generation, audit log and revocations are not rolled back.",
-            positionals: [backupSource], options: [.stateConfig, .stateDirectory]),
+                "The previous state is moved to a separate directory. Generation, audit log and revocations are not rolled back. "
+                + "On a new machine, it brings back the whole node of meshnode share.",
+            positionals: [backupSource], options: [.stateConfig, .stateDirectory, .localDirectory]),
         CommandSpecification(
             name: .auditList, summary: "show the newest entries of a node's audit log", discussion: needsOperator,
             options: [.limit, .after] + clientOptions),

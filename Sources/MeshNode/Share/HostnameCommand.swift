@@ -58,7 +58,7 @@ enum HostnameCommand {
 
     private static func url(_ host: String, port: Int) -> String { "https://\(HostAndPort(host: host, port: port))" }
 
-    private static func addRoot(for name: String, by authority: APIAuthority, to path: String) throws(CommandFailure)
+    static func addRoot(for name: String, by authority: APIAuthority, to path: String) throws(CommandFailure)
         -> Certificate
     {
         try orFail {

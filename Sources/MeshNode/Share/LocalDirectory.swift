@@ -32,7 +32,7 @@ struct LocalDirectory {
     }
 
     /// The directory that the option names, or else a usual one, or else the one that the user types.
-    static func choose(given: String?) throws(CommandFailure) -> LocalDirectory {
+    static func choose(given: String?, for command: String = "share") throws(CommandFailure) -> LocalDirectory {
         if let given { return try LocalDirectory(given) }
         var usable: [LocalDirectory] = []
         var problems: [String] = []
@@ -45,7 +45,7 @@ struct LocalDirectory {
         throw CommandFailure(
             exitCode: 1,
             message: "the node's state needs a disk of this machine: name a directory there with "
-                + "meshnode share \(OptionSpecification.localDirectory.name) DIR")
+                + "meshnode \(command) \(OptionSpecification.localDirectory.name) DIR")
     }
 
     /// What can remove the files in it.

@@ -35,7 +35,8 @@ enum LocalState {
                 throw CommandFailure(
                     exitCode: 1,
                     message: "\(problem). To move it here without its \(contents): stop it, remove the link "
-                        + "\(folder.stateDirectory), and run meshnode share")
+                        + "\(folder.stateDirectory), and run meshnode share. To keep what a backup has, "
+                        + "run meshnode restore BACKUP before share")
             }
             guard folder.owner == geteuid() else { throw CommandFailure(exitCode: 1, message: problem) }
             try replace(link, in: given)

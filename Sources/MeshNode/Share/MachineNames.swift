@@ -16,6 +16,19 @@ enum MachineNames {
         return Names.isLabel(label) ? label : "lab"
     }
 
+    /// Whether a name or an address is this machine's, or resolves to one of its addresses.
+    static func leadsHere(_ host: String) -> Bool {
+        if all.contains(host) { return true }
+        var found: UnsafeMutablePointer<addrinfo>?
+        guard getaddrinfo(host, nil, nil, &found) == 0, let found else { return false }
+        defer { freeaddrinfo(found) }
+        return sequence(first: found) { $0.pointee.ai_next }.contains { entry in
+            let descriptor = socket(entry.pointee.ai_family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+            defer { close(descriptor) }
+            return bind(descriptor, entry.pointee.ai_addr, entry.pointee.ai_addrlen) == 0
+        }
+    }
+
     /// Leaves room for the suffix of the federation's name.
     private static let maxLabelBytes = 48
 
@@ -47,11 +60,11 @@ enum MachineNames {
     }
 
     /// The address on the default route or, without one, the first IPv4 address that is not loopback.
-    private static var address: String? {
+    static var address: String? {
         ([NodeAddresses.outboundAddress] + interfaceAddresses).first { !$0.hasPrefix("127.") }
     }
 
-    private static var interfaceAddresses: [String] {
+    static var interfaceAddresses: [String] {
         var first: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&first) == 0, let first else { return [] }
         defer { freeifaddrs(first) }

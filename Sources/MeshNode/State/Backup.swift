@@ -14,14 +14,17 @@ import Trust
 struct Backup {
     /// The node's state directory.
     let directory: String
-    /// Absolute paths of other files to include: the configuration and the files that it refers to.
-    let files: [String]
+    /// Absolute paths of other files to include: the configuration, the files that it refers to, and `NodeFiles`.
+    var files: [String]
     let node: BackupManifest.Node?
+    var origin: BackupManifest.Origin?
 
     /// Maximum size of a file other than a database. A node reads none larger.
     static let maxFileBytes = 64 << 20
     /// Maximum number of attempts. The copy is repeated if the node changes the set of files meanwhile.
     private static let maxAttempts = 5
+    /// The random part of an unfinished backup's name.
+    private static let randomBytes = 6
 
     /// Writes the backup next to `target` and renames it, so that it appears atomically.
     ///
@@ -32,7 +35,12 @@ struct Backup {
         guard lstat(target, &status) != 0 else {
             throw CommandFailure(exitCode: 1, message: "\(target) already exists; a backup overwrites nothing")
         }
-        let temporary = "\(target).\(Digest.hex(Random.bytes(6))).tmp"
+        Self.removeInterrupted(of: target)
+        let temporary = "\(target).\(Digest.hex(Random.bytes(Self.randomBytes))).tmp"
+        guard mkdir(temporary, 0o700) == 0 else { throw CommandFailure.system("make", temporary) }
+        let lock = open(temporary, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { close(lock) }
+        flock(lock, LOCK_EX)
         do throws(CommandFailure) {
             let manifest = try writeContents(temporary, at: time)
             guard rename(temporary, target) == 0 else { throw CommandFailure.system("make", target) }
@@ -43,16 +51,28 @@ struct Backup {
         }
     }
 
+    /// Removes what killed commands have left of a backup, since it has secrets. A running command holds a lock on its folder.
+    private static func removeInterrupted(of target: String) {
+        let parent = ConfigurationFile.directory(of: target)
+        for path in DirectoryNames.all(in: "\(parent)/").map({ "\(parent)/\($0)" }) {
+            let random = path.trimmingPrefix("\(target).").prefix(while: \.isHexDigit)
+            guard random.count == 2 * randomBytes, path == "\(target).\(random).tmp" else { continue }
+            let lock = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+            defer { close(lock) }
+            if JoinFolder(path).owner == geteuid(), flock(lock, LOCK_EX | LOCK_NB) == 0 { removeTree(path) }
+        }
+    }
+
     private func writeContents(_ folder: String, at time: String) throws(CommandFailure) -> BackupManifest {
-        guard mkdir(folder, 0o700) == 0 else { throw CommandFailure.system("make", folder) }
-        var paths = try copyState(to: folder)
+        var manifest = BackupManifest(at: time, node: node, origin: origin)
+        for path in try copyState(to: folder) { manifest.files.append(try Self.manifestEntry(path, in: folder)) }
         for file in Set(files).sorted() where !isStateFile(file) {
             let path = BackupManifest.files + Self.normalized(file)
             try Self.copy(file, to: "\(folder)/\(path)")
-            paths.append(path)
+            var entry = try Self.manifestEntry(path, in: folder)
+            if access(file, X_OK) == 0 { entry.isExecutable = true }
+            manifest.files.append(entry)
         }
-        var manifest = BackupManifest(at: time, node: node)
-        for path in paths { manifest.files.append(try Self.manifestEntry(path, in: folder)) }
         let text = try encode(manifest)
         try orFail { try SecretFile.write("\(folder)/\(BackupManifest.fileName)", Array(text.utf8)) }
         return manifest
@@ -64,7 +84,7 @@ struct Backup {
     }
 
     /// Normalizes an absolute path, removing empty components, `.` and `..`.
-    private static func normalized(_ path: String) -> String {
+    static func normalized(_ path: String) -> String {
         var parts: [Substring] = []
         for part in path.split(separator: "/") where part != "." {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }
@@ -113,7 +133,7 @@ struct Backup {
     }
 
     /// Copies a file other than a database, creating its parent directories.
-    private static func copy(_ path: String, to copy: String) throws(CommandFailure) {
+    fileprivate static func copy(_ path: String, to copy: String) throws(CommandFailure) {
         try orFail {
             let bytes = try PublicFile.read(path, maximumBytes: maxFileBytes)
             try SecretFile.makeDirectory(ConfigurationFile.directory(of: copy))
@@ -136,6 +156,13 @@ struct BackupManifest: Codable, Equatable {
         var path: String
         var bytes: Int
         var sha256: String
+        var isExecutable: Bool?
+
+        /// Copies it out of a backup, for its owner only.
+        func copy(from backup: String, to target: String) throws(CommandFailure) {
+            try Backup.copy("\(backup)/\(path)", to: target)
+            if isExecutable == true { chmod(target, 0o700) }
+        }
     }
 
     /// The node's identity. Absent if the backup was made without its configuration.
@@ -158,6 +185,8 @@ struct BackupManifest: Codable, Equatable {
     /// RFC 3339 in UTC.
     var at: String
     var node: Node?
+    /// Absent without the configuration, and up to 0.3.0.
+    var origin: Origin?
     var files: [File] = []
 
     /// The names of the state files.

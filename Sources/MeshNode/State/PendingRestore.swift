@@ -16,8 +16,13 @@ enum PendingRestore {
         let staged = "\(directory)/\(folder)"
         discard(in: directory)
         _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node).write(to: staged, at: manifest.at)
+        handOver(folder, in: directory)
+    }
+
+    /// When run as root, gives an entry of the state directory to that directory's owner.
+    static func handOver(_ name: String, in directory: String) {
         var owner = stat()
-        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner(staged, in: AT_FDCWD, to: owner) }
+        if geteuid() == 0, stat(directory, &owner) == 0 { changeOwner("\(directory)/\(name)", in: AT_FDCWD, to: owner) }
     }
 
     static func discard(in directory: String) { removeTree("\(directory)/\(folder)") }

@@ -42,6 +42,18 @@ struct Restore {
         return outcome
     }
 
+    /// Adds what the state lacks of the node's earlier federations. A lost state also gets a change that was waiting for a restart; any other
+    /// has it, or has completed it. Call this before `run`.
+    func addFederationChanges() throws(CommandFailure) {
+        guard let origin = manifest.origin else { return }
+        let isLost = !DirectoryNames.all(in: directory).contains(where: StateDirectory.isDatabase)
+        for (name, file) in manifest.files(below: origin.stateDirectory) where isLost || NodeFiles.isFormerState(name) {
+            guard access("\(directory)/\(name)", F_OK) != 0 else { continue }
+            try file.copy(from: backup, to: "\(directory)/\(name)")
+            PendingRestore.handOver(String(name.prefix { $0 != "/" }), in: directory)
+        }
+    }
+
     // MARK: Data that must not be rolled back
 
     /// Whether the current audit log contains all of the backup's. The log is append-only, and other nodes have witnessed it.

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shutil
 import ssl
 import subprocess
 import sys
@@ -147,6 +148,17 @@ class Lab(contextlib.ExitStack):
         host.address = f"{network}.{int(last) + 8}"
         namespace.run(*host.command("ip", "address", "add", f"{host.address}/28", "dev", "eth0"))
         self.write_hosts()
+
+    def replace_workstation(self) -> Machine:
+        """Loses the workstation with its files. The next has another name, address and home."""
+        old = self.workstation
+        old.kill()
+        shutil.rmtree(old.home)
+        self.workstation = Machine(old.host, "gpu2", self.folder, self.hosts_file)
+        self.callback(self.workstation.kill)
+        self.aliases = ["gpu2"]
+        self.move_workstation()
+        return self.workstation
 
     def ask(
         self,
