@@ -21,7 +21,14 @@ extension AccessCapability {
             .init(
                 .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
                 body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
-                response: .key([("key", .text)]), status: 201))
+                response: .key([("key", .text), ("warnings", [.text])]), status: 201))
+        registry.route(
+            "keyExtension", .post, "/mesh/keys/{id}/extend", role: .operate, handler: extendKey,
+            .init(
+                .operators, "Give a key the lifetime of a new one",
+                text: "By its id or its name. Not for the keys of people who log in at an identity provider.",
+                body: .init(schema: ["expiresInSeconds": .keyLifetime], example: "{}"),
+                response: ["id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text]]))
         registry.route(
             "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
             .init(
@@ -36,13 +43,18 @@ extension AccessCapability {
             "whoami", .get, "/v1/whoami", role: .user, handler: showCaller,
             .init(
                 .keys, "Show your identity on this node",
-                text: "`key` is the id of the API key that you sent, if you sent one.",
-                response: ["username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text)]))
+                text: "`key` is the id of the API key that you sent, if you sent one. "
+                    + "`expiringKeys` are your keys in use that end soon; a key sees only itself.",
+                response: [
+                    "username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text),
+                    "expiringKeys": [["id": .text, "name": .text, "expiresAt": .time, "extendable": .boolean]],
+                ]))
     }
 
     /// `GET /v1/whoami`: the identity to which access rules and quotas apply.
     private func showCaller(_ call: HTTPCall) async {
         guard let caller = call.caller else { return }
+        let expiring = access.keys.expiring(of: caller.user.identity.subject, nowSeconds: wallSeconds())
         await call.json(
             JSONWriter.object {
                 $0.field("username", caller.name)
@@ -50,6 +62,12 @@ extension AccessCapability {
                 $0.field("role", caller.role.name)
                 $0.field("groups", caller.user.identity.groups)
                 $0.field("key", caller.key?.id)
+                $0.objects("expiringKeys", expiring.filter { caller.key == nil || $0.id == caller.key?.id }) { item, key in
+                    item.field("id", key.id)
+                    item.field("name", key.name)
+                    item.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
+                    item.field("extendable", key.isExtendable)
+                }
             })
     }
 
@@ -88,11 +106,42 @@ extension AccessCapability {
             .operator, actor: caller.user.identity.auditName, subject: "key \(created.key.id)",
             detail: "made, until \(Timestamp.text(seconds: created.key.expiresAt))")
         log.info("key \(created.key.id) created by \(caller.name)")
+        let warnings = keys.lifetimeWarnings(
+            of: created.key, asked: request.expiresInSeconds, nowSeconds: created.key.createdAt)
         await call.json(
             JSONWriter.object {
                 $0.field("key", created.text)
+                $0.field("warnings", warnings)
                 describe(created.key, tokensToday: 0, &$0)
             }, status: 201)
+    }
+
+    /// `POST /mesh/keys/{id}/extend`: the key's holder changes nothing.
+    private func extendKey(_ call: HTTPCall) async throws(APIError) {
+        let field = "expiresInSeconds"
+        let body = try await call.body(limit: CreateKeyRequest.bodyBytes)
+        guard let fields = JSONCoding.decode([String: Double?].self, body), fields.keys.allSatisfy({ $0 == field }) else {
+            throw APIError(400, code: "invalid_json", "expected a JSON object, with no other field than the number \(field)")
+        }
+        let seconds = try CreateKeyRequest.expiresInSecondsRange.seconds(fields[field, default: nil], of: field)
+        let name = call.route?.argument(in: call.path) ?? ""
+        let now = wallSeconds()
+        guard let id = try access.keys.id(of: name, owner: nil, nowSeconds: now),
+            let key = try await access.keys.extend(id, seconds: seconds, nowSeconds: now)
+        else {
+            throw APIError(
+                404, code: "key_not_found", "there is no key \(name.prefix(64)) here: meshnode keys list --all shows them")
+        }
+        let end = Timestamp.text(seconds: key.expiresAt)
+        audit.record(.operator, actor: call.actor, subject: "key \(key.id)", detail: "extended, until \(end)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("id", key.id)
+                $0.field("name", key.name)
+                $0.field("owner", key.owner.current.user.identity.username)
+                $0.field("expiresAt", end)
+                $0.field("warnings", access.keys.lifetimeWarnings(of: key, asked: seconds, nowSeconds: now))
+            })
     }
 
     /// `GET /v1/keys`: lists the caller's keys. Operators can list all keys with `?all=true`.
@@ -207,8 +256,10 @@ extension Schema {
             ])
     }
 
+    fileprivate static let keyLifetime = Schema.optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsRange)))
+
     fileprivate static let keyRequest: Schema = [
-        "name": .line(64), "expiresInSeconds": .optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsRange))),
+        "name": .line(64), "expiresInSeconds": .keyLifetime,
         "models": .optional(.maybe([.line(KeyLimits.maxTextBytes)])),
         "project": .optional(.maybe(.line(KeyLimits.maxTextBytes))),
         "tokensPerDay": .optional(.maybe(.count(KeyLimits.tokensPerDayRange))), "networks": .optional(.maybe([.text])),

@@ -151,11 +151,13 @@ extension AccessCapability {
         let (now, seconds) = (wallSeconds(), request.expiresInSeconds.map { UInt64($0) })
         var link: String?
         var key: String?
+        var warnings = obstacles(for: user)
         let expiresAt: UInt64
         if request.key == true {
             let created = try await access.keys.make(
                 CreateKeyRequest(name: user.name, expiresInSeconds: seconds), for: user.identity, token: user.token,
                 nowSeconds: now)
+            warnings += access.keys.lifetimeWarnings(of: created.key, asked: seconds, nowSeconds: now)
             key = created.text
             expiresAt = created.key.expiresAt
             audit.record(
@@ -177,7 +179,7 @@ extension AccessCapability {
                 $0.field("expiresAt", Timestamp.text(seconds: expiresAt))
                 $0.field("api", api.url)
                 $0.field(certificate: api.root(for: WebAddress(api.url)?.host))
-                $0.field("warnings", obstacles(for: user))
+                $0.field("warnings", warnings)
             }, status: 201)
     }
 

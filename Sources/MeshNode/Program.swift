@@ -70,6 +70,7 @@ struct Program {
             case .setup: try SetupCommand.run(invocation)
             case .keysCreate: try KeysCommand.create(invocation)
             case .keysList: try KeysCommand.list(invocation)
+            case .keysExtend: try KeysCommand.extend(invocation)
             case .keysRevoke: try KeysCommand.revoke(invocation)
             case .usersAdd: try UsersCommand.add(invocation)
             case .usersLink: try UsersCommand.link(invocation)

@@ -245,6 +245,68 @@ def test_the_console_and_the_page(node, tmp_path):
         assert page.evaluate("localStorage.length") == 0
 
 
+# The end of keys
+
+
+def key_findings(node):
+    return [found for found in json.loads(node.run("status", "--json"))["findings"] if found["name"] == "key"]
+
+
+def test_a_key_in_use_is_a_finding_until_it_is_extended(node, tmp_path):
+    key = node.run("users", "add", "alice", "--key", "--expires", "1h")
+    node.run("users", "add", "idle", "--key", "--expires", "1h")
+    assert status(node, key) == status(node, add(node, "bob")) == 200
+    [finding] = key_findings(node)
+    assert "alice is in use" in finding["what"]
+    command = finding["advice"].partition("meshnode ")[2]
+    assert run("backup", tmp_path / "backup", "--config", node.path).returncode == 0
+    node.clock.set(2 * 3600)
+    for token in (key, TOKENS["user"], TOKENS["viewer"]):
+        assert node.attempt(*command.split(), token=token).returncode == 1
+    refusal = node.chat(key)
+    assert refusal.status_code == 401 and f"operator to run: meshnode {command}" in refusal.text
+    assert "expired" in key_findings(node)[0]["what"]
+
+    extended = node.run(*command.split())
+    assert status(node, key) == 200 and not key_findings(node)
+    assert node.run(*command.split(), "--days", "1") == extended
+    assert run("restore", tmp_path / "backup", "--config", node.path).returncode == 0
+    node.restart()
+    assert status(node, key) == 200
+    node.run("users", "remove", "alice")
+    assert "there is no key" in node.attempt(*command.split()).stderr
+
+
+def test_findings_of_keys_are_limited(node):
+    for number in range(7):
+        status(node, node.run("users", "add", f"u{number}", "--key", "--expires", "1d"))
+    findings = key_findings(node)
+    assert len(findings) == 6 and "7 keys" in findings[-1]["what"]
+
+
+def test_a_lifetime_that_is_cut_says_so(node):
+    node.run("users", "add", "alice")
+    node.run("keys", "create", "old")
+    for command in ("users link alice --key --expires {}d", "keys create k --days {}", "keys extend old --days {}"):
+        assert "is cut" not in node.attempt(*command.format(90).split()).stderr
+        assert "limit of 90 days (keys.maximumDays)" in node.attempt(*command.format(300).split()).stderr
+        assert "400d is too long: give at most 365 days" in node.attempt(*command.format(400).split()).stderr
+
+
+@pytest.mark.skipif(CHROMIUM is None, reason="there is no chromium")
+def test_the_page_warns_of_a_key_that_ends(node, tmp_path):
+    assert status(node, node.run("users", "add", "alice", "--key", "--expires", "3d")) == 200
+    for other in (add(node, "bob"), node.run("users", "link", "alice", "--key")):
+        assert node.call(other, "/v1/whoami").json()["expiringKeys"] == []
+    with Browser(tmp_path / "chromium") as browser:
+        page = Visitor(browser, node.run("users", "link", "alice"))
+        page.click("Log in")
+        page.sees("Your key “alice” expires")
+        node.run(*page.evaluate("document.querySelector('.notice code').innerText").split()[1:])
+        page.open("#/keys", "Your keys")
+        page.wait("!document.querySelector('.notice code')")
+
+
 # Commands that would do nothing
 
 

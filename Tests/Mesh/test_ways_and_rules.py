@@ -31,7 +31,7 @@ OTHER_ROUTES = {
     "Logins and keys": """
         GET /v1/keys, POST /v1/keys, DELETE /v1/keys/{id}, GET /v1/projects, GET /v1/whoami, GET /mesh/issuers,
         GET /login, GET /login/callback, GET /login/page, POST /login/token, POST /login/key, POST /page/session,
-        DELETE /page/session, POST /page/link""",
+        DELETE /page/session, POST /page/link, POST /mesh/keys/{id}/extend""",
     "They set the rules": """
         GET /mesh/users, POST /mesh/users, POST /mesh/users/{name}/link, DELETE /mesh/users/{name}, GET /mesh/blocks,
         POST /mesh/blocks, DELETE /mesh/blocks/{id}, POST /mesh/isolate, POST /mesh/purge, POST /mesh/reload""",

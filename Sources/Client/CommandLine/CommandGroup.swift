@@ -42,7 +42,8 @@ struct CommandGroup {
             title: usersTitle,
             rows: [
                 Row(
-                    [.login, .logout, .token, .keysCreate, .keysList, .keysRevoke], "log in, and get a token or an API key"),
+                    [.login, .logout, .token, .keysCreate, .keysList, .keysExtend, .keysRevoke],
+                    "log in, and get a token or an API key"),
                 Row(
                     [.models, .setup, .connect, .connectStatus, .connectStop],
                     "list the models, and point your tools at them"),

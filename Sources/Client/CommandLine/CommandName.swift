@@ -21,6 +21,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case setup
     case keysCreate = "keys create"
     case keysList = "keys list"
+    case keysExtend = "keys extend"
     case keysRevoke = "keys revoke"
     case usersAdd = "users add"
     case usersLink = "users link"

@@ -286,6 +286,10 @@ extension CommandSpecification {
         CommandSpecification(
             name: .keysList, summary: "list your API keys", discussion: needsLogin, options: [.all] + clientOptions),
         CommandSpecification(
+            name: .keysExtend, summary: "give an API key a new lifetime",
+            discussion: "Its holder changes nothing. \(needsOperator)", positionals: [keyID],
+            options: [.days] + clientOptions),
+        CommandSpecification(
             name: .keysRevoke, summary: "revoke an API key immediately", discussion: needsLogin, positionals: [keyID],
             options: [.node, .tokenFile]),
         CommandSpecification(

@@ -1,11 +1,13 @@
+import API
 import Base
 import Configuration
 import Host
 
-/// `meshnode keys create|list|revoke`: manages API keys, for tools that need a fixed key.
+/// `meshnode keys create|list|extend|revoke`: manages API keys, for tools that need a fixed key.
 package enum KeysCommand {
     static let path = "/v1/keys"
     private static let daySeconds = 86400
+    private static let maxWarningScalars = 1000
 
     struct CreateKeyRequest: Encodable {
         var name: String
@@ -30,6 +32,7 @@ package enum KeysCommand {
         var tokensToday: Int?
         var networks: [String]?
         var state: String?
+        var warnings: [String]?
     }
 
     struct Keys: Decodable { var data: [Key] }
@@ -54,13 +57,14 @@ package enum KeysCommand {
     package static func create(_ invocation: Invocation) throws(CommandFailure) {
         let request = CreateKeyRequest(
             name: invocation.positional(CommandSpecification.keyName) ?? "",
-            expiresInSeconds: invocation.integer(.days).map { $0 * daySeconds }, models: invocation.list(.keyModel),
+            expiresInSeconds: try lifetimeSeconds(invocation), models: invocation.list(.keyModel),
             project: invocation.text(.project), tokensPerDay: invocation.integer(.tokensPerDay),
             networks: invocation.list(.network))
         let client = try NodeClient(invocation)
         let body = try client.post(path, request)
         if invocation.flag(.json) { return Output.writeLine(body) }
         let (created, key) = try secret(body)
+        printWarnings(of: created)
         if let owner = created.owner.map({ Quoting.cut($0) }), Identity(of: client)?.role == "operator" {
             Output.note(
                 "warning: this key belongs to \(owner), and shares its files and usage with all keys of \(owner). "
@@ -70,6 +74,36 @@ package enum KeysCommand {
             "key \(Quoting.cut(created.id)) (\(Quoting.cut(created.name))), expires \(created.expiresAt.map { Quoting.cut($0) } ?? "never"); it is shown only once:"
         )
         Output.write(key + "\n")
+    }
+
+    package static func extend(_ invocation: Invocation) throws(CommandFailure) {
+        let name = percentEncoded(invocation.positional(CommandSpecification.keyID) ?? "")
+        let request = ["expiresInSeconds": try lifetimeSeconds(invocation)]
+        let body = try NodeClient(invocation).post("/mesh/keys/\(name)/extend", request)
+        if invocation.flag(.json) { return Output.writeLine(body) }
+        let key = try decode(Key.self, body)
+        printWarnings(of: key)
+        Output.write(
+            "key \(Quoting.cut(key.id)) of \(Quoting.cut(key.owner ?? "-")) is valid until \(Quoting.cut(key.expiresAt ?? "-"))\n"
+        )
+    }
+
+    /// The lifetime that `--days` or `--expires` asks for.
+    static func lifetimeSeconds(_ invocation: Invocation) throws(CommandFailure) -> Int? {
+        let given = invocation.integer(.days).map { "\($0)d" } ?? invocation.text(.linkLifetime)
+        guard let given, let seconds = DurationArgument.seconds(given) else { return nil }
+        let maxSeconds = Int(API.CreateKeyRequest.expiresInSecondsRange.upperBound)
+        guard seconds <= maxSeconds else {
+            throw CommandFailure(
+                exitCode: 1,
+                message: "a lifetime of \(given) is too long: give at most \(maxSeconds / daySeconds) days. "
+                    + "An operator can prolong a key later, with meshnode keys extend")
+        }
+        return seconds
+    }
+
+    private static func printWarnings(of key: Key) {
+        for warning in key.warnings ?? [] { Output.note("warning: \(Quoting.cut(warning, scalars: maxWarningScalars))") }
     }
 
     /// Reads the response to the creation of a key, the only one that contains its secret.

@@ -147,6 +147,11 @@ enum PreservedRows {
             "CREATE TABLE IF NOT EXISTS main.revoked (id TEXT PRIMARY KEY, expires_at INTEGER NOT NULL) STRICT",
             "INSERT OR IGNORE INTO main.revoked SELECT id, expires_at FROM present.revoked",
             "DELETE FROM main.keys WHERE id IN (SELECT id FROM main.revoked)",
+            """
+            UPDATE main.keys AS restored
+            SET expires_at = coalesce(
+              (SELECT expires_at FROM present.keys WHERE id = restored.id AND expires_at > restored.expires_at), expires_at)
+            """,
         ],
         "users.db": [
             "INSERT OR IGNORE INTO main.removed SELECT id, name_digest FROM present.removed",

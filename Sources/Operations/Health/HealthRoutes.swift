@@ -94,6 +94,7 @@ extension OperationsCapability {
             healthExchange.findings(
                 topology: topology(now: now), catalog: catalog(now: now), health: text([]),
                 history: historyOfMembers)
+            + KeyFindings(keys: api.keys, meshState: meshState).all(nowSeconds: wallSeconds())
         return (text(findings), findings)
     }
 

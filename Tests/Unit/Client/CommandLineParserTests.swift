@@ -111,7 +111,7 @@ private func invocation(_ line: String) throws -> Invocation {
             ("status --node h", "status: --node: found \"h\"; allowed: http://HOST"),
             ("status --node http://h/v1", "status: --node: found"),
             ("status --token x", "unknown option \"--token\"; did you mean --token-file?"),
-            ("keys", "keys: a command is missing; allowed: create, list, revoke"),
+            ("keys", "keys: a command is missing; allowed: create, list, extend, revoke"),
             ("keys create", "keys create: NAME is missing"), ("keys revoke", "keys revoke: ID is missing"),
             ("keys create k --days 0", "--days: found \"0\"; allowed: an integer from 1 to 3650"),
             ("keys create k --network 10.0.0.1/8", "--network: found \"10.0.0.1/8\"; allowed: an IP address or a block"),

@@ -142,6 +142,13 @@ package actor KeyDatabase {
         try statement.run()
     }
 
+    func extend(_ id: String, until expiresAt: UInt64) throws(StorageError) {
+        var statement = try database.prepare("UPDATE keys SET expires_at = max(expires_at, ?) WHERE id = ?")
+        try statement.bind(1, Int64(clamping: expiresAt))
+        try statement.bind(2, id)
+        try statement.run()
+    }
+
     /// Deletes keys, and any owners left without keys.
     func remove(_ ids: [String]) throws(StorageError) {
         try database.transaction { (database) throws(StorageError) in try Self.delete(ids, database) }

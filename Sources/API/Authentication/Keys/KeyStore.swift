@@ -135,13 +135,11 @@ package final class KeyStore: Sendable {
 
     /// Why a known key is currently not accepted; nil if it is.
     package func refusal(of key: APIKey, nowSeconds: UInt64) -> AuthenticationRefusal? {
-        guard nowSeconds < key.expiresAt else {
-            return AuthenticationRefusal(code: "key_expired", "this key has expired; log in and create a new one")
-        }
+        guard nowSeconds < key.expiresAt else { return key.expiryRefusal() }
         return refusal(of: key.owner, token: key.token, nowSeconds: nowSeconds)
     }
 
-    private func refusal(of owner: KeyOwner, token: SHA256Digest?, nowSeconds: UInt64) -> AuthenticationRefusal? {
+    func refusal(of owner: KeyOwner, token: SHA256Digest?, nowSeconds: UInt64) -> AuthenticationRefusal? {
         let owner = owner.current
         let identity = owner.user.identity
         if identity.isStatic {
@@ -244,7 +242,7 @@ extension KeyStore {
         do throws(AccessRefusal) {
             try checkRole(of: user, nowSeconds: nowSeconds)
         } catch { throw APIError(403, type: "permission_error", code: "access_denied", error.description) }
-        let expiresAt = try expiry(request, of: user, nowSeconds: nowSeconds)
+        let expiresAt = try expiry(after: request.expiresInSeconds, of: user, nowSeconds: nowSeconds)
         let (id, text) = KeyText.make(site: site)
         // All keys of an owner share one object, even if two are created concurrently.
         let owner = state.withLock { state in
@@ -270,7 +268,7 @@ extension KeyStore {
     }
 
     /// The key's expiry: as requested, capped by the maximum lifetime and the remaining validity of the owner's login.
-    private func expiry(_ request: CreateKeyRequest, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
+    func expiry(after seconds: UInt64?, of user: UserIdentity, nowSeconds: UInt64) throws(APIError) -> UInt64 {
         guard settings.maximumDays > 0 else {
             throw APIError(403, type: "permission_error", code: "keys_disabled", "this site does not issue API keys")
         }
@@ -290,7 +288,7 @@ extension KeyStore {
                 403, type: "permission_error", code: "login_too_old",
                 "your login is older than \(settings.reauthenticationDays) days: log in again")
         }
-        return request.expiresInSeconds.map { min(nowSeconds + $0, latest) } ?? latest
+        return seconds.map { min(nowSeconds + $0, latest) } ?? latest
     }
 
     /// Reserves a slot for a key, so that concurrent requests cannot exceed the limit. Evicts expired keys, oldest first: the owner's own or, if

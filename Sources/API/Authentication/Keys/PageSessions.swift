@@ -57,7 +57,10 @@ extension KeyStore {
     func identifySession(_ token: UnsafeRawBufferPointer, digest: SHA256Digest, nowSeconds: UInt64) -> Authentication {
         guard isSessionToken(token) else {
             return .refused(
-                AuthenticationRefusal(code: "invalid_key", "unknown API key: it was revoked, or created at another node"))
+                AuthenticationRefusal(
+                    code: "invalid_key",
+                    "unknown API key: it was revoked, or created at another node, or it expired long ago; "
+                        + "create a new one, or ask this node's operator for one"))
         }
         let ended = Authentication.refused(AuthenticationRefusal(code: "login_ended", "your login has ended: log in again"))
         if let caller = users?.caller(ofLogin: digest, nowSeconds: nowSeconds) { return .caller(caller) }

@@ -14,9 +14,9 @@ package enum UsersCommand {
         var expiresInSeconds: Int?
         var logOut: Bool?
 
-        init(_ invocation: Invocation) {
+        init(_ invocation: Invocation) throws(CommandFailure) {
             key = invocation.flag(.withKey)
-            expiresInSeconds = invocation.text(.linkLifetime).flatMap(DurationArgument.seconds)
+            expiresInSeconds = try KeysCommand.lifetimeSeconds(invocation)
         }
     }
 
@@ -49,13 +49,13 @@ package enum UsersCommand {
     }
 
     package static func add(_ invocation: Invocation) throws(CommandFailure) {
-        var request = WayIn(invocation)
+        var request = try WayIn(invocation)
         request.name = invocation.positional(CommandSpecification.userName)
         try show(try NodeClient(invocation).post(path, request), invocation)
     }
 
     package static func link(_ invocation: Invocation) throws(CommandFailure) {
-        var request = WayIn(invocation)
+        var request = try WayIn(invocation)
         request.logOut = invocation.flag(.logOut)
         try show(try NodeClient(invocation).post("\(userPath(invocation))/link", request), invocation)
     }

@@ -42,7 +42,23 @@ export const canCreateKeys = () => !session.user?.key;
 
 /** The node may have given the key less time than was asked for. */
 export const newKeyNotice = (...content) => h("p", { class: "new-key", tabindex: -1 }, content,
-    " It expires ", relativeTime(newKey.expiresAt), ". Keep it: it is not shown again once you close or reload this page.");
+    " It expires ", relativeTime(newKey.expiresAt), ". Keep it: it is not shown again once you close or reload this page.",
+    newKey.warnings.map(warning => ` Note: ${warning}.`));
+
+function expiryAdvice(key) {
+    if (!key.extendable) return [link("#/keys", "Create a new one"), ", and revoke this one."];
+    return ["To keep it, ask this site's operator to run ", h("code", {}, `meshnode keys extend ${key.id}`), "."];
+}
+
+export const expiryWarnings = () => (session.user?.expiringKeys ?? []).map(key => h("p", { class: "notice" },
+    `Your key “${key.name}” ${Date.parse(key.expiresAt) > now() ? "expires" : "expired"} `, relativeTime(key.expiresAt), ". ",
+    expiryAdvice(key)));
+
+async function load() {
+    const user = await read("/v1/whoami");
+    if (session.user?.subject === user.subject) session.user = user;
+    return user.key ? null : (await read("/v1/keys")).data;
+}
 
 export const keyForm = () => h("div", {}, h("form", { class: "filter", onsubmit: create },
     field("What the key is for", "name", { required: true, maxlength: 64, value: "my computer" }),
@@ -61,7 +77,7 @@ const revokeButton = key => actionButton("Revoke", {
 export const keys = {
     title: "Keys",
     every: 15,
-    load: async () => (await read("/v1/whoami")).key ? null : (await read("/v1/keys")).data,
+    load,
     view: data => [
         h("h1", { tabindex: -1 }, "API keys"),
         !canCreateKeys() && h("p", { class: "lead" }, "You have logged in with a key. To manage keys, log in another way."),

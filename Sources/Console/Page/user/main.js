@@ -6,7 +6,7 @@ import { hasToken } from "../node.js";
 import { pageContent, render, route, startRouter } from "../router.js";
 import { batches } from "./batches.js";
 import { certificate } from "./certificate.js";
-import { keys } from "./keys.js";
+import { expiryWarnings, keys } from "./keys.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
 import { logInAgain, logOut, secondsToLoginEnd, session, startSession, takeTicket } from "./session.js";
@@ -23,7 +23,8 @@ function loginWarning() {
         h("button", { type: "button", onclick: logInAgain }, "Log in again")));
 }
 
-const content = () => session.isUserChecked ? [loginWarning(), pageContent()] : h("p", { class: "none" }, "Loading …");
+const content = () => session.isUserChecked ? [loginWarning(), h("div", {}, expiryWarnings()), pageContent()]
+    : h("p", { class: "none" }, "Loading …");
 
 function draw() {
     const title = session.site?.title ?? "MeshNode";
