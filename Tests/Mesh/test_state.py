@@ -234,6 +234,7 @@ def test_a_full_disk(place: Place):
     with place.running(mounted(place, "mount -t tmpfs -o size=3m tests", place.state)) as process:
         state = pathlib.Path(f"/proc/{process.pid}/root{place.state}")
         place.chat()
+        place.ask("/mesh/users", json={"name": "gus"}).raise_for_status()
         with contextlib.suppress(OSError), (state / "filler").open("wb", buffering=0) as filler:
             while filler.write(b"x" * 4096):
                 pass
@@ -254,6 +255,8 @@ def test_a_full_disk(place: Place):
         wait_for("nothing can be written", is_stuck, 30)
         assert "meshnode_state_free_bytes 0\n" in place.ask("/metrics").text
         assert place.ask("/v1/keys", "user", json={"name": "x"}).status_code in (201, 503)
+        refusal = place.ask("/mesh/users/gus", method="DELETE").text
+        assert "gus is locked out until this node restarts" in refusal and "disk is full" in refusal
         for words in ("cannot store receipts at the moment", "cannot write provenance records, will retry"):
             # A failure is counted before it is logged.
             wait_for(words, lambda: words in place.log(), 10)

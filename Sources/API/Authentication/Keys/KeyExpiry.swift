@@ -51,8 +51,7 @@ extension KeyStore {
         let expiresAt = try expiry(after: seconds, of: key.owner.current.user.identity, nowSeconds: nowSeconds)
         do throws(StorageError) { try await storage.extend(id, until: expiresAt) } catch {
             log(.error, "a key could not be saved: \(error)")
-            throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "the key could not be saved; try again later")
+            throw .unsaved("the key could not be saved", error)
         }
         return state.withLock { state in
             // It may have been revoked meanwhile.

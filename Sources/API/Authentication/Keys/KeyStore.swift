@@ -261,8 +261,7 @@ extension KeyStore {
         } catch {
             state.withLock { $0.remove(key) }
             log(.error, "a key could not be saved: \(error)")
-            throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "the key could not be saved; try again later")
+            throw .unsaved("the key could not be saved", error)
         }
         return (key, text)
     }
@@ -362,9 +361,7 @@ extension KeyStore {
         } catch {
             state.withLock { $0.unsavedRevocations[id] = key }
             log(.error, "the revocation of key \(id) could not be saved: \(error)")
-            throw APIError(
-                503, type: "server_error", code: "storage_unavailable",
-                "the key is revoked until this node restarts, but that could not be saved: try again")
+            throw .unsaved("the key is revoked until this node restarts, but that could not be saved", error)
         }
         return key
     }

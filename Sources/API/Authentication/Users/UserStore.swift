@@ -115,7 +115,8 @@ package actor UserStore {
             state.secrets = state.secrets.filter { $0.value.userID != user.id }
         }
         unsavedRemovals[user.name] = user
-        try write { (database) throws(StorageError) in try UserTables.delete(user, database) }
+        let failure = "\(user.name) is locked out until this node restarts, but the removal could not be saved"
+        try write(failure: failure) { (database) throws(StorageError) in try UserTables.delete(user, database) }
         unsavedRemovals[user.name] = nil
         return user
     }
@@ -168,12 +169,12 @@ package actor UserStore {
         }
     }
 
-    private func write<Value>(_ body: (borrowing Database) throws(StorageError) -> Value) throws(APIError) -> Value {
+    private func write<Value>(
+        failure: String = "the change could not be saved", _ body: (borrowing Database) throws(StorageError) -> Value
+    ) throws(APIError) -> Value {
         do throws(StorageError) { return try database.transaction(body) } catch {
             log.error("the local users cannot be saved: reason=\(error.message)")
-            throw APIError(
-                503, type: "server_error", code: "storage_unavailable", "the change could not be saved: try again",
-                retryAfterSeconds: 5)
+            throw .unsaved(failure, error)
         }
     }
 }
