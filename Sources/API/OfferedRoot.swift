@@ -19,6 +19,13 @@ package struct OfferedRoot: Sendable {
 
     /// The route that serves it.
     package static let path = "/page/certificate"
+
+    package static let otherNameAdvice = "its operator can add a name with meshnode hostname NAME"
+
+    /// Names a root's digest, which is not that of the file that users download.
+    package static func describe(fingerprint: String) -> String {
+        "its SHA-256 fingerprint (openssl x509 -noout -fingerprint -sha256 -in FILE) is \(fingerprint)"
+    }
 }
 
 extension NodeAPI {

@@ -112,7 +112,8 @@ package struct UserPageCapability: Capability {
         guard let root = root(for: call) else {
             let names = api.roots.current.flatMap(\.names)
             let reason = names.isEmpty ? "it does not certify itself" : "its names are \(names.joined(separator: ", "))"
-            throw APIError(404, code: "no_certificate", "this node has no root for this name: \(reason)")
+            let advice = names.isEmpty ? "" : "; \(OfferedRoot.otherNameAdvice)"
+            throw APIError(404, code: "no_certificate", "this node has no root for this name: \(reason)\(advice)")
         }
         await call.exchange.respond(status: 200, contentType: "application/x-pem-file", body: root.pem) {
             $0.field("Content-Disposition", "attachment; filename=\"\(root.fileName)\"")

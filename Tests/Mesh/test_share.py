@@ -303,3 +303,18 @@ def test_an_authority_that_presents_its_node_certificate_gets_a_new_name(lab):
     )
     wait_for("the commands trust it", lambda: workstation.attempt("status").returncode == 0, SECONDS)
     lab.await_answer(workstation.run("users", "add", "alice", "--key"), "smol", name="gpu1", root=folder / "ca.pem")
+
+
+def test_a_wrong_name_is_told_its_cure(tmp_path):
+    with Lab(tmp_path) as lab:
+        lab.workstation.start("share")
+        added = lab.workstation.attempt("users", "add", "alice", "--key")
+        root = str(lab.workstation.shared / "api-root.pem")
+        command, _, fingerprint = added.stderr.splitlines()[0].partition("(")[2].partition(" FILE) is ")
+        assert fingerprint in lab.laptop.execute(*command.split(), root).stdout.replace(":", "").lower()
+        lab.aliases.append("other.example")
+        lab.write_hosts()
+        variables = {"MESHNODE_CA": root, "MESHNODE_KEY": added.stdout.strip()}
+        for name, cure in [("other.example", "meshnode hostname NAME"), ("localhost", "or http://")]:
+            assert cure in lab.workstation.attempt("models", "--node", f"https://{name}:{PORT}", **variables).stderr
+        assert "meshnode hostname NAME" in lab.ask("/page/certificate", headers={"Host": "other.example"}).text

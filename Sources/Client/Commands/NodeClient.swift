@@ -1,3 +1,4 @@
+import API
 import Base
 import Configuration
 import Gossip
@@ -63,11 +64,20 @@ package struct NodeClient {
     /// - Throws: if the node cannot be reached.
     func send(_ request: WebRequest) throws(CommandFailure) -> WebResponse {
         do throws(WebError) { return try transfer(request) } catch {
-            let advice =
-                error.code == .tls && BlockingHTTP.rootsFile(for: node) == nil
-                ? "; if the node has a root of its own, name that file in MESHNODE_CA" : ""
-            throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)\(advice)")
+            throw CommandFailure(exitCode: 1, message: "cannot reach \(node): \(error.message)\(advice(for: error))")
         }
+    }
+
+    private func advice(for error: WebError) -> String {
+        guard error.code == .tls else { return "" }
+        // libcurl has one code for a wrong name and for an unknown root.
+        guard error.message.contains("subject name") else {
+            let hasRoots = BlockingHTTP.rootsFile(for: node) != nil
+            return hasRoots ? "" : "; if the node has a root of its own, name that file in MESHNODE_CA"
+        }
+        let advice = "; use the name that is in the node's links"
+        return WebAddress(node)?.isLoopback == true
+            ? "\(advice), or http:// for a node of meshnode share" : "\(advice), or \(OfferedRoot.otherNameAdvice)"
     }
 
     /// Every request goes through here, because a command that watches can outlast its node.

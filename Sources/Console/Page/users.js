@@ -30,7 +30,7 @@ async function letIn(path, body) {
         h("p", {}, made.link ? `Send ${made.name} this link. It works once, and expires ` : `Give ${made.name} this key. It expires `,
             relativeTime(made.expiresAt), ". Copy it now:"),
         h("code", { class: "token" }, made.link ?? made.key),
-        made.certificate && h("p", {}, `They must trust the certificate at ${made.api}/page/certificate. Its SHA-256 is `,
+        made.certificate && h("p", {}, `They must trust the certificate at ${made.api}/page/certificate. Its SHA-256 fingerprint is `,
             h("code", {}, made.certificate.sha256), "."));
 }
 

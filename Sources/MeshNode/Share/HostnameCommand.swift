@@ -1,3 +1,4 @@
+import API
 import Client
 import ClientSetup
 import Configuration
@@ -52,7 +53,8 @@ enum HostnameCommand {
         Output.write("the node is at \(url)\(isRunning ? "" : " from its next start"); its earlier names keep working\n")
         guard let root else { return }
         Output.write(
-            "those who use the new name need its certificate, from the page; its SHA-256 is \(Digest.hex(root.thumbprint))\n"
+            "those who use the new name need its certificate, from the page; "
+                + "\(OfferedRoot.describe(fingerprint: Digest.hex(root.thumbprint)))\n"
         )
     }
 

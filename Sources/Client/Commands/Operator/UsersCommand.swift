@@ -73,7 +73,8 @@ package enum UsersCommand {
         if let root = invitation.certificate {
             let need = invitation.link == nil ? "programs must trust" : "a browser warns until it trusts"
             Output.note(
-                "\(need) the certificate at \(api)\(OfferedRoot.path); its SHA-256 is \(Quoting.cut(root.sha256, scalars: 64))"
+                "\(need) the certificate at \(api)\(OfferedRoot.path); "
+                    + OfferedRoot.describe(fingerprint: Quoting.cut(root.sha256, scalars: 64))
             )
         }
         Output.note(
