@@ -54,8 +54,6 @@ def test_shared_and_own_jobs_answer_at_another_site():
     with Facility("job", is_bare=True) as facility, facility.node("gpu") as gpu:
         printed = facility.run_setup("--config", gpu.path, "--scheduler", "slurm", "--login-domain", "anl.gov")
         print(printed)
-        # This stands for a folder that the node shares with the login node's user.
-        (facility.folder / "globus").chmod(0o755)
         [endpoint] = re.findall(r'"endpoint_id": "(.{36})"', facility.start_endpoints(printed.split("\n\n")[2]))
         gpu.kill()
         gpu.start()

@@ -116,3 +116,14 @@ def test_register_and_check_name_the_call_that_fails(tmp_path, globus):
     register(path)
     change(path, lambda fields: fields["globusCompute"].update(clientId=OTHER))
     assert "register --force" in failed_step(path)["advice"]
+
+
+@pytest.mark.parametrize("options, mode", [("--seed 1", 0o644), ("--hf_token=secret", 0o600)])
+def test_the_endpoints_user_can_read_all_but_secrets(site, options, mode):
+    folder = site.path.parent / "globus"
+    folder.parent.chmod(0o700)
+    arguments = [*DOMAIN, *MODEL, "--style", "job", f"--server-options={options}"]
+    assert f"{folder.parent} is private" in site.setup(*arguments)
+    assert [path.stat().st_mode & 0o777 for path in (folder.parent, folder, folder / "m.json")] == [0o700, 0o755, mode]
+    folder.chmod(0o700)
+    assert f"{folder} is private" in site.setup(*arguments)

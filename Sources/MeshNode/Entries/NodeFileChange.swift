@@ -217,8 +217,9 @@ struct NodeFileChange {
     private func write(_ bytes: [UInt8], to file: SideFile) throws(CommandFailure) {
         let directory = ConfigurationFile.directory(of: file.path)
         let isNewDirectory = !FileText.exists(directory)
+        if isNewDirectory, !file.isSecret { try EndpointFolder.make(directory) }
         try orFail {
-            if file.isSecret || isNewDirectory { try SecretFile.makeDirectory(directory) }
+            if file.isSecret { try SecretFile.makeDirectory(directory) }
             file.isSecret ? try SecretFile.write(file.path, bytes) : try PublicFile.write(file.path, bytes)
         }
         // The node runs as the owner of its state.

@@ -34,6 +34,13 @@ struct EndpointFiles {
     private static let taskSlots = 32
     private static let taskIdleSeconds = 7200
 
+    private static let secretOptions = ["--api-key", "--hf-token"]
+
+    /// Whether the server's options have a secret. vLLM takes `_` for `-`.
+    var hasSecret: Bool {
+        (model?.serverOptions ?? []).contains { Self.secretOptions.contains(where: $0.replacing("_", with: "-").hasPrefix) }
+    }
+
     /// Whether a value needs no quoting in YAML, Jinja or the shell.
     static func needsNoQuoting(_ value: String) -> Bool {
         !value.isEmpty && value.first != "-" && value.allSatisfy(isPlain)

@@ -37,7 +37,7 @@ enum GlobusSetupCommand {
 
         let besideFile = change.map { "\($0.folder.path)/globus" }
         let folder = ConfigurationFile.absolute(invocation.text(Options.directory) ?? besideFile ?? "globus")
-        try orFail { try SecretFile.makeDirectory(folder) }
+        try EndpointFolder.make(folder)
         let registration = ClientRegistration(
             client: ConfidentialClient(
                 clientID: clients.login.id, secret: SecretSource(file: clients.login.secretFile, environment: nil).read),
@@ -49,6 +49,9 @@ enum GlobusSetupCommand {
             if endpoint == nil { commands += try writeTemplates(of: files, in: folder, owner: clients.compute) }
             let heading = "\nOn a login node, as the user whose jobs these are (skip an endpoint that runs already):\n\n"
             if !commands.isEmpty { Output.write(heading + commands.map { "  \($0)\n" }.joined()) }
+            if !commands.isEmpty, let note = EndpointFolder.accessNote(folder, option: Options.directory.name) {
+                Output.note(note)
+            }
         }
         Output.write("\n")
         if var change {
@@ -121,7 +124,7 @@ enum GlobusSetupCommand {
         guard let recipe = files.recipe else { return [] }
         let path = "\(folder)/\(recipe.fileName)"
         let bytes = try orFail { try JSONSettings.merge(recipe.settings, into: []) }
-        try write(String(decoding: bytes, as: UTF8.self), to: path)
+        try write(String(decoding: bytes, as: UTF8.self), to: path, isSecret: files.hasSecret)
         return [EndpointRecipe.installCommand(path: path, fileName: recipe.fileName)]
     }
 
@@ -137,7 +140,7 @@ enum GlobusSetupCommand {
         try write(EndpointTemplates.userEnvironment, to: environment)
         for (name, template) in files.endpoints {
             let path = "\(folder)/\(name).yaml.j2"
-            try write(template, to: path)
+            try write(template, to: path, isSecret: files.hasSecret)
             commands += [
                 "globus-compute-endpoint configure --multi-user false --template-config \(shellWord(path)) "
                     + "--user-env-config \(shellWord(environment)) \(name)",
@@ -237,14 +240,15 @@ enum GlobusSetupCommand {
     }
 
     /// Never replaces a file, which may have been edited.
-    private static func write(_ text: String, to path: String) throws(CommandFailure) {
+    private static func write(_ text: String, to path: String, isSecret: Bool = false) throws(CommandFailure) {
         if let existing = try? PublicFile.read(path) {
             if existing != Array(text.utf8) {
                 Output.note("\(path) exists and differs: it was kept; delete it to get a new one")
             }
             return
         }
-        try orFail { try PublicFile.write(path, Array(text.utf8)) }
-        Output.write("wrote \(path)\n")
+        let bytes = Array(text.utf8)
+        try orFail { isSecret ? try SecretFile.write(path, bytes) : try PublicFile.write(path, bytes) }
+        Output.write("wrote \(path)\(isSecret ? ", for you only, since --server-options has a secret" : "")\n")
     }
 }

@@ -60,8 +60,9 @@ struct EndpointRecipe {
     /// Nil if it was written to where an endpoint of this user reads it.
     var installationNote: String? {
         guard path != "\(Environment.value("HOME") ?? "")/\(Self.installedFolder)/\(fileName)" else { return nil }
+        let note = EndpointFolder.accessNote(ConfigurationFile.directory(of: path), option: JobOptions.recipeDirectory.name)
         return "install its recipe on the login node, as the endpoint's user:\n"
-            + "    \(Self.installCommand(path: path, fileName: fileName))"
+            + "    \(Self.installCommand(path: path, fileName: fileName))" + (note.map { "\n  \($0)" } ?? "")
     }
 
     static func installCommand(path: String, fileName: String) -> String {
