@@ -80,6 +80,18 @@ def test_a_member_keeps_its_way_back(lab, has_restarted):
     lab.await_answer(key, "big")
     wait_for("the facility reaches the new address", lambda: lab.ask_at_facility("smol").status_code == 200, SECONDS)
 
+    foreign = set((new.shared / "state/statements.jws").read_text().split())
+    new.run("federation", "leave")
+    new.stop()
+    new.start("share")
+    # The backup of a member does not undo that.
+    new.run("restore", backup)
+    new.stop()
+    new.start("share")
+    assert foreign.isdisjoint((new.shared / "state/statements.jws").read_text().split())
+    lab.await_answer(key, "smol")
+    assert "nothing is wrong" in new.run("status")
+
 
 def kill_at_large_file(machine, *arguments) -> None:
     """The kernel ends the command in the middle of its first file above 1 MiB."""

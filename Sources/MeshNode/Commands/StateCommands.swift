@@ -111,7 +111,9 @@ enum RestoreCommand {
             throw CommandFailure(
                 exitCode: 2, message: "the node's state is in \(location.directory) already: omit --local-directory")
         }
-        try replaceState(at: location, with: Restore(backup: source, manifest: manifest, directory: location.directory))
+        let restore = Restore(
+            backup: source, manifest: manifest, directory: location.directory, federation: location.node?.federation)
+        try replaceState(at: location, with: restore)
     }
 
     /// The folder of `share`, unless the options select another node.

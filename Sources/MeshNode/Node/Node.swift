@@ -84,7 +84,7 @@ final class Node {
         if let problem = ProcFileSystem.problem { log.warning(problem) }
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
-        PendingRestore.run(in: configuration.stateDirectory, log: log)
+        PendingRestore.run(in: configuration.stateDirectory, federation: configuration.federation, log: log)
         let departure = FederationChange.isPending(configuration) ? DepartureNotice(pendingFor: configuration) : nil
         try FederationChange.complete(configuration, log: log)
         environment = try NodeEnvironment(configuration, log: log)

@@ -9,7 +9,7 @@ import Trust
 /// Brings the state directory of a node that has joined or left a federation up to date. Each step can be repeated after a crash.
 enum FederationChange {
     /// The old federation's peers, authorities, invitations, statements and history of states.
-    private static let outdatedFiles = [
+    static let outdatedFiles = [
         KnownPeerWriter.fileName, "federation.db", "authorities", "history.json", StatementStore.fileName,
     ]
 

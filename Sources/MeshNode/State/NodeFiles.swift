@@ -92,6 +92,8 @@ extension BackupManifest {
         var home: String?
         /// The machine's own names and addresses. Another machine does not inherit them, unlike an alias.
         var machineNames: [String] = []
+        /// Whether the state was still that of the node's former federation.
+        var isChangingFederation = false
     }
 
     /// The origin of a node of `share`; nil for any other. Up to 0.3.0, only a backup's files show it.
@@ -121,7 +123,8 @@ extension BackupManifest.Origin {
         self.init(
             folder: ConfigurationFile.directory(of: file), stateDirectory: Backup.normalized(configuration.stateDirectory),
             isShared: isShared, home: ProgramEnvironment.homeDirectory,
-            machineNames: isShared ? (MachineNames.all + MachineNames.interfaceAddresses).uniqued : [])
+            machineNames: isShared ? (MachineNames.all + MachineNames.interfaceAddresses).uniqued : [],
+            isChangingFederation: FederationChange.isPending(configuration))
     }
 
     /// Whether a file is the configuration that some user's `share` has written.

@@ -15,7 +15,8 @@ enum PendingRestore {
         }
         let staged = "\(directory)/\(folder)"
         discard(in: directory)
-        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node).write(to: staged, at: manifest.at)
+        _ = try Backup(directory: "\(backup)/state", files: [], node: manifest.node, origin: manifest.origin).write(
+            to: staged, at: manifest.at)
         handOver(folder, in: directory)
     }
 
@@ -30,12 +31,12 @@ enum PendingRestore {
     /// Restores the staged backup, if any. One that cannot be restored is moved aside, and the state stays unchanged.
     ///
     /// - Parameter directory: The state directory, locked by this process, with its databases not yet open.
-    static func run(in directory: String, log: Logger) {
+    static func run(in directory: String, federation: String, log: Logger) {
         let staged = "\(directory)/\(folder)"
         guard access(staged, F_OK) == 0 else { return }
         do throws(CommandFailure) {
             let manifest = try BackupManifest.loadVerified(staged)
-            let outcome = try Restore(backup: staged, manifest: manifest, directory: directory).run()
+            let outcome = try Restore(backup: staged, manifest: manifest, directory: directory, federation: federation).run()
             removeTree(staged)
             log.warning(
                 "the state is restored to \(manifest.at), as requested; the previous state is in \(outcome.previousState ?? "no directory")"

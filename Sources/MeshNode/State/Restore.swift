@@ -12,6 +12,8 @@ struct Restore {
     let manifest: BackupManifest
     /// The node's state directory, which this process has locked.
     let directory: String
+    /// The node's present federation, if that is known.
+    var federation: String?
 
     /// The result of a restore.
     struct Outcome {
@@ -25,7 +27,9 @@ struct Restore {
         for name in manifest.stateNames where StateDirectory.isDatabase(name) { try Self.check("\(backup)/state/\(name)") }
         var outcome = Outcome()
         let keepsAudit = auditLogExtendsBackup(&outcome)
-        let isRetained = { (name: String) in keepsAudit && name.hasPrefix("audit") }
+        let keepsFederation = isOfOtherFederation && !isLost
+        let retainedPrefixes = (keepsAudit ? ["audit"] : []) + (keepsFederation ? FederationChange.outdatedFiles : [])
+        let isRetained = { (name: String) in retainedPrefixes.contains(where: name.hasPrefix) }
         let new = try StateSwap.prepare(in: directory)
         defer { removeTree(new) }
         for name in manifest.stateNames where !isRetained(name) {
@@ -35,7 +39,7 @@ struct Restore {
             }
         }
         try raiseGeneration(in: new)
-        try mergeStatements(in: new)
+        if !keepsFederation { try mergeStatements(in: new) }
         try preserveQuotas(in: new)
         let old = StateDirectory.files(among: DirectoryNames.all(in: directory)).filter { !isRetained($0) }
         outcome.previousState = try StateSwap(directory: directory).swap(old, for: new)
@@ -46,7 +50,6 @@ struct Restore {
     /// has it, or has completed it. Call this before `run`.
     func addFederationChanges() throws(CommandFailure) {
         guard let origin = manifest.origin else { return }
-        let isLost = !DirectoryNames.all(in: directory).contains(where: StateDirectory.isDatabase)
         for (name, file) in manifest.files(below: origin.stateDirectory) where isLost || NodeFiles.isFormerState(name) {
             guard access("\(directory)/\(name)", F_OK) != 0 else { continue }
             try file.copy(from: backup, to: "\(directory)/\(name)")
@@ -55,6 +58,14 @@ struct Restore {
     }
 
     // MARK: Data that must not be rolled back
+
+    private var isLost: Bool { !DirectoryNames.all(in: directory).contains(where: StateDirectory.isDatabase) }
+
+    /// Whether the backup has the peers and statements of a federation that the node has left.
+    private var isOfOtherFederation: Bool {
+        guard let federation, let node = manifest.node else { return false }
+        return node.federation != federation || manifest.origin?.isChangingFederation == true
+    }
 
     /// Whether the current audit log contains all of the backup's. The log is append-only, and other nodes have witnessed it.
     private func auditLogExtendsBackup(_ outcome: inout Outcome) -> Bool {
