@@ -34,7 +34,7 @@ package struct MeshFindings {
     package var all: [Finding] {
         let findings =
             membership + certificates + models + successors + machines + limits + extremeClockSkews
-            + versions + jobs + SiteDifferences(catalog).findings
+            + versions + jobs + federationLinks + SiteDifferences(catalog).findings
             + WaitFindings(catalog: catalog, health: health, now: now).all
         func impact(_ finding: Finding) -> (Int, Int) { (finding.level == .fail ? 1 : 0, finding.requests ?? 0) }
         return findings.sorted { impact($0) > impact($1) }
@@ -129,6 +129,12 @@ package struct MeshFindings {
                     "check the network between them"))
         }
         return findings
+    }
+
+    private var federationLinks: [Finding] {
+        (mesh.federationLinks ?? []).filter { $0.state == LinkStatus.State.down.rawValue }.map {
+            .fail("link", "the link with \($0.federation) is down: \($0.reason ?? "no reason is known")", $0.advice)
+        }
     }
 
     private var certificates: [Finding] {

@@ -43,8 +43,16 @@ package struct TopologyResponse: Decodable {
         package var rttMilliseconds: Double?
         package var exchangedSecondsAgo: Double?
     }
+    package struct FederationLink: Decodable {
+        package var federation: String
+        package var state: String
+        package var reason: String?
+        var advice: String?
+        package var takes: [String]
+        package var offers: [String]
+    }
     enum CodingKeys: String, CodingKey {
-        case federation, at, sites, links
+        case federation, at, sites, links, federationLinks
         case responder = "self"
     }
     package var federation: String
@@ -53,6 +61,8 @@ package struct TopologyResponse: Decodable {
     package var at: String
     package var sites: [Site]
     package var links: [Link]
+    /// Nil from releases up to 0.3.0.
+    package var federationLinks: [FederationLink]?
 }
 
 package struct CatalogResponse: Decodable {

@@ -391,9 +391,7 @@ extension StartSettings: ConfigurationSection {
     package mutating func visit(_ table: SettingsTable) {
         table.order(first: ["command", "commandEnvironment"])
         table.list("command", &command, atLeast: 1, atMost: 64, Self.argument)
-        table.written(if: true).list("sites", &sites, atMost: StartOffer.maxSites, unique: true) {
-            $0.holds(StartOffer.any) ? StartOffer.any : $0.label()
-        }
+        table.written(if: true).list("sites", &sites, atMost: StartOffer.maxSites, unique: true) { $0.sitePattern() }
         table.list("groups", &groups, atMost: 64) { $0.group() }
         table.number("nodeHoursPerDay", &nodeHoursPerDay, in: 0...1_000_000)
         table.number("gpuHoursPerDay", &gpuHoursPerDay, in: 0...10_000_000)

@@ -66,16 +66,21 @@ final class SingleServer: Sendable {
     var offer: StartOffer? {
         update { state, _ in
             let seconds = state.planner.startSeconds.map { max($0, 1) }
-            return StartOffer(
+            var offer = StartOffer(
                 sites: state.startsForAnyone ? [StartOffer.any] : settings.sites,
                 seconds: (seconds ?? StartOffer.defaultSeconds).rounded(), isGuess: seconds == nil,
                 isKept: state.planner.isKept)
+            offer.isLoadOnly = launcher == .load
+            return offer
         }
     }
 
     /// Why a user of another site may not start the model; nil if they may.
     func refusal(of user: UserIdentity?, from site: String) -> String? {
-        state.withLock { $0.startsForAnyone } ? nil : settings.refusal(of: user, from: site)
+        guard launcher != .load else { return nil }
+        var consent = settings
+        if state.withLock({ $0.startsForAnyone }) { consent.sites = [StartOffer.any] }
+        return consent.refusal(of: user, from: site)
     }
 
     func requestStart(by requester: Requester) -> Planner.StartAnswer {

@@ -56,7 +56,22 @@ package enum StatusCommand {
             site.nodes.compactMap { node in node.maintenance.map { "      \(site.site)/\(node.node): \($0)\n" } }
         }
         out += announced.prefix(maxRows).joined()
-        return out + "\n" + sites(mesh, findings, palette, maxRows) + "\n" + models(mesh, findings, palette, maxRows)
+        let parts = [
+            out, sites(mesh, findings, palette, maxRows), models(mesh, findings, palette, maxRows), links(mesh, palette),
+        ]
+        return parts.filter { !$0.isEmpty }.joined(separator: "\n")
+    }
+
+    private static func links(_ mesh: TopologyResponse, _ palette: Palette) -> String {
+        var table = Table(["LINK", "STATE", "TAKES", "OFFERS"])
+        for link in mesh.federationLinks ?? [] {
+            // The reason for a link that is down stands in its finding.
+            let reason = link.state == "down" ? nil : link.reason
+            let state = link.state + (reason.map { ": \($0)" } ?? "")
+            let models = [link.takes, link.offers].map { $0.isEmpty ? "-" : $0.listed }
+            table.add([link.federation, state] + models, [1: TextStyle(state: link.state)])
+        }
+        return table.isEmpty ? "" : table.text(palette)
     }
 
     private static func sites(_ mesh: TopologyResponse, _ findings: [Finding], _ palette: Palette, _ maxRows: Int) -> String
@@ -96,6 +111,7 @@ package enum StatusCommand {
             let isRunning = places.contains { $0.model.state == "running" }
             table.add([id, sites.listed], [0: isRunning ? nil : places.first.flatMap { TextStyle(state: $0.model.state) }])
         }
+        if table.isEmpty, mesh.federationLinks?.contains(where: { !$0.takes.isEmpty }) == true { return "" }
         return table.isEmpty
             ? "no site currently offers a model\n" : table.text(palette) + more(byModel.count - maxRows, "meshnode models")
     }

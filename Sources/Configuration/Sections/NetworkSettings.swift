@@ -188,6 +188,17 @@ extension ConfigurationCursor {
         return path.isEmpty ? "" : resolve(path)
     }
 
+    /// An entry of `start.sites`.
+    package func sitePattern() -> String {
+        let allowed =
+            "a site such as site-a, * for all of this federation, or of a linked one FEDERATION:SITE or FEDERATION:*"
+        return string(length: 1...StartOffer.maxSiteBytes, allowed: allowed) { text in
+            let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+            guard let site = parts.last, site == StartOffer.any || Names.isLabel(site) else { return false }
+            return parts.dropLast().allSatisfy(Names.isFederation)
+        }
+    }
+
     /// A site's name; one of a linked federation is `FEDERATION:SITE`.
     package func siteName() -> String {
         string(length: 1...320, allowed: "a site such as site-a, or of a linked federation FEDERATION:SITE") { text in

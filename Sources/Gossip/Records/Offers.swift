@@ -2,13 +2,15 @@
 public struct StartOffer: Codable, Sendable, Equatable {
     public static let any = "*"
     public static let maxSites = 64
-    static let maxSiteBytes = 190
+    public static let maxSiteBytes = 190
     public static let secondsRange = 0.0...604_800.0
     /// The assumed startup time in seconds if none is known.
     public static let defaultSeconds = 600.0
 
-    /// The other entry sites whose users may trigger a start; `*` for all.
+    /// The other entry sites whose users may trigger a start. `*` means all of this federation, and `FEDERATION:*` all of a linked one.
     public var sites: [String]
+    /// Whether a start only loads the model at a running server. That causes no job, so linked sites may trigger it too.
+    public var isLoadOnly = false
     /// Their users must be in one of these groups, if there are any.
     public var groups: [String] = []
     /// The expected time from start to first response.
@@ -37,6 +39,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
         case sites, groups, seconds, displacedSeconds
         case isGuess = "guess"
         case isKept = "kept"
+        case isLoadOnly = "loadOnly"
     }
 
     /// Decodes a peer's offer.
@@ -49,6 +52,7 @@ public struct StartOffer: Codable, Sendable, Equatable {
         seconds = try container.decode(Double.self, forKey: .seconds)
         isGuess = try container.decodeIfPresent(Bool.self, forKey: .isGuess) ?? false
         isKept = try container.decodeIfPresent(Bool.self, forKey: .isKept) ?? false
+        isLoadOnly = try container.decodeIfPresent(Bool.self, forKey: .isLoadOnly) ?? false
         displacedSeconds = try container.decodeIfPresent(Double.self, forKey: .displacedSeconds) ?? 0
         guard sites.count <= Self.maxSites, sites.allSatisfy({ $0.utf8.count <= Self.maxSiteBytes }),
             Self.secondsRange.contains(seconds), Self.secondsRange.contains(displacedSeconds)
@@ -65,11 +69,25 @@ public struct StartOffer: Codable, Sendable, Equatable {
         try container.encode(seconds, forKey: .seconds)
         if isGuess { try container.encode(true, forKey: .isGuess) }
         if isKept { try container.encode(true, forKey: .isKept) }
+        if isLoadOnly { try container.encode(true, forKey: .isLoadOnly) }
         if displacedSeconds > 0 { try container.encode(displacedSeconds, forKey: .displacedSeconds) }
     }
 
     /// Whether the offer covers users of another entry site.
-    public func isFor(_ site: String) -> Bool { sites.contains(site) || sites.contains(Self.any) }
+    public func isFor(_ site: String) -> Bool {
+        if isLoadOnly || sites.contains(site) { return true }
+        guard let colon = site.utf8.firstIndex(of: UInt8(ascii: ":")) else { return sites.contains(Self.any) }
+        return sites.contains("\(site[..<colon]):\(Self.any)")
+    }
+
+    /// The offer as a linked federation gets it: with its sites alone, by the names that they have there.
+    public func exported(to federation: String) -> StartOffer {
+        let prefix = "\(federation):"
+        var offer = self
+        offer.sites =
+            isLoadOnly ? [Self.any] : sites.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+        return offer
+    }
 }
 
 /// A site's consent, in its signed catalog, that nodes of other sites submit a model's requests to its Globus Compute endpoint

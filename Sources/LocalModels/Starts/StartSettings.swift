@@ -7,7 +7,7 @@ public struct StartSettings: Sendable, Equatable {
     public var command: [String]?
     /// Environment variables passed to `command` and `stop` even though they contain secrets.
     public var commandEnvironment: [String] = []
-    /// Other sites whose users may start the model; `*` means all.
+    /// Other sites whose users may start the model, as in `StartOffer.sites`.
     public var sites: [String] = []
     /// Group UUIDs. Such a user must be in one of them; if empty, any user qualifies.
     public var groups: [String] = []

@@ -34,8 +34,11 @@ package struct MeshCapability: Capability {
     }
 
     package func start() {
-        FederationLinks(configuration.links, trust: node.trust, links: links, mesh: mesh, log: log, loop: workers[0].loop)
-            .start()
+        FederationLinks(
+            configuration.links, trust: node.trust, links: links, mesh: mesh, board: meshState.federationLinks, log: log,
+            loop: workers[0].loop
+        )
+        .start()
         let bodies = meshState.bodies
         workers[0].spawn { context in
             let alarm = Alarm(loop: context.loop)

@@ -2,6 +2,7 @@ import API
 import Base
 import Gossip
 import Host
+import LocalModels
 import NodeCore
 import Routing
 import Selection
@@ -37,6 +38,9 @@ extension OperationsCapability {
                 }
             }
             root.array("linked") { list in for node in view.linked { describe(node, &list, now: now) } }
+            root.array("federationLinks") { list in
+                for status in meshState.federationLinks.statuses { describe(status, in: view, &list) }
+            }
             root.array("links") { list in
                 for node in mesh.nodes where node.id != meshState.me { link(node, &list, now: now) }
             }
@@ -113,6 +117,18 @@ extension OperationsCapability {
         }
     }
 
+    private func describe(_ status: LinkStatus, in view: RoutingView, _ writer: inout JSONWriter) {
+        let taken = view.linked.filter { $0.id.federation == status.link.federation }.flatMap(\.models)
+        writer.object {
+            $0.field("federation", status.link.federation)
+            $0.field("state", status.state.rawValue)
+            $0.field("reason", status.problem?.reason)
+            $0.field("advice", status.problem?.advice)
+            $0.field("takes", Set(taken.map(\.id)).sorted())
+            $0.field("offers", meshState.localModels.map(\.variant).filter(status.link.offers).map(\.id))
+        }
+    }
+
     func age(_ instant: Instant, _ now: UInt64) -> Double {
         now > instant.nanoseconds ? Double(now - instant.nanoseconds) / 1e9 : 0
     }
@@ -143,6 +159,12 @@ extension Schema {
             ]
         ],
         "linked": [.anything],
+        "federationLinks": [
+            [
+                "federation": .text, "state": .enumeration(LinkStatus.State.self), "reason": .maybe(.text),
+                "advice": .maybe(.text), "takes": [.text], "offers": [.text],
+            ]
+        ],
         "links": [
             [
                 "from": .text, "to": .text, "state": .word(["up", "down"]), "rttMilliseconds": .maybe(.number),

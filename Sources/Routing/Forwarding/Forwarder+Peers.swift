@@ -39,8 +39,11 @@ extension Forwarder {
             let reason = UnsafeRawBufferPointer(rebasing: connection.headBytes[reasonRange])
             if equalsFolded(reason, MeshWire.overQuota) { return .failed(await overQuota(connection, site: site)) }
             let isStale = equalsFolded(reason, "not_running")
+            // No gossip crosses a link, so such a refusal may be all that this node knows of the cause.
+            let cause = site.contains(":") ? MeshWire.explanation(ofRefusal: String(decoding: reason, as: UTF8.self)) : nil
             let seconds = connection.retryAfterSeconds()
             await drain(connection)
+            if let cause { return .failed(.stale("site \(site) does not serve this: \(cause)")) }
             return isStale
                 ? .failed(.stale("site \(site) does not run the model any more")) : .refused(retryAfterSeconds: seconds)
         }

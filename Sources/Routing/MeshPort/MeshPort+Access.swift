@@ -163,7 +163,7 @@ extension MeshPort {
 }
 
 extension MeshPort {
-    /// Serves a node of a linked federation, which may only list and use the models offered to it.
+    /// Serves a node of a linked federation, which may only list, start and use the models offered to it.
     @inline(never)
     func handleLinked(_ exchange: HTTPExchange, _ peer: NodeID, of federation: String) async {
         guard let link = linked.first(where: { $0.federation == federation }) else {
@@ -180,6 +180,7 @@ extension MeshPort {
         for route in InferenceRoute.allCases where exchange.withPath({ MeshWire.equal($0, route.path) }) {
             return await serve(exchange, route, peer, link: link)
         }
+        if exchange.withPath({ MeshWire.equal($0, MeshWire.startPath) }) { return await start(exchange, peer, link: link) }
         await sendError(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")
     }
 }

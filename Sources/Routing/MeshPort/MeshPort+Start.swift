@@ -6,19 +6,20 @@ import Selection
 import Transport
 
 extension MeshPort {
-    func start(_ exchange: HTTPExchange, _ peer: NodeID) async {
+    /// - Parameter link: the link with the peer's federation, if that is another one.
+    func start(_ exchange: HTTPExchange, _ peer: NodeID, link: LinkedFederation? = nil) async {
         guard let name = exchange.text(named: "meshnode-model"), let model = models.current[name],
-            model.variant.policy != "local"
+            model.variant.policy != "local", link?.offers(model.variant) != false
         else {
             return await refuse(exchange, nil, "no_such_model")
         }
-        guard case .admitted(let user) = await admit(exchange, to: model, from: peer) else { return }
+        guard case .admitted(let user) = await admit(exchange, to: model, from: peer, link: link) else { return }
         let inFlight = exchange.inFlight
         inFlight.begin(user: user, model: model.id, from: peer, startedAt: exchange.startedAt)
         defer { inFlight.end() }
         if isBlocked(inFlight), let block = inFlight.endingBlock { return await refuse(exchange, block, model) }
         if state.view.mesh[state.me]?.identity?.draining == true { return await refuse(exchange, model, "draining") }
-        let site = peer.site == state.me.site ? nil : peer.site
+        let site = peer.siteName == state.me.site ? nil : peer.siteName
         let priority = exchange.text(named: "meshnode-priority").flatMap(Priority.init) ?? .interactive
         switch model.start(for: site, user?.identity, priority: priority) {
         case .starting(let seconds):

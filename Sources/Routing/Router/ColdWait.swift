@@ -91,7 +91,8 @@ extension StartRefusal {
 
     /// Reads another node's refusal. No release sends a code for a spent budget, so this is the one place that recognizes its text.
     init(status: Int, body: [UInt8]) {
-        let message = ErrorBody(status: status, body: body, otherwise: "it answered \(status)").message
+        let error = ErrorBody(status: status, body: body, otherwise: "it answered \(status)")
+        let message = MeshWire.explanation(ofRefusal: error.code) ?? error.message
         reason = String(message.prefix(Self.maxReasonCharacters))
         isOverBudget = reason.hasSuffix(Planner.budgetRefusalEnding)
     }

@@ -12,6 +12,8 @@ extension Router {
     private static let pollInterval: UInt64 = 200_000_000
     /// Interval at which a waiting request tells a site with jobs that it still waits, in nanoseconds.
     private static let askInterval: UInt64 = 30_000_000_000
+    /// How long a waiting request has linked federations polled more often, in nanoseconds. A longer start gains little from it.
+    private static let earlyPollsDuration: UInt64 = 120_000_000_000
     /// Maximum number of waits in a row for a model that was believed to be running but was not.
     private static let maxRounds = 4
     /// Maximum wait for the outcome of a site's warm-up task, in seconds.
@@ -63,6 +65,7 @@ extension Router {
         var wait = ColdWait(state.startEstimates, model: model)
         var hasHadEstimate = false
         var askAt: UInt64 = 0
+        let earlyPollsEndAt = loop.now &+ Self.earlyPollsDuration
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -72,6 +75,7 @@ extension Router {
             if let block = state.checkBlocks(request) { return block }
             guard let routes = state.view.routes[model] else { return failure }
             let candidates = routes.candidates
+            if loop.now < earlyPollsEndAt { state.federationLinks.requestPoll(for: candidates) }
             if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) {
                 state.waits.end(of: model)
                 return nil
@@ -94,6 +98,8 @@ extension Router {
                 (index, seconds) = (found, left)
                 if let refusal = await requestStart(routes, found, request) {
                     wait.refused(candidates[found].node, refusal)
+                    // Otherwise the next request would be told of a start that is not happening.
+                    startRequestThrottle.forget(routes.id, at: candidates[found].node)
                     continue
                 }
                 askAt = loop.now &+ Self.askInterval
@@ -206,7 +212,7 @@ extension Router {
             }
             return nil
         case .peer(let upstream):
-            guard startRequestThrottle.maySend("\(candidate.node) \(routes.id)", now: request.loop.now) else { return nil }
+            guard startRequestThrottle.maySend(routes.id, to: candidate.node, now: request.loop.now) else { return nil }
             do throws(TransportError) {
                 let response = try await request.worker.pool.request(
                     upstream, method: "POST", target: MeshWire.startPath.description,
@@ -229,16 +235,24 @@ extension Router {
 
 /// Remembers this node's recent start requests, so that many requests for one model send only one.
 final class StartRequestThrottle: Sendable {
-    private let requestedAt = Locked<[String: UInt64]>([:])
+    private struct Key: Hashable {
+        let model: String
+        let node: NodeID
+    }
+
+    private let requestedAt = Locked<[Key: UInt64]>([:])
     static let interval: UInt64 = 2_000_000_000
 
-    /// Whether to send a start request now: true at most once per key in two seconds.
-    func maySend(_ key: String, now: UInt64) -> Bool {
-        requestedAt.withLock {
+    /// Whether to send a start request now: true at most once per model and node in two seconds.
+    func maySend(_ model: String, to node: NodeID, now: UInt64) -> Bool {
+        let key = Key(model: model, node: node)
+        return requestedAt.withLock {
             if let last = $0[key], now &- last < Self.interval { return false }
             if $0.count >= 1024 { $0 = $0.filter { now &- $0.value < Self.interval } }
             $0[key] = now
             return true
         }
     }
+
+    func forget(_ model: String, at node: NodeID) { requestedAt.withLock { $0[Key(model: model, node: node)] = nil } }
 }

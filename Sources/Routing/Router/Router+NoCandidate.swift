@@ -81,7 +81,7 @@ extension Router {
             if let reason = candidate.variant.stateReason { details.append(reason) }
             if modelState == .stopped, let offer = candidate.variant.start, !ColdPlan.isFor(state.me.site, candidate, offer)
             {
-                details.append("it is not started for users of \(state.me.site)")
+                details.append("it is not started for users of \(candidate.vouching?.site ?? state.me.site)")
             }
         }
         let detail = details.isEmpty ? "" : " (\(details.joined(separator: "; ")))"

@@ -29,6 +29,7 @@ public final class MeshState: Sendable {
     public let hedges = HedgeBudget()
     let startEstimates = StartEstimates()
     let waits = WaitLog()
+    package let federationLinks = LinkBoard()
     private let current = Locked(RoutingView.empty)
     let seed: UInt64
 

@@ -24,6 +24,17 @@ public enum MeshWire {
     public static let relayPath: StaticString = "/meshnode/v1/carry"
     /// The header that names the caller's target as `site/node`.
     public static let targetField: StaticString = "Meshnode-Target"
+    /// The meaning of those refusals whose own message does not say it.
+    static func explanation(ofRefusal code: String?) -> String? {
+        switch code {
+        case "no_such_model": "it no longer offers the model"
+        case "draining": "its node is draining"
+        case "not_proven": "it no longer accepts this node's certificate"
+        case "not_for_linked": "its node must be upgraded to start models for a linked federation"
+        default: nil
+        }
+    }
+
     /// The value of `Meshnode-Refused` for a request over a quota.
     static let overQuota: StaticString = "over_quota"
 

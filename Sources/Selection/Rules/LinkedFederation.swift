@@ -123,6 +123,7 @@ extension LinkedFederation {
                 var exported = variant
                 // Our endpoints are for our own federation.
                 exported.direct = nil
+                exported.start = variant.start?.exported(to: self.federation)
                 exported.access += rule.map { [$0] } ?? []
                 return exported
             }

@@ -99,6 +99,7 @@ class Node:
 
 
 class Sites(contextlib.ExitStack):
+    federation = "tests"
     admitted = ("gpu", "entry")
 
     def __init__(self, folder: pathlib.Path, models: list[dict], environment: dict[str, str] | None = None,
@@ -121,7 +122,7 @@ class Sites(contextlib.ExitStack):
     def add(self, site: str, name: str, program: pathlib.Path = PROGRAM, seeds: list[str] | None = None,
             **settings: object) -> Node:
         path = write_configuration(
-            self.folder, self.authority.issue(site, name), "tests", site, name,
+            self.folder, self.authority.issue(site, name), self.federation, site, name,
             seeds or [node.settings["listen"]["mesh"] for node in self.nodes],
             **{"listen": {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"}, "loops": 2,
                **settings})
