@@ -306,7 +306,8 @@ extension MeshFindings {
             let explained = worst.reduce(0) { $0 + $1.failures }
             let load = ModelLoads(loads[model.id] ?? [])
             if total.failures > explained {
-                findings.append(failedRequests(total, unexplained: total.failures - explained, slots: load.slots))
+                let slots = sites.contains { $0.contains(":") } ? nil : load.slots
+                findings.append(failedRequests(total, unexplained: total.failures - explained, slots: slots))
             } else if load.waiting > 0, load.running >= load.slots {
                 findings.append(
                     .warn("model", "\(model.id) is full: \(load.waiting) queued", "add sites, or slots at one")
@@ -359,14 +360,17 @@ extension MeshFindings {
         places.compactMap { since($0.site, $0.node, $0.isUsable ? nil : model) }.max()
     }
 
-    /// - Parameter unexplained: the number of failures that no finding about a failing site covers.
-    private func failedRequests(_ total: RequestCounts, unexplained: Int, slots: Int) -> Finding {
+    /// - Parameters:
+    ///   - unexplained: the number of failures that no finding about a failing site covers.
+    ///   - slots: nil if some are at linked sites, whose slots the topology lacks.
+    private func failedRequests(_ total: RequestCounts, unexplained: Int, slots: Int?) -> Finding {
+        let capacity = slots.map { ", with \(counted($0, "slot"))" } ?? ""
         let all = total.answered + total.failures
         let isSerious = unexplained >= Self.minSignificantFailures && unexplained > all / 20
         return Finding(
             level: isSerious ? .fail : .warn, name: "request",
-            what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes, "
-                + "with \(counted(slots, "slot")): \(total.reason ?? "no reason is known")",
+            what: "\(total.failures) of \(counted(all, "request")) for \(total.model) failed in the last 15 minutes"
+                + "\(capacity): \(total.reason ?? "no reason is known")",
             advice: Self.advice(onFailure: total.reason ?? "")
         ).about(model: total.model, since: total.sinceText, alert: isSerious ? .requestsFail : nil).affecting(total)
     }

@@ -58,9 +58,11 @@ extension NodeAPI {
                 "this site does not have the model \(name.prefix(200))\(hint) The node has just started, and no other site has answered it yet",
                 retryAfterSeconds: 1)
         }
+        let brokenLink = meshState.federationLinks.statuses.first { $0.state == .down && $0.link.takes(name) }
+        let cause = brokenLink.map { " The link with \($0.link.federation) is down, so its models are missing." } ?? ""
         throw APIError(
             404, code: "model_not_found", parameter: "model",
-            "no site has the model \(name.prefix(200))\(hint) GET /v1/models lists all")
+            "no site has the model \(name.prefix(200))\(hint)\(cause) GET /v1/models lists all")
     }
 }
 

@@ -73,7 +73,7 @@ extension Router {
         }
         while true {
             if let block = state.checkBlocks(request) { return block }
-            guard let routes = state.view.routes[model] else { return failure }
+            guard let routes = state.view.routes[model] else { return withdrawnFailure(model, after: failure) }
             let candidates = routes.candidates
             if loop.now < earlyPollsEndAt { state.federationLinks.requestPoll(for: candidates) }
             if candidates.contains(where: { state.choice.exclusion(of: $0, for: request.needs) == nil }) {
@@ -148,6 +148,13 @@ extension Router {
             }
             if let end = await pause(Self.pollInterval, request.inFlight) { return end }
         }
+    }
+
+    /// The model's last offer has gone while the request waited. Only a site's own refusal is still true then.
+    private func withdrawnFailure(_ model: String, after failure: RoutingFailure) -> RoutingFailure {
+        var withdrawn = failure
+        if !failure.isStale { withdrawn.message = "no site is currently running \(model): it is no longer offered" }
+        return withdrawn
     }
 
     /// A model that failed while it was awaited is reported with its reason.
