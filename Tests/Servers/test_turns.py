@@ -15,6 +15,7 @@ from testkit.processes import free_port, wait_for
 from testkit.real.programs import INSTALLED, SECONDS, running
 from testkit.real.real_models import LLAMA_SERVER, llama_tenants, take_turns, weights_file
 from testkit.rigs.job_sites import Node, Sites
+from testkit.rigs.linked_sites import LinkedSites
 from testkit.rigs.shared_sites import SharedSites
 
 pytestmark = pytest.mark.further
@@ -74,6 +75,19 @@ def ask_as_two_users(post: Callable[..., httpx.Response], question: str) -> coll
 
 def ollama_loads(folder: pathlib.Path) -> int:
     return (folder / "server.log").read_text().count('msg="starting runner"')
+
+
+def test_a_linked_federation_loads_models_at_ollama(tmp_path):
+    with ollama(tmp_path, room=1) as url, LinkedSites(tmp_path) as sites:
+        _, guest = sites.lend([{"id": name, "backend": {"kind": "openai", "url": f"{url}/v1"}} for name in "ab"])
+        for name in "ab":
+            guest.await_state("stopped", name)
+        assert ask_as_two_users(guest.client.post, QUESTION) == {200: 2 * REQUESTS_OF_EACH_USER}
+        for name in "ab":
+            httpx.post(f"{url}/api/generate", json={"model": name, "keep_alive": 0}, timeout=SECONDS).raise_for_status()
+            guest.await_state("stopped", name)
+        answer = guest.ask(name="a")
+        assert (answer.status_code, answer.headers["x-mesh-site"]) == (200, "south:lab")
 
 
 def test_ollama_loads_at_most_half_as_often_as_when_it_is_asked_directly(tmp_path, record_property):
