@@ -55,6 +55,9 @@ public struct RequestLabels: Sendable {
 
     /// Whether the user got an error or a broken response.
     public var hasFailed: Bool { outcome == .failed || outcome == .interrupted }
+
+    /// Whether the request was rejected for what it asks. A timeout (408) or a site's limit (429) is not the client's mistake.
+    public var isClientError: Bool { outcome == .failed && (400..<500).contains(status) && status != 408 && status != 429 }
 }
 
 /// Labels that records refer to. They are freed with the last record, so peers cannot fill a table with names.

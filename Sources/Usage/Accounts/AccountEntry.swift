@@ -64,7 +64,7 @@ extension AccountRow {
         isContinuation = labels.isContinuation
         if labels.wasContinued {
             requests = 0
-        } else if labels.hasFailed {
+        } else if labels.hasFailed, !labels.isClientError {
             failures = 1
         }
     }
