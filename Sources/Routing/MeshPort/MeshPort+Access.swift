@@ -163,7 +163,7 @@ extension MeshPort {
 }
 
 extension MeshPort {
-    /// Serves a node of a linked federation, which may only list, start and use the models offered to it.
+    /// Serves a node of a linked federation, which may only list, start and use the models offered to it, and compare accounts.
     @inline(never)
     func handleLinked(_ exchange: HTTPExchange, _ peer: NodeID, of federation: String) async {
         guard let link = linked.first(where: { $0.federation == federation }) else {
@@ -181,6 +181,9 @@ extension MeshPort {
             return await serve(exchange, route, peer, link: link)
         }
         if exchange.withPath({ MeshWire.equal($0, MeshWire.startPath) }) { return await start(exchange, peer, link: link) }
+        for route in routes where route.isForLinked && exchange.withPath({ MeshWire.equal($0, route.path) }) {
+            return await serve(exchange, by: route, peer)
+        }
         await sendError(exchange, 403, "not_for_linked", "a linked federation may use only the models offered to it")
     }
 }

@@ -32,7 +32,7 @@ public final class MeshPort: HTTPHandler {
     let recovery: @Sendable ([UInt8]) async -> EnrolmentResponse
     let enrolmentLimiter = EnrolmentLimiter()
     let refusals: @Sendable (NodeID, String) -> Void
-    private let routes: [MeshRoute]
+    let routes: [MeshRoute]
     private let trustRound: @Sendable () -> UInt64
 
     /// - Parameters:
@@ -175,7 +175,7 @@ public final class MeshPort: HTTPHandler {
         } catch { await sendError(exchange, error.status, "bad_body", error.reason) }
     }
 
-    private func serve(_ exchange: HTTPExchange, by route: MeshRoute, _ peer: NodeID) async {
+    func serve(_ exchange: HTTPExchange, by route: MeshRoute, _ peer: NodeID) async {
         var user: RequestUser?
         if route.isForUsers {
             guard case .admitted(let found?) = await admitUser(exchange, from: peer) else { return }

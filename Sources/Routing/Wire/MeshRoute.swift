@@ -55,15 +55,18 @@ public struct MeshRoute: Sendable {
     public let bodyLimit: Int
     /// Whether each message needs a valid identity assertion for a user.
     public let isForUsers: Bool
+    /// Whether nodes of linked federations may use it too.
+    public let isForLinked: Bool
     public let handler: @Sendable (MeshCall) async -> MeshResponse
 
     public init(
-        _ path: StaticString, bodyLimit: Int, isForUsers: Bool = false,
+        _ path: StaticString, bodyLimit: Int, isForUsers: Bool = false, isForLinked: Bool = false,
         handler: @escaping @Sendable (MeshCall) async -> MeshResponse
     ) {
         self.path = path
         self.bodyLimit = bodyLimit
         self.isForUsers = isForUsers
+        self.isForLinked = isForLinked
         self.handler = handler
     }
 }

@@ -42,11 +42,13 @@ struct AccountEntry {
 }
 
 extension AccountRow {
-    /// Whether two nodes of this federation have a record of the request, which they reconcile.
+    /// Whether two nodes have a record of the request, which they reconcile.
     var isShared: Bool {
-        guard let server, !server.isEmpty, server != entry, !isDirect else { return false }
-        return !entry.utf8.contains(UInt8(ascii: ":")) && !server.utf8.contains(UInt8(ascii: ":"))
+        guard let server else { return false }
+        return !server.isEmpty && server != entry && !isDirect
     }
+
+    var crossesLink: Bool { entry.utf8.contains(UInt8(ascii: ":")) || server?.utf8.contains(UInt8(ascii: ":")) == true }
 
     /// The row as others may see it.
     var withoutKey: AccountRow {

@@ -215,7 +215,7 @@ extension AccountGroup.Parties {
     init?(of row: AccountRow, me: String) {
         if row.entry == me, !row.isDirect, row.server ?? me == me {
             self.init(node: me)
-        } else if row.isShared, let server = row.server, row.entry == me || server == me {
+        } else if row.isShared, !row.crossesLink, let server = row.server, row.entry == me || server == me {
             self.init(node: me, peer: server == me ? row.entry : server, isServed: server == me)
         } else {
             return nil

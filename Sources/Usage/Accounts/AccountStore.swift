@@ -173,6 +173,9 @@ package actor AccountStore {
 extension AccountStore {
     /// Rows rolled up per transaction. More would delay new writes.
     static let rollUpBatchSize = 2000
+    /// A row that is not reconciled yet stays beyond the count limit, unless its peer is across a link and so may never report.
+    private static let mayRollUp = "(state IS NOT 0 OR instr(peer, ':'))"
+    private static let firstSurplusRow = "SELECT 1 FROM accounts WHERE id <= ?1 AND \(mayRollUp) LIMIT 1"
 
     /// Rolls expired rows up into totals and deletes expired totals, in a batch small enough not to delay other work.
     ///
@@ -201,14 +204,14 @@ extension AccountStore {
     ) throws(StorageError) -> Int {
         let span = UInt64(limits.rowDays) * AccountTables.dayMilliseconds
         let oldest = Int64(clamping: now > span ? now - span : 0)
-        // IDs increase with each row, so the newest N rows are those above the highest ID minus N. A row that is not reconciled yet stays.
+        // IDs increase with each row, so the newest N rows are those above the highest ID minus N.
         let last = try AccountGroups.newest(database) - Int64(limits.rows)
         var count = try groups.rollUp(last: last, oldest: oldest, database)
         if try first(database, "SELECT 1 FROM accounts WHERE at < ?1 LIMIT 1", oldest) != nil {
             count += try rollUp(database, where: "at < \(oldest)", by: "at, id")
         }
-        if try first(database, "SELECT 1 FROM accounts WHERE id <= ?1 AND state IS NOT 0 LIMIT 1", last) != nil {
-            count += try rollUp(database, where: "id <= \(last) AND state IS NOT 0", by: "id")
+        if try first(database, firstSurplusRow, last) != nil {
+            count += try rollUp(database, where: "id <= \(last) AND \(mayRollUp)", by: "id")
         }
         return count
     }

@@ -15,12 +15,16 @@ struct AccountAgreement: Equatable {
     var outcome: String
     var status: Int
     var project: String?
+    /// The arrival at the entry node, if midnight lies between it and that at the serving node. Both then count the request on one day.
+    var at: UInt64?
 
     /// Tolerances between a count and an estimate: tokens vary in length, and part of a truncated response may have been in transit.
     private static let inputFactor = 8
     private static let inputSlack = 8192
     private static let outputFactor = 4
     private static let outputSlack = 1024
+    /// How far a peer's word may move a request in time.
+    private static let maxShiftMilliseconds: UInt64 = 3_600_000
     /// Upper bound on a site batch's tokens per second, including cached prompts. It exceeds what one job's servers can process.
     private static let maxSiteBatchTokensPerSecond = 1_000_000
 
@@ -71,6 +75,8 @@ struct AccountAgreement: Equatable {
         outcome = entry.outcome
         status = entry.status
         project = entry.project
+        let isSameDay = entry.at / AccountTables.dayMilliseconds == server.at / AccountTables.dayMilliseconds
+        if !isSameDay, max(entry.at, server.at) - min(entry.at, server.at) <= Self.maxShiftMilliseconds { at = entry.at }
     }
 
     init?(ours: AccountRow, theirs: AccountRow, me: String, now: UInt64) {
@@ -84,7 +90,7 @@ struct AccountAgreement: Equatable {
     /// Whether a row already holds all agreed values.
     func leavesUnchanged(_ row: AccountRow) -> Bool {
         isCounted(by: row) && row.failures == failures && row.isEstimated == isEstimated && row.outcome == outcome
-            && row.status == status && row.project == project
+            && row.status == status && row.project == project && row.at == at ?? row.at
     }
 
     /// Whether a row already holds the agreed counts.

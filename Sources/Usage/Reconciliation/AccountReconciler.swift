@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Dialects
 import Gossip
 import Host
 import NodeCore
@@ -54,18 +55,25 @@ final class AccountReconciler: Sendable {
     private func reconcileAll() async {
         do throws(StorageError) {
             for name in try await writer.store.unreconciledPeers() {
-                guard let node = meshState.view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive,
-                    let address = node.identity?.mesh
-                else { continue }
-                try await sendReport(node.id, at: address)
+                guard let peer = reachablePeer(named: name) else { continue }
+                try await sendReport(peer.id, at: peer.address)
             }
         } catch { mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)") }
+    }
+
+    /// Across a link, only nodes that offer us a model have a known address. The others report to us.
+    private func reachablePeer(named name: String) -> (id: NodeID, address: String)? {
+        let view = meshState.view
+        if let node = view.linked.first(where: { "\($0.id)" == name }) { return (node.id, node.mesh) }
+        guard let node = view.mesh.nodes.first(where: { "\($0.id)" == name }), node.state == .alive else { return nil }
+        return node.identity.map { (node.id, $0.mesh) }
     }
 
     private func sendReport(_ peer: NodeID, at address: String) async throws(StorageError) {
         let served = AccountWriter.now - Self.graceMilliseconds
         // If the serving node has not reported a request after several rounds, it has lost it.
         let entered = served - UInt64(settings.reconcileSeconds * 4000)
+        let channel = channel(with: peer)
         var last: Int64 = 0
         while true {
             let due = try await writer.store.rowsToReport(
@@ -73,12 +81,8 @@ final class AccountReconciler: Sendable {
             guard !due.rows.isEmpty else { return }
             last = due.last
             do {
-                let result = try await send(peer, at: address, due.rows)
-                try await writer.store.save(result.message.storedForm)
-                record(
-                    try await writer.store.applyReplies(
-                        due.rows, by: result.replies, now: AccountWriter.now,
-                        disputeMilliseconds: UInt64(settings.disputeSeconds * 1000)), with: peer)
+                try await leaveUncompared(due.rows.filter { !channel.canSend($0) }, with: peer)
+                try await report(due.rows.filter(channel.canSend), to: peer, at: address)
             } catch let error as StorageError {
                 throw error
             } catch {
@@ -88,37 +92,48 @@ final class AccountReconciler: Sendable {
         }
     }
 
-    private func send(
-        _ peer: NodeID, at address: String, _ rows: [AccountRow]
-    ) async throws -> (message: SignedMessage, replies: [ReconciliationReply]) {
+    private func report(_ rows: [AccountRow], to peer: NodeID, at address: String) async throws {
+        guard !rows.isEmpty else { return }
+        let channel = channel(with: peer)
         let message = try SignedMessage.seal(
-            AccountsJSON.encode(rows), .accounts, of: rows, sides(from: me, to: peer), by: trust.key(of: ""),
+            AccountsJSON.encode(rows.map(channel.sent)), .accounts, of: rows, channel.outgoing, by: trust.key(of: ""),
             now: AccountWriter.now)
         let response = try await mesh.post(
             Self.path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
             limit: Self.maxMessageBytes, seconds: Self.responseTimeoutSeconds)
+        // Releases up to 0.3.0 compare nothing across a link.
+        if response.status == 403, peer.federation != nil,
+            ErrorBody(status: 403, body: response.body).code == "not_for_linked"
+        {
+            return try await leaveUncompared(rows, with: peer)
+        }
         guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
-        let reply = try open(Array(response.body), from: peer)
-        let (peerName, ownName) = (peer.description, me.description)
-        guard let replies = AccountsJSON.replies(reply.content), replies.count == rows.count,
-            zip(rows, replies).allSatisfy({ Self.isValid($1, to: $0, peer: peerName, me: ownName) })
-        else { throw TransportError(.protocolViolation, "its response does not match the rows that were sent") }
-        return (reply, replies)
+        let reply = try open(Array(response.body), over: channel)
+        let given = AccountsJSON.replies(reply.content) ?? []
+        let replies = zip(given, rows).compactMap { channel.received($0, to: $1) }
+        guard given.count == rows.count, replies.count == rows.count else {
+            throw TransportError(.protocolViolation, "its response does not match the rows that were sent")
+        }
+        try await writer.store.save(reply.storedForm)
+        try await apply(replies, to: rows, from: peer)
     }
 
-    private static func isValid(_ reply: ReconciliationReply, to row: AccountRow, peer: String, me: String) -> Bool {
-        guard let theirs = reply.row else { return reply.verdict != .known }
-        return theirs.requestID == row.requestID && theirs.entry == row.entry && theirs.server == row.server
-            && theirs.isValid(between: peer, and: me)
+    /// Keeps rows as they are, and stops reporting them.
+    private func leaveUncompared(_ rows: [AccountRow], with peer: NodeID) async throws(StorageError) {
+        if !rows.isEmpty { try await apply(rows.map { _ in ReconciliationReply(.forgotten) }, to: rows, from: peer) }
+    }
+
+    private func apply(_ replies: [ReconciliationReply], to rows: [AccountRow], from peer: NodeID) async throws(StorageError)
+    {
+        let tally = try await writer.store.applyReplies(
+            rows, by: replies, now: AccountWriter.now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
+        record(tally, with: peer)
     }
 
     // MARK: Receiving
 
     var route: MeshRoute {
-        MeshRoute(Self.path, bodyLimit: Self.maxMessageBytes) { [self] call in
-            guard call.peer.federation == nil else {
-                return .refusal(403, "other_federation", "accounts are compared within a federation")
-            }
+        MeshRoute(Self.path, bodyLimit: Self.maxMessageBytes, isForLinked: true) { [self] call in
             do {
                 return try await handle(call)
             } catch let error as StorageError {
@@ -129,10 +144,11 @@ final class AccountReconciler: Sendable {
     }
 
     private func handle(_ call: MeshCall) async throws -> MeshResponse {
-        let message = try open(call.body, from: call.peer)
-        let (peerName, ownName) = (call.peer.description, me.description)
-        guard let rows = AccountsJSON.rows(message.content), rows.count <= Self.maxRowsPerMessage,
-            rows.allSatisfy({ $0.isValid(between: peerName, and: ownName) })
+        let channel = channel(with: call.peer)
+        let message = try open(call.body, over: channel)
+        let given = AccountsJSON.rows(message.content)
+        let rows = given?.compactMap { channel.received($0) } ?? []
+        guard rows.count == given?.count, rows.count <= Self.maxRowsPerMessage
         else { throw TrustError(.malformedEncoding, "some rows are not for requests between the two nodes") }
         // Write the finished requests before comparing.
         try await writer.flush()
@@ -141,19 +157,19 @@ final class AccountReconciler: Sendable {
             rows, now: now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
         try await writer.store.save(message.storedForm)
         record(result.tally, with: call.peer)
+        let replies = result.replies.map { ReconciliationReply($0.verdict, $0.row.map(channel.sent)) }
         let reply = try SignedMessage.seal(
-            AccountsJSON.encode(result.replies), .accounts, of: result.replies.compactMap(\.row),
-            sides(from: me, to: call.peer),
+            AccountsJSON.encode(replies), .accounts, of: replies.compactMap(\.row), channel.outgoing,
             by: trust.key(of: ""), now: now)
         return MeshResponse(200, "application/octet-stream", reply)
     }
 
-    private func open(_ bytes: [UInt8], from peer: NodeID) throws(TrustError) -> SignedMessage {
-        try SignedMessage(bytes, .accounts, sides(from: peer, to: me)) { trust.gate.certificate(of: $0, keyID: $1) }
+    private func open(_ bytes: [UInt8], over channel: AccountChannel) throws(TrustError) -> SignedMessage {
+        try SignedMessage(bytes, .accounts, channel.incoming) { trust.gate.certificate(of: $0, keyID: $1) }
     }
 
-    private func sides(from: NodeID, to: NodeID) -> SignedMessage.Sides {
-        SignedMessage.Sides(federation: trust.federation, from: from, to: to)
+    private func channel(with peer: NodeID) -> AccountChannel {
+        AccountChannel(me: me, federation: trust.federation, peer: peer)
     }
 
     // MARK: Results

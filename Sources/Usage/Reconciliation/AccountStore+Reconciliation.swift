@@ -136,7 +136,7 @@ extension AccountStore {
         var update = try database.statement(
             """
             UPDATE accounts SET state = 1, requests = ?5, failures = ?6, inputTokens = ?7, outputTokens = ?8, cachedTokens = ?9,
-                isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14
+                isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14, at = ?15
             WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?4
             """)
         try bindPrimaryKey(of: ours, &update)
@@ -151,6 +151,7 @@ extension AccountStore {
         try update.bind(12, agreement.outcome)
         try update.bind(13, Int64(agreement.status))
         try update.bind(14, agreement.project ?? "")
+        try update.bind(15, Int64(clamping: isAgreed ? ours.at : agreement.at ?? ours.at))
         try update.run()
         var settled = try database.statement("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
         try bindPrimaryKey(of: ours, &settled)

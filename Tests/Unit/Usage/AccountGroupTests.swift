@@ -77,7 +77,7 @@ extension AccountStore {
         #expect(reader.isAtEnd)
     }
 
-    /// Records that nobody reconciles, parts of a continued response, and foreign IDs need a row each.
+    /// Records across a link or of direct submissions, parts of a continued response, and foreign IDs need a row each.
     @Test func someRecordsAreNotGrouped() {
         var (foreign, direct, named, late) = (row(1), row(1, server: "b/b1"), row(1), row(1))
         var (begun, continued, ofOthers) = (row(1, server: "b/b1"), row(1, server: "b/b1"), row(1, server: "b/b1"))
