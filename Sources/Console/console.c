@@ -106,6 +106,9 @@ static const struct {
     {"router.js", TEXT {
         #embed "Page/router.js" suffix(, 0)
     }},
+    {"site-usage.js", TEXT {
+        #embed "Page/site-usage.js" suffix(, 0)
+    }},
     {"site.js", TEXT {
         #embed "Page/site.js" suffix(, 0)
     }},

@@ -59,6 +59,7 @@ struct Program {
             case .receipts: try ReceiptsCommand.run(invocation)
             case .usage: try UsageCommand.run(invocation)
             case .usageReport: try UsageCommand.report(invocation)
+            case .usageSites: try SiteUsageCommand.run(invocation)
             case .usageDisputes: try UsageCommand.disputes(invocation)
             case .usageStatements: try UsageCommand.statements(invocation)
             case .peers: try PeersCommand.run(invocation)

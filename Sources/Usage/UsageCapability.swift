@@ -15,6 +15,7 @@ package struct UsageCapability: Capability {
     package let requests: RequestLookup
     /// The service for signed records; nil if none are signed.
     package let provenance: ProvenanceSigner?
+    let siteUsage: SiteUsageCollector
     private let reconciler: AccountReconciler
 
     package init(_ node: NodeContext, _ recorder: UsageRecorder) {
@@ -26,6 +27,7 @@ package struct UsageCapability: Capability {
         provenance = recorder.requests.map {
             ProvenanceSigner(writer: $0, trust: node.trust, mesh: mesh, meshState: node.meshState)
         }
+        siteUsage = SiteUsageCollector(mesh: mesh, meshState: node.meshState, accounts: recorder.accounts)
         reconciler = AccountReconciler(
             recorder.accounts, me: me, mesh: mesh, meshState: node.meshState, trust: node.trust,
             settings: node.environment.configuration.accounts)
@@ -39,7 +41,7 @@ package struct UsageCapability: Capability {
         registerFailures(in: &registry)
         registerReceipts(in: &registry)
         registerProvenance(in: &registry)
-        registry.peerRoutes += [reconciler.route, requests.route, provenance?.route].compactMap(\.self)
+        registry.peerRoutes += [reconciler.route, requests.route, siteUsage.route, provenance?.route].compactMap(\.self)
         registry.metrics.append(addMetrics)
         registry.tokensTodayByKey = tokensTodayByKey
         registry.personalData += [ReceiptHistory(ring: recorder.ring, writer: recorder.receipts), recorder.accounts]

@@ -27,7 +27,7 @@ OTHER_ROUTES = {
         GET /v1/quotas, GET /v1/usage, GET /v1/usage/failures, GET /v1/provenance/{id}, GET /mesh/quotas,
         GET /mesh/usage, GET /mesh/usage/disputes, GET /mesh/usage/statements, GET /mesh/failures, GET /mesh/receipts,
         GET /mesh/receipts/{id}, GET /mesh/requests/{id}, GET /mesh/batches, GET /mesh/audit,
-        GET /mesh/audit/witnesses""",
+        GET /mesh/audit/witnesses, GET /mesh/usage/sites""",
     "Logins and keys": """
         GET /v1/keys, POST /v1/keys, DELETE /v1/keys/{id}, GET /v1/projects, GET /v1/whoami, GET /mesh/issuers,
         GET /login, GET /login/callback, GET /login/page, POST /login/token, POST /login/key, POST /page/session,

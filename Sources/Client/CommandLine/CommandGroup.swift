@@ -84,7 +84,7 @@ struct CommandGroup {
                 Row([.status, .top, .peers], "problems, load and links now"),
                 Row([.events, .history], "what has changed"),
                 Row([.route, .why, .receipts], "where requests go, and why"),
-                Row([.usage, .usageReport, .usageDisputes, .usageStatements], "who used how much"),
+                Row([.usage, .usageReport, .usageSites, .usageDisputes, .usageStatements], "who used how much"),
             ]),
         CommandGroup(
             title: "Try it out",

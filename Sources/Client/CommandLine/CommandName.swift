@@ -3,6 +3,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case demo, up, simulate, share, hostname, add, remove, serve, reload
     case status, top, events, history, models, route, why, receipts, usage
     case usageReport = "usage report"
+    case usageSites = "usage sites"
     case usageDisputes = "usage disputes"
     case usageStatements = "usage statements"
     case batchSubmit = "batch submit"

@@ -181,6 +181,10 @@ extension CommandSpecification {
             name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsViewer,
             options: [.month, .usageScope, .csv] + clientOptions),
         CommandSpecification(
+            name: .usageSites, summary: "show what this site served for each other site and received, by day",
+            discussion: "Counts all nodes of the site, and whole days in UTC: by default the last 30. \(needsViewer)",
+            options: [.usageSince, .usageUntil, .csv] + clientOptions),
+        CommandSpecification(
             name: .usageDisputes, summary: "list requests on which a node and a peer disagree",
             discussion: "docs/usage.md explains the causes. \(needsViewer)", options: [.limit] + clientOptions),
         CommandSpecification(

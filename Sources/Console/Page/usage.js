@@ -5,6 +5,7 @@ import { columnChart } from "./chart.js";
 import { compact, count, duration, plural } from "./format.js";
 import { read, withQuery } from "./node.js";
 import { bar, filterForm, section, selectField, table } from "./parts.js";
+import { siteUsage } from "./site-usage.js";
 
 const BY = [["user", "User"], ["model", "Model"], ["site", "Serving site"], ["project", "Project"], ["institution", "Institution"],
     ["key", "API key"], ["peer", "Other node"]];
@@ -54,17 +55,18 @@ export const usage = {
     every: 15,
     async load({ query }) {
         const [since, scope] = [query.get("since") ?? "7d", query.get("scope") ?? "entered"];
-        const [{ rows, more }, { rows: days }, { quotas }, { rows: served }, { sites: loads }] = await Promise.all([
+        const [{ rows, more }, { rows: days }, { quotas }, { rows: served }, { sites: loads }, sites] = await Promise.all([
             read(withQuery("/mesh/usage", { by: query.get("by") ?? "user", since, scope, limit: 50 })),
             read(withQuery("/mesh/usage", { by: "day", since, scope, limit: 40 })),
             read("/mesh/quotas"),
             read(withQuery("/mesh/usage", { by: "peer", since, scope: "served" })),
             read("/mesh/load"),
+            read(withQuery("/mesh/usage/sites", { since })),
         ]);
         // Only operators may list all keys.
         const keys = query.get("by") === "key" && await read("/v1/keys?all=true").catch(() => null);
         const keyNames = new Map(keys?.data?.map(key => [key.id, `${key.name}, of ${key.owner}`]));
-        return { rows, more, days, quotas, served, loads, keyNames };
+        return { rows, more, days, quotas, served, loads, sites, keyNames };
     },
     view(data, { query }) {
         const by = query.get("by") ?? "user";
@@ -86,6 +88,7 @@ export const usage = {
                     { title: "Failed", isNumber: true, cell: row => count(row.failures) },
                 ], data.rows, { key: row => row[by], empty: "No usage in this period." })),
                 data.more && h("p", { class: "muted" }, "More rows exist: run meshnode usage to list them all."),
+                siteUsage(data.sites, query),
                 nodeHours(data.served, data.loads),
                 section("Limits", limits(data.quotas)),
             ],

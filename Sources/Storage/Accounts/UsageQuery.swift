@@ -35,6 +35,8 @@ public struct UsageQuery: Sendable, Equatable {
     public var until = UInt64(Int64.max)
     /// Restricts the query to one user. Both name and subject must match, because a name can be reassigned.
     public var owner: ResourceOwner?
+    /// Restricts the query to requests that entered at one site and ran at another, by the names that these had then.
+    public var isBetweenSites = false
     public var limit = 1000
     /// Number of result rows to skip.
     public var offset = 0

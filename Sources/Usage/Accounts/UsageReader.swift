@@ -43,7 +43,7 @@ actor UsageReader {
 
     private static func sums(_ query: UsageQuery, _ database: borrowing Database) throws(StorageError) -> [UsageSum] {
         let day = AccountTables.dayMilliseconds
-        let columns = "user, institution, key, project, model, server, peer, \(AccountTables.sums)"
+        let columns = "user, institution, key, project, model, entry, server, peer, \(AccountTables.sums)"
         let ownerFilter = query.owner == nil ? "" : "AND user = ?4 AND subject = ?5"
         let numbers = (1...query.by.count).map { "\($0)" }.joined(separator: ", ")
         let isTimed =
@@ -60,6 +60,7 @@ actor UsageReader {
             SELECT \(query.by.map(\.expression).joined(separator: ", ")), sum(requests), sum(failures),
                 sum(inputTokens), sum(outputTokens), sum(cachedTokens), \(isTimed ? "sum(milliseconds * pace)" : "NULL")
             FROM used \(isTimed ? "LEFT JOIN paces USING(day, model)" : "")
+            \(query.isBetweenSites ? "WHERE \(Self.betweenSites)" : "")
             GROUP BY \(numbers)
             ORDER BY sum(inputTokens) + sum(outputTokens) DESC, sum(requests) DESC, \(numbers) LIMIT ?6 OFFSET ?7
             """)
@@ -99,6 +100,9 @@ actor UsageReader {
     }
 
     private static let maxRowsPerRequest = 64
+
+    private static let betweenSites =
+        "server != '' AND substr(entry, 1, instr(entry, '/')) != substr(server, 1, instr(server, '/'))"
 
     /// Node hours per millisecond of response time, by day and model. A day's responses share all the time that its jobs used.
     private static let paces = """

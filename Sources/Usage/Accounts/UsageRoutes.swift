@@ -22,6 +22,13 @@ extension UsageCapability {
                 .models, "Your usage through this node", text: "Grouped by model and day by default.",
                 query: .usage, response: .usage))
         registry.route(
+            "siteUsage", .get, "/mesh/usage/sites", role: .viewer, handler: showSiteUsage,
+            .init(
+                .mesh, "What this site has served for each other site and received from it, by day",
+                text:
+                    "Whole days in UTC, by default the last 30. All nodes of the site count, except those with a `problem`.",
+                query: .usagePeriod, response: .siteUsage))
+        registry.route(
             "disputes", .get, "/mesh/usage/disputes", role: .viewer, handler: showDisputes,
             .init(
                 .mesh, "Requests on which this node and another disagree, newest first",
@@ -51,6 +58,15 @@ extension UsageCapability {
         guard let user = call.caller?.user else { return }
         query.owner = ResourceOwner(subject: user.accountSubject, username: user.accountName)
         try await respond(call, query)
+    }
+
+    /// `GET /mesh/usage/sites?since=T&until=T`
+    func showSiteUsage(_ call: HTTPCall) async throws(APIError) {
+        let days = SiteUsageCollector.Days(
+            since: try parseTime("since", call.exchange), until: try parseTime("until", call.exchange),
+            now: AccountWriter.now)
+        let body = await Task.detached { [siteUsage] in JSONCoding.encode(await siteUsage.collect(days)) }.value
+        await call.json(String(decoding: body ?? [], as: UTF8.self))
     }
 
     /// Empty if the accounts cannot be read.
@@ -217,6 +233,16 @@ extension Schema {
         "more": .boolean,
     ]
 
+    fileprivate static let siteUsage: Schema = [
+        "firstDay": .text, "lastDay": .text, "nodes": [["node": .text, "problem": .optional(.text)]],
+        "rows": [
+            [
+                "day": .text, "site": .text, "direction": .enumeration(SiteUsage.Direction.self), "requests": .integer,
+                "failures": .integer, "inputTokens": .integer, "outputTokens": .integer, "cachedTokens": .integer,
+            ]
+        ],
+    ]
+
     private static let disputedTokens: Schema = ["inputTokens": .integer, "outputTokens": .integer]
 
     fileprivate static let disputes: Schema = [
@@ -240,10 +266,16 @@ extension Schema {
 }
 
 extension [OperationDescription.Parameter] {
-    static let usage: Self = [
-        .init(name: "by", text: "the dimensions to group by, separated by commas", schema: .pattern(usageParts)),
+    static let usage: Self =
+        [.init(name: "by", text: "the dimensions to group by, separated by commas", schema: .pattern(usageParts))]
+        + usagePeriod + usagePage
+
+    static let usagePeriod: Self = [
         .init(name: "since", text: "a day such as `2026-12-01`, a time, or how long ago: `90s`, `30m`, `24h`, `7d`"),
         .init(name: "until", text: "same format as `since`; exclusive"),
+    ]
+
+    private static let usagePage: Self = [
         .init(name: "limit", text: "maximum number of rows; default 1000", schema: .count(UsageCapability.sumLimitRange)),
         .init(
             name: "offset", text: "number of rows to skip; new requests may change the order between two calls",

@@ -9,10 +9,7 @@ package enum UsageCommand {
     package static func run(_ invocation: Invocation) throws(CommandFailure) {
         let isOwnUsage = invocation.flag(.ownUsage)
         let parts = try invocation.text(.usageParts).map(readParts) ?? (isOwnUsage ? [.model, .day] : [.user])
-        var query = ""
-        for (option, parameter) in [(OptionSpecification.usageSince, "since"), (.usageUntil, "until")] {
-            if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
-        }
+        var query = period(invocation)
         if let scope = invocation.text(.usageScope) {
             guard !isOwnUsage else {
                 throw CommandFailure(
@@ -23,10 +20,22 @@ package enum UsageCommand {
         }
         let node = try NodeClient(invocation)
         let table = try UsageTable.fetch(isOwnUsage ? "/v1/usage" : "/mesh/usage", by: parts, query, from: node)
-        try write(table, invocation) { table.text }
-        if !isOwnUsage, !invocation.flag(.csv), !invocation.flag(.json) {
-            Output.write(try usersOfRetiringModels(query, node))
+        guard !isOwnUsage, try UsageFormat(invocation) == .text else { return try write(table, invocation) { table.text } }
+        let isOverview = invocation.text(.usageParts) == nil && invocation.text(.usageScope) == nil
+        let sites = isOverview ? try SiteUsageCommand.summary(query, from: node) : ""
+        // A site that only lends has no usage of its own.
+        let tables = [table.rows.isEmpty ? "" : table.text, sites].filter { !$0.isEmpty }
+        Output.write(tables.isEmpty ? "no usage\n" : tables.joined(separator: "\n"))
+        Output.write(try usersOfRetiringModels(query, node))
+    }
+
+    /// The query parameters for `--since` and `--until`, each with a leading `&`.
+    static func period(_ invocation: Invocation) -> String {
+        var query = ""
+        for (option, parameter) in [(OptionSpecification.usageSince, "since"), (.usageUntil, "until")] {
+            if let value = invocation.text(option) { query += "&\(parameter)=\(percentEncoded(value))" }
         }
+        return query
     }
 
     /// Renders a table for each model with a retirement date: who used it, and when last.
@@ -88,14 +97,10 @@ package enum UsageCommand {
     private static func write(
         _ table: UsageTable, _ invocation: Invocation, text: () -> String
     ) throws(CommandFailure) {
-        switch (invocation.flag(.csv), invocation.flag(.json)) {
-        case (true, true):
-            throw CommandFailure(
-                exitCode: 2, message: "\(invocation.command.rawValue): --csv and --json are both given; allowed: one of them"
-            )
-        case (true, false): Output.write(table.csv)
-        case (false, true): Output.write(table.json)
-        case (false, false): Output.write(table.rows.isEmpty ? "no usage\n" : text())
+        switch try UsageFormat(invocation) {
+        case .csv: Output.write(table.csv)
+        case .json: Output.write(table.json)
+        case .text: Output.write(table.rows.isEmpty ? "no usage\n" : text())
         }
     }
 
@@ -111,6 +116,22 @@ package enum UsageCommand {
             parts.append(part)
         }
         return parts
+    }
+}
+
+enum UsageFormat {
+    case text, csv, json
+
+    init(_ invocation: Invocation) throws(CommandFailure) {
+        switch (invocation.flag(.csv), invocation.flag(.json)) {
+        case (true, true):
+            throw CommandFailure(
+                exitCode: 2, message: "\(invocation.command.rawValue): --csv and --json are both given; allowed: one of them"
+            )
+        case (true, false): self = .csv
+        case (false, true): self = .json
+        case (false, false): self = .text
+        }
     }
 }
 

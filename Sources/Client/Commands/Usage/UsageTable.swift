@@ -51,10 +51,11 @@ struct UsageTable {
     /// The totals row, which is not part of `rows`.
     var total: Row?
 
-    private static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
+    static let numberTitles = ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
+    static let numbers = ["requests", "failures", "inputTokens", "outputTokens", "cachedTokens"]
     /// The most rows that nodes of release 7408211 and earlier return at once.
     private static let pageRows = 10_000
-    private static let maxResponseBytes = 1 << 30
+    static let maxResponseBytes = 1 << 30
 
     /// Fetches all rows from a node, as of one moment.
     ///
@@ -112,8 +113,7 @@ struct UsageTable {
         let hasNodeHours = rows.contains { $0.nodeHours != nil }
         func cells(_ row: Row) -> [String] { row.numbers.map(String.init) + (hasNodeHours ? [row.hours ?? "-"] : []) }
         var table = Table(
-            by.map { $0.rawValue.uppercased() } + ["REQUESTS", "FAILURES", "INPUT TOKENS", "OUTPUT TOKENS", "CACHED TOKENS"]
-                + (hasNodeHours ? ["NODE HOURS"] : []))
+            by.map { $0.rawValue.uppercased() } + Self.numberTitles + (hasNodeHours ? ["NODE HOURS"] : []))
         for row in rows { table.add(by.map { row.names[$0.rawValue] ?? "-" } + cells(row)) }
         if let total { table.add(by.indices.map { $0 == 0 ? "all" : "" } + cells(total)) }
         return table.text
