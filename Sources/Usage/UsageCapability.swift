@@ -41,7 +41,7 @@ package struct UsageCapability: Capability {
         registerFailures(in: &registry)
         registerReceipts(in: &registry)
         registerProvenance(in: &registry)
-        registry.peerRoutes += [reconciler.route, requests.route, siteUsage.route, provenance?.route].compactMap(\.self)
+        registry.peerRoutes += reconciler.routes + [requests.route, siteUsage.route, provenance?.route].compactMap(\.self)
         registry.metrics.append(addMetrics)
         registry.tokensTodayByKey = tokensTodayByKey
         registry.personalData += [ReceiptHistory(ring: recorder.ring, writer: recorder.receipts), recorder.accounts]

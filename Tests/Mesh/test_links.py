@@ -155,10 +155,18 @@ def test_what_the_other_federation_may_not(linked: Linked):
         assert (answer.status, answer.refused) == (status, code), (model, answer.text)
     assert send(linked.delta, key, "south-only", says(user=static)).status == 200
     for path in ["/g", "/meshnode/v1/gossip", "/meshnode/v1/statements", "/meshnode/v1/direct-uses", "/meshnode/v1/park",
-                 "/meshnode/v1/carry", "/meshnode/v1/ping"]:
+                 "/meshnode/v1/carry", "/meshnode/v1/ping", "/meshnode/v1/site-usage"]:
         answer = post(key, linked.delta.mesh, path, b"{}", {"Content-Type": "application/json"})
         assert answer.status == 403 and "not_for_linked" in answer.text, (path, answer.text)
     assert gossip(linked.delta, key, b"\x01\x00\x00\x06").status == 403
+
+
+def test_a_start_follows_the_rules_of_the_link(linked: Linked):
+    key = certificate_of(linked.north, "alpha")
+    token = statement(key, claims(aud="south:delta", federation="north"))
+    for model, refused in [("south-private", "no_such_model"), ("high", "no_such_model"), ("guarded", "access_denied")]:
+        fields = {"Meshnode-Model": model, "Meshnode-Identity": token}
+        assert post(key, linked.delta.mesh, "/meshnode/v1/start", b"", fields).refused == refused
 
 
 def test_without_a_link_there_is_no_way_in(linked: Linked):

@@ -19,6 +19,7 @@ from testkit.rigs.sites import Clock
 
 CHAT = "/v1/chat/completions"
 MESSAGES = [{"role": "user", "content": "Hello."}]
+ENDLESS = {"messages": MESSAGES, "stream": True, "stub_events": 50_000, "stub_pause_seconds": 0.002}
 ACCOUNTS = {"reconcileSeconds": 0.5}
 #: `lab` and `second` are one site of the south, `other` is another, and `north` is the north's site `lab`.
 Nodes = collections.namedtuple("Nodes", "lab second other north")
@@ -37,8 +38,7 @@ def use_in_every_way(node: Node, name: str) -> None:
         assert node.ask(name=name, headers={"Idempotency-Key": name}).status_code == 200
     assert node.ask(name=name, stub_status=400).status_code == 400
     assert "[DONE]" in node.ask(name=name, stream=True).text
-    slow = {"model": name, "messages": MESSAGES, "stream": True, "stub_events": 5000, "stub_pause_seconds": 0.002}
-    with node.client.stream("POST", CHAT, json=slow) as cancelled:
+    with node.client.stream("POST", CHAT, json={"model": name, **ENDLESS}) as cancelled:
         next(cancelled.iter_lines())
     line = {"method": "POST", "url": CHAT, "body": {"model": name, "messages": MESSAGES}}
     lines = "".join(json.dumps({"custom_id": key, **line}) + "\n" for key in "ab")
@@ -77,14 +77,6 @@ def test_the_tables_mirror_each_other(nodes):
         rows = wait_for("agreement", lambda a=served, b=received: table(*a) == table(*b) and table(*a), SECONDS)
         assert [sum(row[name] for row in rows) for name in ("requests", "failures")] == [6 * rounds, rounds]
     assert {row["site"] for row in nodes.lab.read("/mesh/usage/sites")["rows"]} == {"other", "north:lab"}
-
-
-def test_accounts_are_compared_across_a_link(nodes):
-    def signed() -> set[str]:
-        return {statement["peer"] for statement in nodes.north.read("/mesh/usage/statements")["statements"]}
-
-    wait_for("the statements", lambda: signed() == {"south:lab/n1", "south:lab/n2"}, SECONDS)
-    assert [node.read("/mesh/usage/disputes")["disputes"] for node in nodes] == [[]] * 4
 
 
 def test_a_mistake_of_the_client_is_no_failure(nodes):
@@ -131,7 +123,7 @@ def test_a_node_that_is_not_counted_is_named(nodes):
     assert done.returncode == 1 and "lab/n2 is not counted" in done.stderr and "north:lab,served" in done.stdout
 
 
-def test_a_request_at_midnight_counts_on_the_day_of_its_entry(tmp_path, offering):
+def test_a_one_way_link_mirrors_at_midnight_and_after_a_crash(tmp_path, offering):
     clocks = [Clock(tmp_path, name=name) for name in ("north", "south")]
     with LinkedSites(tmp_path) as sites:
         # Certificates are valid for a day before and after now, so take the nearest.
@@ -142,5 +134,19 @@ def test_a_request_at_midnight_counts_on_the_day_of_its_entry(tmp_path, offering
         south, north = sites.lend(**offering("m"))
         north.await_state("running")
         assert north.ask().status_code == 200
-        [row] = wait_for("the record", lambda: table(north, "south:lab", "received"), SECONDS)
-        wait_for("agreement", lambda: table(south, "north:lab", "served") == [row], SECONDS)
+        wait_for("the record", lambda: table(north, "south:lab", "received"), SECONDS)
+        clocks[0].set(midnight)
+        # Only the south has a record of this one, and it cannot call the north.
+        with north.client.stream("POST", CHAT, json={"model": "m", **ENDLESS}) as stream:
+            lines = stream.iter_lines()
+            next(lines)
+            north.kill()
+        north.start()
+
+        def mirrored_requests() -> int:
+            rows = table(south, "north:lab", "served")
+            return sum(row["requests"] for row in rows) if rows == table(north, "south:lab", "received") else 0
+
+        wait_for("agreement", lambda: mirrored_requests() == 2, SECONDS)
+        assert {entry["peer"] for entry in north.read("/mesh/usage/statements")["statements"]} == {"south:lab/n1"}
+        assert [node.read("/mesh/usage/disputes")["disputes"] for node in (north, south)] == [[], []]

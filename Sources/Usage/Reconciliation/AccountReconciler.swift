@@ -14,6 +14,11 @@ import Trust
 final class AccountReconciler: Sendable {
     /// The path on the mesh port. The response has one result per row.
     static let path: StaticString = "/meshnode/v1/accounts"
+    /// For a linked node that this one cannot call. An empty message fetches a report, and the next one brings the replies.
+    private static let fetchPath: StaticString = "/meshnode/v1/accounts/fetch"
+    /// Reports are fetched seldom. They have only the requests that the entry node has not reported itself.
+    private static let roundsPerFetch = 6.0
+    private static let maxFetchedReports = 64
     /// Maximum number of rows in one message.
     static let maxRowsPerMessage = 500
     static let maxMessageBytes = 2 << 20
@@ -28,6 +33,8 @@ final class AccountReconciler: Sendable {
     private let trust: MeshTrust
     private let settings: AccountConfiguration
     private let counts = Locked(AccountTally())
+    /// The rows that each peer has fetched, until its replies arrive.
+    private let fetched = Locked<[NodeID: [AccountRow]]>([:])
 
     init(
         _ writer: AccountWriter, me: NodeID, mesh: MeshShell, meshState: MeshState, trust: MeshTrust,
@@ -48,6 +55,12 @@ final class AccountReconciler: Sendable {
                 await reconcileAll()
             }
         }
+        Task {
+            while true {
+                try? await Task.sleep(for: .seconds(settings.reconcileSeconds * Self.roundsPerFetch))
+                for node in meshState.view.linked { await fetchReport(from: node) }
+            }
+        }
     }
 
     // MARK: Sending
@@ -61,7 +74,7 @@ final class AccountReconciler: Sendable {
         } catch { mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)") }
     }
 
-    /// Across a link, only nodes that offer us a model have a known address. The others report to us.
+    /// Across a link, only nodes that offer us a model have a known address. The others fetch their reports.
     private func reachablePeer(named name: String) -> (id: NodeID, address: String)? {
         let view = meshState.view
         if let node = view.linked.first(where: { "\($0.id)" == name }) { return (node.id, node.mesh) }
@@ -73,7 +86,6 @@ final class AccountReconciler: Sendable {
         let served = AccountWriter.now - Self.graceMilliseconds
         // If the serving node has not reported a request after several rounds, it has lost it.
         let entered = served - UInt64(settings.reconcileSeconds * 4000)
-        let channel = channel(with: peer)
         var last: Int64 = 0
         while true {
             let due = try await writer.store.rowsToReport(
@@ -81,8 +93,7 @@ final class AccountReconciler: Sendable {
             guard !due.rows.isEmpty else { return }
             last = due.last
             do {
-                try await leaveUncompared(due.rows.filter { !channel.canSend($0) }, with: peer)
-                try await report(due.rows.filter(channel.canSend), to: peer, at: address)
+                try await report(sendable(due.rows, to: peer), to: peer, at: address)
             } catch let error as StorageError {
                 throw error
             } catch {
@@ -94,13 +105,7 @@ final class AccountReconciler: Sendable {
 
     private func report(_ rows: [AccountRow], to peer: NodeID, at address: String) async throws {
         guard !rows.isEmpty else { return }
-        let channel = channel(with: peer)
-        let message = try SignedMessage.seal(
-            AccountsJSON.encode(rows.map(channel.sent)), .accounts, of: rows, channel.outgoing, by: trust.key(of: ""),
-            now: AccountWriter.now)
-        let response = try await mesh.post(
-            Self.path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
-            limit: Self.maxMessageBytes, seconds: Self.responseTimeoutSeconds)
+        let response = try await post(sealReport(rows, to: peer), to: Self.path, of: peer, at: address)
         // Releases up to 0.3.0 compare nothing across a link.
         if response.status == 403, peer.federation != nil,
             ErrorBody(status: 403, body: response.body).code == "not_for_linked"
@@ -108,7 +113,27 @@ final class AccountReconciler: Sendable {
             return try await leaveUncompared(rows, with: peer)
         }
         guard response.status == 200 else { throw TransportError(.protocolViolation, "it answered \(response.status)") }
-        let reply = try open(Array(response.body), over: channel)
+        try await takeReplies(response.body, to: rows, from: peer)
+    }
+
+    private func sealReport(_ rows: [AccountRow], to peer: NodeID) throws -> [UInt8] {
+        let channel = channel(with: peer)
+        return try SignedMessage.seal(
+            AccountsJSON.encode(rows.map(channel.sent)), .accounts, of: rows, channel.outgoing, by: trust.key(of: ""),
+            now: AccountWriter.now)
+    }
+
+    private func post(
+        _ message: [UInt8], to path: StaticString, of peer: NodeID, at address: String
+    ) async throws -> BufferedHTTPResponse {
+        try await mesh.post(
+            path, to: peer, at: address, fields: [("Content-Type", "application/octet-stream")], body: message,
+            limit: Self.maxMessageBytes, seconds: Self.responseTimeoutSeconds)
+    }
+
+    private func takeReplies(_ message: [UInt8], to rows: [AccountRow], from peer: NodeID) async throws {
+        let channel = channel(with: peer)
+        let reply = try open(message, over: channel)
         let given = AccountsJSON.replies(reply.content) ?? []
         let replies = zip(given, rows).compactMap { channel.received($0, to: $1) }
         guard given.count == rows.count, replies.count == rows.count else {
@@ -116,6 +141,13 @@ final class AccountReconciler: Sendable {
         }
         try await writer.store.save(reply.storedForm)
         try await apply(replies, to: rows, from: peer)
+    }
+
+    /// The rows that can be reported. The others are left uncompared.
+    private func sendable(_ rows: [AccountRow], to peer: NodeID) async throws(StorageError) -> [AccountRow] {
+        let channel = channel(with: peer)
+        try await leaveUncompared(rows.filter { !channel.canSend($0) }, with: peer)
+        return rows.filter(channel.canSend)
     }
 
     /// Keeps rows as they are, and stops reporting them.
@@ -130,12 +162,50 @@ final class AccountReconciler: Sendable {
         record(tally, with: peer)
     }
 
+    // MARK: Links over which only one side connects
+
+    private func fetchReport(from node: LinkedNode) async {
+        do {
+            let report = try await post([], to: Self.fetchPath, of: node.id, at: node.mesh)
+            guard report.status == 200, !report.body.isEmpty else { return }
+            let replies = try await answerReport(report.body, from: node.id)
+            _ = try await post(replies, to: Self.fetchPath, of: node.id, at: node.mesh)
+        } catch {
+            // If a request is affected, its own report fails with a warning.
+            mesh.log.debug("accounts were not fetched from \(node.id): \(error)")
+        }
+    }
+
+    /// - Returns: the report, or nothing if there is none or the message has the replies to one.
+    private func answerFetch(_ message: [UInt8], from peer: NodeID) async throws -> [UInt8] {
+        let previous = fetched.withLock { $0.removeValue(forKey: peer) }
+        guard message.isEmpty else {
+            if let previous { try await takeReplies(message, to: previous, from: peer) }
+            return []
+        }
+        let cutoff =
+            AccountWriter.now - Self.graceMilliseconds - UInt64(settings.reconcileSeconds * Self.roundsPerFetch * 1000)
+        let due = try await writer.store.rowsToReport(
+            "\(peer)", served: cutoff, entered: cutoff, after: 0, limit: Self.maxRowsPerMessage)
+        let rows = try await sendable(due.rows, to: peer)
+        guard !rows.isEmpty else { return [] }
+        fetched.withLock { reports in
+            if reports.count >= Self.maxFetchedReports { reports.removeAll() }
+            reports[peer] = rows
+        }
+        return try sealReport(rows, to: peer)
+    }
+
     // MARK: Receiving
 
-    var route: MeshRoute {
-        MeshRoute(Self.path, bodyLimit: Self.maxMessageBytes, isForLinked: true) { [self] call in
+    var routes: [MeshRoute] { [route(Self.path, answer: answerReport), route(Self.fetchPath, answer: answerFetch)] }
+
+    private func route(
+        _ path: StaticString, answer: @escaping @Sendable ([UInt8], NodeID) async throws -> [UInt8]
+    ) -> MeshRoute {
+        MeshRoute(path, bodyLimit: Self.maxMessageBytes, isForLinked: true) { [self] call in
             do {
-                return try await handle(call)
+                return MeshResponse(200, "application/octet-stream", try await answer(call.body, call.peer))
             } catch let error as StorageError {
                 mesh.log.warnThrottled("accounts", "accounts cannot be compared with other nodes': \(error.message)")
                 return .refusal(503, "storage_unavailable", "the accounts are temporarily unavailable")
@@ -143,9 +213,9 @@ final class AccountReconciler: Sendable {
         }
     }
 
-    private func handle(_ call: MeshCall) async throws -> MeshResponse {
-        let channel = channel(with: call.peer)
-        let message = try open(call.body, over: channel)
+    private func answerReport(_ report: [UInt8], from peer: NodeID) async throws -> [UInt8] {
+        let channel = channel(with: peer)
+        let message = try open(report, over: channel)
         let given = AccountsJSON.rows(message.content)
         let rows = given?.compactMap { channel.received($0) } ?? []
         guard rows.count == given?.count, rows.count <= Self.maxRowsPerMessage
@@ -156,12 +226,11 @@ final class AccountReconciler: Sendable {
         let result = try await writer.store.reconcile(
             rows, now: now, disputeMilliseconds: UInt64(settings.disputeSeconds * 1000))
         try await writer.store.save(message.storedForm)
-        record(result.tally, with: call.peer)
+        record(result.tally, with: peer)
         let replies = result.replies.map { ReconciliationReply($0.verdict, $0.row.map(channel.sent)) }
-        let reply = try SignedMessage.seal(
+        return try SignedMessage.seal(
             AccountsJSON.encode(replies), .accounts, of: replies.compactMap(\.row), channel.outgoing,
             by: trust.key(of: ""), now: now)
-        return MeshResponse(200, "application/octet-stream", reply)
     }
 
     private func open(_ bytes: [UInt8], over channel: AccountChannel) throws(TrustError) -> SignedMessage {
