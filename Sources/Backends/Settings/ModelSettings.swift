@@ -34,6 +34,8 @@ package struct ModelConfiguration: Equatable, Sendable {
     /// A shell pattern for the LoRA adapters of its server that are offered with it.
     package var adapters: String?
     package var promptCache = PromptCacheScope.user
+    /// Whether a server that shortens long prompts may do so for this site's own users.
+    var shortensPrompts = false
 
     /// The data path to its backend.
     package var path: DataPath? { data.path ?? (backend.isHosted ? .peer : DataPath(backend: backend.kind.rawValue)) }
@@ -95,6 +97,7 @@ package struct ModelConfiguration: Equatable, Sendable {
         }
         table.choice("policy", &policy)
         table.written(if: promptCache != .user).choice("promptCache", &promptCache)
+        table.flag("shortenPrompts", &shortensPrompts)
         table.section("access", &access)
         table.section("admission", &admission)
         data.visit(table)
@@ -289,6 +292,7 @@ extension ModelConfiguration {
             highAssurance: data.highAssurance, dataClasses: data.dataClasses,
             path: path, retirement: retirement)
         variant.promptCache = promptCache
+        variant.shortensPrompts = shortensPrompts
         variant.summary = description.summary
         variant.endpoints = description.endpoints
         variant.reasoning = description.reasoning

@@ -217,6 +217,8 @@ public struct Variant: Codable, Sendable, Equatable {
     public var parent: String?
     /// The scope of its server's prompt cache.
     public var promptCache = PromptCacheScope.all
+    /// Whether its server may shorten the prompts of its site's own users.
+    public var shortensPrompts = false
     /// What its site tells users about it.
     public var summary: String?
     /// Nil unless it takes tasks.
@@ -320,7 +322,7 @@ extension Variant {
         case id, aliases, state, backend, repository, revision, dtype, contextTokens, capabilities, engine, engineVersion
         case etaSeconds, walltimeRemainingSeconds, policy, access, direct, start
         case highAssurance, dataClasses, path, lacks, stateReason, retirement, parent, promptCache, endpoints, reasoning
-        case probe
+        case probe, shortensPrompts
         case summary = "description"
     }
 
@@ -377,6 +379,7 @@ extension Variant {
         reasoning = try container.decodeIfPresent(ReasoningLevels.self, forKey: .reasoning)
         parent = try container.decodeIfPresent(String.self, forKey: .parent)
         promptCache = try container.decodeIfPresent(String.self, forKey: .promptCache).flatMap(PromptCacheScope.init) ?? .all
+        shortensPrompts = try container.decodeIfPresent(Bool.self, forKey: .shortensPrompts) ?? false
         retirement = try container.decodeIfPresent(Retirement.self, forKey: .retirement)
         guard retirement?.isValid ?? true else {
             throw DecodingError.dataCorruptedError(
@@ -431,6 +434,7 @@ extension Variant {
         try container.encodeIfPresent(reasoning, forKey: .reasoning)
         try container.encodeIfPresent(probe, forKey: .probe)
         if promptCache != .all { try container.encode(promptCache.rawValue, forKey: .promptCache) }
+        if shortensPrompts { try container.encode(true, forKey: .shortensPrompts) }
         if !lacks.isEmpty { try container.encode(lacks, forKey: .lacks) }
     }
 }

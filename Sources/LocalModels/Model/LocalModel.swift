@@ -186,6 +186,7 @@ public final class LocalModel: Sendable {
             }
             next.removeWithdrawn()
             if !takesSalt(next) { next.promptCache = .all }
+            if ServerKinds.named(observed.engine ?? next.engine.value)?.requestGuard == nil { next.shortensPrompts = false }
             guard next != variant else { return false }
             current = ServedVariant(next)
             return true

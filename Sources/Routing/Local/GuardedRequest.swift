@@ -6,22 +6,33 @@ import Selection
 import ServerProfiles
 import Transport
 
+/// What follows from the checks that a server's profile demands.
+enum Preparation {
+    case send
+    /// The server will shorten the prompt, and is allowed to.
+    case sendShortened
+    case ended(Attempt)
+}
+
 extension InferenceRequest {
-    /// Does what the profile of a server demands before a request. Returns nil if the request is to be sent.
+    /// Does what the profile of a server demands before a request.
     @inline(never)
     func prepare(for model: LocalModel, at server: InferenceServer, _ state: MeshState, fields: (any ResponseSink) -> Void)
-        async -> Attempt?
+        async -> Preparation
     {
         attempt.requestName = server.knowledge.requestName(of: model.upstreamModel).map(jsonEscaped)
-        guard let rules = server.knowledge.profile?.requestGuard else { return nil }
+        guard let rules = server.knowledge.profile?.requestGuard else { return .send }
         let guarded = GuardedRequest(request: self, model: model, server: server, rules: rules, site: state.me.site)
         do throws(RoutingFailure) {
             try await guarded.checkLocation()
             try guarded.checkOutputLimit()
             try await edit(for: model, at: server)
-            guard try await guarded.wouldBeCut(timeout: state.timeouts.firstByte) else { return nil }
-        } catch { return .failed(error) }
-        return await guarded.refuseAsTooLong(fields: fields)
+            guard try await guarded.wouldBeCut(timeout: state.timeouts.firstByte) else { return .send }
+        } catch { return .ended(.failed(error)) }
+        let isOwnUser = inFlight.peer.map { $0.siteName == state.me.siteName } ?? true
+        // The results of a batch have no headers that could report it.
+        if model.variant.shortensPrompts, isOwnUser, priority != .batch { return .sendShortened }
+        return .ended(await guarded.refuseAsTooLong(fields: fields))
     }
 }
 

@@ -225,11 +225,40 @@ public final class LocalRunner: Sendable {
         request.attempt.sentAt = request.loop.now
         request.attempt.hasTimedOut = false
         var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
-        if server.knowledge.preparesRequests,
-            let refusal = await request.prepare(for: model, at: server, state, fields: fields)
-        {
-            return refusal
+        if server.knowledge.preparesRequests, let ended = await prepare(request, for: model, at: server, fields: fields) {
+            return ended
         }
+        return await send(request, &call, to: server, of: model, fields: fields)
+    }
+
+    /// Returns nil if the request is still to be sent. One that will be shortened is sent from here, so that no other pays for its header.
+    @inline(never)
+    private func prepare(
+        _ request: InferenceRequest, for model: LocalModel, at server: InferenceServer, fields: (any ResponseSink) -> Void
+    ) async -> Attempt? {
+        switch await request.prepare(for: model, at: server, state, fields: fields) {
+        case .send: return nil
+        case .ended(let attempt): return attempt
+        case .sendShortened:
+            // The header would be false for the answer of another site.
+            request.attempt.hedge = nil
+            // A stream's head may leave before the server answers, also at another node.
+            let comment = request.attempt.originComment
+            request.attempt.originComment = (comment ?? "") + EventComment.of(["X-Mesh-Prompt: shortened"])
+            defer { request.attempt.originComment = comment }
+            var call = UpstreamCall(to: server.upstream, .server(server, model), clock: clock(request, model, at: server))
+            return await send(request, &call, to: server, of: model) { sink in
+                fields(sink)
+                sink.field("X-Mesh-Prompt", "shortened")
+            }
+        }
+    }
+
+    @inline(__always)
+    private func send(
+        _ request: InferenceRequest, _ call: inout UpstreamCall, to server: InferenceServer, of model: LocalModel,
+        fields: (any ResponseSink) -> Void
+    ) async -> Attempt {
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
         let attempt = await forwarder.attempt(request, &call, fields: fields)
         request.inFlight.endWork()

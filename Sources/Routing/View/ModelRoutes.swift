@@ -69,7 +69,7 @@ extension ModelRoutes {
     /// Whether another candidate may have a longer context. If this one's is unknown, any other may.
     func mayHaveLongerContext(than candidate: Candidate) -> Bool {
         candidates.count > 1
-            && (candidate.variant.contextTokens.value == nil || longestContext > candidate.maxContextTokens)
+            && (candidate.maxContextTokens == .max || longestContext > candidate.maxContextTokens)
     }
 
     /// Factors by which the estimate of four bytes per token may be too high: 2 in most languages, 8 in highly repetitive text.

@@ -25,7 +25,7 @@ public final class Candidate: Sendable {
     public let isOwn: Bool
     /// Whether the model is running, reachable and open to all users. A request's own needs may still exclude it.
     let isOpen: Bool
-    /// The context length, or `Int.max` if unknown.
+    /// The context length, or `Int.max` if it is unknown or the prompts of this node's users are shortened to fit.
     public let maxContextTokens: Int
     /// The value of the `X-Mesh-Variant` header.
     public let variantText: String
@@ -60,7 +60,7 @@ public final class Candidate: Sendable {
         isOpen =
             (nodeState == .alive || nodeState == .suspect) && variant.state == .running && variant.access.isEmpty
             && (isLocal || !isDraining && !variant.highAssurance && variant.policy != "local")
-        maxContextTokens = variant.contextTokens.value ?? .max
+        maxContextTokens = variant.shortensPrompts && !isRemote ? .max : variant.contextTokens.value ?? .max
         variantText = variant.text
         vouchingHash = vouching.hashValue
     }

@@ -31,8 +31,8 @@ extension Choice {
         {
             return .lacks(failing)
         }
-        if let context = candidate.variant.contextTokens.value, needs.contextTokens > context {
-            return .contextTooShort(has: context, needs: needs.contextTokens)
+        if needs.contextTokens > candidate.maxContextTokens {
+            return .contextTooShort(has: candidate.maxContextTokens, needs: needs.contextTokens)
         }
         if let revision = needs.revision, candidate.variant.revision.value != revision {
             return .otherRevision(candidate.variant.revision.value)
