@@ -66,6 +66,7 @@ extension Router {
         var hasHadEstimate = false
         var askAt: UInt64 = 0
         let earlyPollsEndAt = loop.now &+ Self.earlyPollsDuration
+        let withoutContext = state.view.routes[model]?.candidates.filter { $0.maxContextTokens == .max }.map(\.node) ?? []
         // Once the head is sent, keep-alives are sent automatically.
         var nextKeepAliveAt: UInt64 = .max
         if request.isStream, !request.sink.isHeadCommitted {
@@ -81,6 +82,9 @@ extension Router {
                 return nil
             }
             let plan = wait.plan(candidates, for: request.needs, state.choice, site: state.me.site)
+            if plan == .none, acceptContext(ofAny: candidates.filter { withoutContext.contains($0.node) }, for: request) {
+                continue
+            }
             let (index, seconds): (Int, Double?)
             switch plan {
             case .none:
@@ -169,6 +173,21 @@ extension Router {
             .noneRunning, status: 503,
             "no site is currently running \(routes.id): it failed at \(failed.node.siteName): \(reason)",
             retryAfterSeconds: Observation.failedRetrySeconds)
+    }
+
+    /// A model may report its context only once it runs, after the request's need was estimated with its whole output limit. Its server then
+    /// decides whether the request fits.
+    ///
+    /// - Returns: false unless one of these runs, and its context excluded it.
+    private func acceptContext(ofAny candidates: [Candidate], for request: InferenceRequest) -> Bool {
+        for candidate in candidates {
+            guard case .contextTooShort(let tokens, _)? = state.choice.exclusion(of: candidate, for: request.needs) else {
+                continue
+            }
+            request.needs.contextTokens = tokens
+            return true
+        }
+        return false
     }
 
     /// Sends a streaming client a comment that says what it is waiting for.
