@@ -37,7 +37,7 @@ package final class ServerTurns: Sendable {
                     observation.reason = Self.notLoaded
                 }
                 observation.loadsOnRequest = true
-                if let slots = contents.sharedSlots { observation.slots = max(slots / max(state.room.openCount, 1), 1) }
+                if let slots = contents.sharedSlots { observation.slots = state.room.share(ofSlots: slots, for: own) }
                 observations[name] = observation
             }
         }

@@ -46,7 +46,12 @@ package struct ServerRoom: Sendable {
 
     /// Whether a model takes requests.
     package func isOpen(_ name: String) -> Bool { models[name]?.isLoaded == true }
-    package var openCount: Int { models.values.count(where: \.isLoaded) }
+
+    /// A model's part of the server's slots. Idle models take nothing away from it.
+    package func share(ofSlots slots: Int, for name: String) -> Int {
+        let busyOthers = models.count { $0.key != name && $0.value.running > 0 }
+        return max(slots / (busyOthers + 1), 1)
+    }
 
     /// - Parameters:
     ///   - loaded: all that the server has in memory, also for other clients.
