@@ -4,6 +4,7 @@ import Dialects
 import Glibc
 import Host
 import LocalModels
+import ServerProfiles
 import Synchronization
 import Transport
 
@@ -70,9 +71,21 @@ package final class APIServer: HTTPHandler {
                 try await api.handleUnchanged(call, inference)
             }
         } catch {
-            await api.reject(call, error)
+            await reject(call, error)
         }
         count(call)
+    }
+
+    /// Sends an error. A client that takes this node for an inference server gets it in the form that it can show.
+    @inline(never)
+    private func reject(_ call: HTTPCall, _ error: APIError) async {
+        let exchange = call.exchange
+        guard error.code == "unknown_route",
+            let answer = ServerKinds.answerToOwnClient(path: exchange.path, userAgent: exchange.text(.userAgent) ?? "")
+        else { return await api.reject(call, error) }
+        await call.sink.respond(status: answer.status, contentType: "application/json", body: answer.json) {
+            call.fields($0)
+        }
     }
 
     /// Checks a request's origin, route and caller.

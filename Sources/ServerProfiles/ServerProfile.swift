@@ -46,6 +46,13 @@ package protocol ServerProfile: Sendable {
     var errors: ErrorWords { get }
     /// Nil if it is never probed, because that could cost money or load a model.
     var probing: ProbeRules? { get }
+
+    // MARK: Advice
+
+    /// The option or variable that makes it listen on loopback alone; nil if unknown.
+    var loopbackSetting: String? { get }
+    /// What a node answers to a client that takes it for such a server; nil unless the request is for this kind's own API.
+    func answerToOwnClient(path: String, userAgent: String) -> (status: Int, json: String)?
 }
 
 extension ServerProfile {
@@ -69,6 +76,8 @@ extension ServerProfile {
     package var requestGuard: (any RequestGuard)? { nil }
     package var errors: ErrorWords { ErrorWords() }
     package var probing: ProbeRules? { nil }
+    package var loopbackSetting: String? { nil }
+    package func answerToOwnClient(path: String, userAgent: String) -> (status: Int, json: String)? { nil }
 }
 
 package enum CheckedVersion: Sendable {
@@ -96,6 +105,11 @@ package enum ServerKinds {
             (profile.owners + [profile.name, profile.name?.lowercased()].compactMap(\.self)).map { ($0, profile) }
         }
     ) { first, _ in first }
+
+    /// The answer to a request for a route that only some kind of server has; nil for any other.
+    package static func answerToOwnClient(path: String, userAgent: String) -> (status: Int, json: String)? {
+        all.lazy.compactMap { $0.answerToOwnClient(path: path, userAgent: userAgent) }.first
+    }
 
     /// The profile of a declared or observed engine, in any letter case.
     package static func named(_ engine: String?) -> (any ServerProfile)? {

@@ -44,6 +44,7 @@ extension InferenceServer {
             guard let cards = isGateway ? ModelCard.list(in: response) : try await poll.models(after: response) else {
                 return response.status == 200 ? .lists(models: nil) : .answers(response.status)
             }
+            poll.rememberKind()
             return .lists(
                 models: cards.flatMap { card in card.names.contains(where: expected.contains) ? card.names : [card.id] })
         } catch { return CertificateRefusal(error).map(ServerProbe.refusesCertificate) ?? .unreachable(error.message) }

@@ -241,12 +241,30 @@ extension Doctor {
                 continue
             }
             add(Self.evaluate(probe, server, expected: expected))
+            if case .lists = probe { add(Self.exposure(of: server)) }
         }
         checkJobs()
         checkGlobus()
         if configuration.models.isEmpty {
             add([.ok("backend", "no models: this node only accepts requests and routes them to other sites")])
         }
+    }
+
+    /// Warns of a server on this machine that other machines can use without the node.
+    private static func exposure(of server: InferenceServer) -> [Finding] {
+        let host = server.upstream.target.host.lowercased()
+        let port = Int(server.upstream.target.port)
+        let open = PortOwners.addresses(of: port).map { ListenAddress(address: $0, port: port) }.filter { !$0.isLoopback }
+        guard !server.hasKey, let first = open.first else { return [] }
+        let ownNames = ["localhost"] + open.map(\.address) + MachineNames.all
+        guard ListenAddress(address: host, port: port).isLoopback || ownNames.contains(host) else { return [] }
+        let setting = server.knowledge.profile?.loopbackSetting.map { " (\($0))" } ?? ""
+        return [
+            .warn(
+                "backend",
+                "the server listens on \(first) without a key: the network can use it past all quotas, rules and blocks",
+                "have it listen on loopback\(setting), unless a firewall closes that port")
+        ]
     }
 
     static func evaluate(_ probe: ServerProbe, _ server: InferenceServer, expected: [String]) -> [Finding] {

@@ -6,6 +6,7 @@ import Transport
 /// servers that may lack them. So a node uses none of these.
 struct LiteLLM: ServerProfile {
     let name: String? = "LiteLLM"
+    let loopbackSetting: String? = "--host 127.0.0.1"
     let checkedVersions: [CheckedVersion] = [.run("1.103.0")]
 
     let errors = ErrorWords(

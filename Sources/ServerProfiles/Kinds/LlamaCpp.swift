@@ -7,6 +7,7 @@ import Transport
 /// llama.cpp's server, for one model or as a router, which runs a server for each.
 struct LlamaCpp: ServerProfile {
     let name: String? = "llama.cpp"
+    let loopbackSetting: String? = "--host 127.0.0.1"
     let checkedVersions: [CheckedVersion] = [.run("b9222")]
     let owners = ["llamacpp"]
     let readiness: ReadinessRoute? = ReadinessRoute(path: "/health")

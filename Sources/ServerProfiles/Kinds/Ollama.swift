@@ -5,6 +5,7 @@ import Transport
 
 struct Ollama: ServerProfile {
     let name: String? = "Ollama"
+    let loopbackSetting: String? = "OLLAMA_HOST=127.0.0.1"
     let checkedVersions: [CheckedVersion] = [.run("0.24.0"), .read("0.33.0")]
     let requestRules = RequestRules(thoughtField: .reasoning)
     var requestGuard: (any RequestGuard)? { self }
@@ -100,6 +101,33 @@ struct Ollama: ServerProfile {
     private static func ownContextTokens(_ shown: WireValue) -> Int? {
         let lines = (shown["parameters"]?.text ?? "").split(separator: "\n").map { $0.split(separator: " ") }
         return lines.first { $0.first == "num_ctx" }?.last.flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
+    }
+}
+
+extension Ollama {
+    func answerToOwnClient(path: String, userAgent: String) -> (status: Int, json: String)? {
+        // Its command line begins with `HEAD /`, and can show no reason if that fails.
+        if path == "/", userAgent.hasPrefix("ollama/") { return (200, "{}") }
+        let parts = path.split(separator: "/").drop { $0 == "v1" }
+        guard parts.first == "api", let advice = parts.dropFirst().first.flatMap(Self.advice) else { return nil }
+        // Its clients expect a text as `error`.
+        let json = JSONWriter.object {
+            $0.field("error", "this is a MeshNode, which does not have Ollama's own API: \(advice)")
+            $0.field("code", "unknown_route")
+        }
+        return (404, json)
+    }
+
+    private static func advice(forRoute name: Substring) -> String? {
+        let client = "with an OpenAI client and your API key"
+        return switch name {
+        case "chat", "generate": "use /v1/chat/completions \(client)"
+        case "embed", "embeddings": "use /v1/embeddings \(client)"
+        case "tags", "ps", "show", "version": "use /v1/models \(client)"
+        case "pull", "push", "create", "copy", "delete", "blobs":
+            "its operator manages the models; use /v1/models and /v1/chat/completions \(client)"
+        default: nil
+        }
     }
 }
 

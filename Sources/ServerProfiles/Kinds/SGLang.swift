@@ -5,6 +5,7 @@ import Transport
 
 struct SGLang: ServerProfile {
     let name: String? = "SGLang"
+    let loopbackSetting: String? = "--host 127.0.0.1"
     let checkedVersions: [CheckedVersion] = [.run("1.0.1")]
     let owners = ["sglang"]
     /// Its `/health` generates a token.

@@ -5,6 +5,7 @@ import Transport
 
 struct VLLM: ServerProfile {
     let name: String? = "vLLM"
+    let loopbackSetting: String? = "--host 127.0.0.1"
     let checkedVersions: [CheckedVersion] = [.run("0.32.0"), .read("0.36.0")]
     let owners = ["vllm", "vllm-frontend-rs"]
     let readiness: ReadinessRoute? = ReadinessRoute(path: "/health", failure: "the engine of its server has died")

@@ -119,6 +119,11 @@ package struct ServerPoll {
         return cards
     }
 
+    /// Keeps the kind that `models(after:)` has recognized, for a server that gets no whole poll.
+    package func rememberKind() {
+        if knowledge.profile == nil, let profile = history.profile { knowledge.learn(profile, requestNames: [:]) }
+    }
+
     /// Services leave models out of their lists, or have none. So a model with an entry of its own need not be listed.
     private func hostedModels(after list: BufferedHTTPResponse) async throws(TransportError) -> [ModelCard]? {
         let listed = await offLoop(.parsing(list.body.count)) { ModelCard.list(in: list) }
