@@ -52,6 +52,12 @@ extension Router {
         if !routes.candidates.isEmpty,
             routes.candidates.allSatisfy({ !$0.usableCapabilities.isSuperset(of: needs.capabilities) })
         {
+            if needs.capabilities.contains(.chat),
+                routes.candidates.allSatisfy({ $0.capabilities?.contains(.embeddings) == true && !$0.mayHave(.chat) })
+            {
+                return RoutingFailure(
+                    .unsupported, status: 400, "\(routes.id) is an embedding model, and lacks chat: choose another model")
+            }
             return RoutingFailure(
                 .unsupported, status: 400, "no variant of \(routes.id) can serve this request: \(lacks(routes, needs))")
         }
