@@ -28,6 +28,7 @@ package struct ClientTarget: Sendable {
     package var offersCodexCatalog = true
     /// Nil unless `setup` has found one.
     package var installedCodex: InstalledCodex?
+    package var openWebUI = OpenWebUI()
 
     package init(
         node: String, model: String, contextTokens: Int?, capabilities: [String],
@@ -330,29 +331,9 @@ extension Client {
         },
         readsVariable: false, start: { "llm -m \(shellQuoted("meshnode/\($0.model)"))" })
 
-    static let openWebUI = Client(
-        name: "open-webui", api: .chat, overrides: Overrides.openWebUI, rootVariables: [],
-        files: { target in
-            [
-                ClientFile(
-                    "\(target.configHome)/meshnode/open-webui.env", .variables,
-                    [
-                        "OPENAI_API_BASE_URL": .text(target.api), "OPENAI_API_KEY": .text(target.key ?? "$\(keyVariable)"),
-                        "DEFAULT_MODELS": .text(target.model),
-                    ], containsKey: true)
-            ]
-        },
-        readsVariable: false,
-        start: { target in
-            let network = WebAddress(target.node)?.isLoopback == true ? " --network host" : ""
-            let roots = target.rootsFile.map {
-                " -v \(shellQuoted("\($0):/roots.pem:ro")) -e SSL_CERT_FILE=/roots.pem -e REQUESTS_CA_BUNDLE=/roots.pem"
-            }
-            return
-                "docker run\(network)\(roots ?? "") --env-file \(shellQuoted("\(target.configHome)/meshnode/open-webui.env")) … "
-                + "ghcr.io/open-webui/open-webui\nit reads that file only at its first start; if it has run before: "
-                + Overrides.openWebUIAdvice(target)
-        })
+    package static let openWebUI = Client(
+        name: "open-webui", api: .chat, overrides: OpenWebUI.overrides, rootVariables: [],
+        files: { [OpenWebUI.file($0)] }, readsVariable: false, start: OpenWebUI.start)
 
     // MARK: Libraries
 

@@ -1,7 +1,6 @@
 import Base
 import Configuration
 import Glibc
-import Storage
 import Trust
 
 /// Reads single values of a client's configuration file. A file that is missing or invalid has none.
@@ -35,6 +34,9 @@ struct ExistingSettings {
         }
         return nil
     }
+
+    /// A value in a file of variables.
+    func variable(_ name: String) -> String? { VariableSettings.value(of: name, in: text) }
 
     /// What to do about a setting, unless it is absent or as wanted.
     func override(_ name: String, _ found: String?, wanted: String? = nil) -> String? {
@@ -145,33 +147,5 @@ enum Overrides {
                     file.override($0, file.line($0), wanted: "hosted_vllm/\(target.model)")
                 }
             }
-    }
-
-    static func openWebUIAdvice(_ target: ClientTarget) -> String {
-        "in Admin Panel > Settings > Connections, enter \(target.api) with the key in \(target.keyFile), and switch the other connections off"
-    }
-
-    /// Open WebUI copies its variables to its database at its first start, and reads them from there afterwards.
-    @Sendable
-    static func openWebUI(_ target: ClientTarget) -> [String] {
-        let folders = [
-            target.variable("DATA_DIR"), "\(target.home)/.open-webui", "/var/lib/docker/volumes/open-webui/_data",
-        ]
-        return folders.compactMap { folder in
-            guard let path = folder.map({ "\($0)/webui.db" }), let stored = try? storedConfiguration(path),
-                stored.contains("api_base_urls"),
-                !stored.contains(target.api) || !stored.contains(target.key ?? "")
-            else { return nil }
-            return "\(path) has another address or key: \(openWebUIAdvice(target))"
-        }
-    }
-
-    /// The first columns of all rows, whose layout differs between versions.
-    private static func storedConfiguration(_ path: String) throws(StorageError) -> String {
-        let database = try Database(path: path, creates: false)
-        var rows = try database.prepare("SELECT * FROM config")
-        var text = ""
-        while try rows.step() { text += (rows.text(0) ?? "") + (rows.text(1) ?? "") }
-        return text
     }
 }

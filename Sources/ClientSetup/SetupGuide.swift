@@ -24,7 +24,7 @@ package struct SetupGuide: Sendable {
     ///   - headers: header fields that every request must have, by name.
     package static func all(
         node: String, model: String, contextTokens: Int?, capabilities: [String], request: FirstRequest,
-        root: OfferedRoot? = nil,
+        embeddingModel: ListedOffer? = nil, root: OfferedRoot? = nil,
         headers: [(name: String, value: String)] = [], shell: Shell
     ) -> [SetupGuide] {
         var target = ClientTarget(
@@ -32,6 +32,7 @@ package struct SetupGuide: Sendable {
             home: "~", keyFile: "")
         target.key = keyPlaceholder
         target.root = root
+        target.openWebUI.embeddingModel = embeddingModel
         target.headers = headers
         target.isOnThisMachine = false
         var guides = [
@@ -197,7 +198,9 @@ package struct SetupGuide: Sendable {
                 Step(
                     text: "In Admin Panel > Settings > Connections, add an OpenAI connection with this URL", code: target.api
                 ),
-                Step(text: "Enter this key there", code: keyPlaceholder),
+                Step(
+                    text: "Enter this key there, and switch the other connections off: they go around this node",
+                    code: keyPlaceholder),
             ] + (target.headers.isEmpty ? variables : [headers]))
     }
 }

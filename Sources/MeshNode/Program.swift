@@ -68,7 +68,7 @@ struct Program {
             case .login: try LoginCommand.run(invocation)
             case .token: try TokenCommand.run(invocation)
             case .logout: try LogoutCommand.run(invocation)
-            case .setup: try SetupCommand.run(invocation)
+            case .setup: try SetupCommand.run(invocation, allowEndUsers: EndUserAddition(invocation: invocation).allow)
             case .keysCreate: try KeysCommand.create(invocation)
             case .keysList: try KeysCommand.list(invocation)
             case .keysExtend: try KeysCommand.extend(invocation)

@@ -2,6 +2,7 @@ import API
 import Base
 import ClientSetup
 import Configuration
+import Gossip
 import Host
 import NodeCore
 import Routing
@@ -45,6 +46,13 @@ extension UserPageCapability {
         return headers
     }
 
+    private func offer(_ routes: ModelRoutes, _ needs: RequestNeeds) -> ListedOffer {
+        let usable = routes.candidates.filter { meshState.choice.permits($0, for: needs) }
+        return ListedOffer(
+            id: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,
+            sites: usable.map(\.node.siteName), paths: usable.compactMap(\.variant.path))
+    }
+
     private func showSetup(_ call: HTTPCall) async throws(APIError) {
         try api.requireUserPage()
         guard let name = call.exchange.query("model"), !name.isEmpty else {
@@ -62,9 +70,11 @@ extension UserPageCapability {
         let usable = routes.candidates.filter { meshState.choice.permits($0, for: needs) }
         let requests = FirstRequest.all(for: usable.capabilityNames, endpoints: usable.endpointNames)
         let request = requests.first { $0.ability == call.exchange.query("ability") } ?? requests[0]
+        let chat = offer(routes, needs)
+        let embeddingModel = api.listedModels(needs, call.caller).map { offer($0, needs) }.first { $0.embeds(beside: chat) }
         let guides = SetupGuide.all(
             node: address, model: routes.id, contextTokens: usable.contextTokens, capabilities: usable.capabilityNames,
-            request: request,
+            request: request, embeddingModel: embeddingModel,
             root: address.hasPrefix("https:") ? api.root(for: WebAddress(address)?.host) : nil,
             headers: try Self.headers(call), shell: shell)
         await call.json(

@@ -282,7 +282,7 @@ extension CommandSpecification {
             discussion:
                 "Preserves the client's existing settings and saves a backup of them. The key is stored in "
                 + "~/.config/meshnode/clients.env. docs/clients.md says what each client needs. \(needsLogin)",
-            positionals: [client], options: [.clientModel, .show, .node, .tokenFile]),
+            positionals: [client], options: [.clientModel, .embeddingModel, .show, .node, .tokenFile]),
         CommandSpecification(
             name: .keysCreate, summary: "create an API key, for tools that need a fixed key",
             discussion: "The key is printed only once. \(needsLogin)", positionals: [keyName],

@@ -122,6 +122,9 @@ extension OptionSpecification {
         name: "--model", value: .text, placeholder: "MODEL",
         summary: "a model's id or alias, as the models command lists it",
         isRequired: true)
+    static let embeddingModel = OptionSpecification(
+        name: "--embedding-model", value: .text, placeholder: "MODEL",
+        summary: "for open-webui's documents (default: one at the model's site)")
     static let show = OptionSpecification(
         name: "--print", value: .flag, summary: "only show what would be written; create no key")
     package static let all = OptionSpecification(

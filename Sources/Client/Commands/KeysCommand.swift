@@ -39,6 +39,8 @@ package enum KeysCommand {
 
     /// The response of `/v1/whoami`.
     struct Identity: Decodable {
+        var username: String?
+        var subject: String?
         var role: String
         /// The ID of the API key that was sent, if one was.
         var key: String?

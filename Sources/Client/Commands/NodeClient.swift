@@ -30,7 +30,7 @@ package struct NodeClient {
         try self.init(node: node, credential: credential, timeoutSeconds: timeoutSeconds)
     }
 
-    private init(node: String, credential: CallerCredential?, timeoutSeconds: Double) throws(CommandFailure) {
+    init(node: String, credential: CallerCredential?, timeoutSeconds: Double = 10) throws(CommandFailure) {
         guard credential?.isUsable ?? true else {
             throw CommandFailure(exitCode: 2, message: "the token contains invalid characters")
         }

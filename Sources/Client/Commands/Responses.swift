@@ -9,6 +9,9 @@ struct ModelsResponse: Decodable {
         var site: String
         var state: String
         var maintenance: AnnouncedMaintenance?
+        // The name in the JSON response.
+        // swift-format-ignore: AlwaysUseLowerCamelCase
+        var data_paths: [String]?
     }
     struct Model: Decodable {
         var id: String

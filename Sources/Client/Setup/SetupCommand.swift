@@ -9,19 +9,26 @@ import Trust
 
 /// `meshnode setup CLIENT --model MODEL`: configures a client to use a model of the federation, and verifies that it works.
 package enum SetupCommand {
-    package static func run(_ invocation: Invocation) throws(CommandFailure) {
+    package static func run(_ invocation: Invocation, allowEndUsers: OpenWebUISetup.AllowEndUsers) throws(CommandFailure) {
         guard let client = invocation.positional(CommandSpecification.client).flatMap(Client.named),
-            let name = invocation.text(.clientModel)
+            let givenName = invocation.text(.clientModel)
         else { throw CommandFailure(exitCode: 2, message: "setup: a client and --model are needed") }
+        let isOpenWebUI = client.name == Client.openWebUI.name
+        guard isOpenWebUI || invocation.text(.embeddingModel) == nil else {
+            throw CommandFailure(
+                exitCode: 2, message: "--embedding-model is for open-webui: leave it out for \(client.name)")
+        }
         guard let home = Environment.value("HOME"), home.hasPrefix("/") else {
             throw CommandFailure(
                 exitCode: 1, message: "HOME is not an absolute path: cannot locate the client's configuration")
         }
         let files = try ConnectFiles()
         let local = invocation.text(.node) == nil ? files.running : nil
-        let user = if let local { try NodeClient(node: local.url, token: local.key) } else { try NodeClient(invocation) }
-        let model = try decode(ModelsResponse.Model.self, user.get("/v1/models/\(percentEncoded(name))"))
         let keys = ClientKey(directory: files.directory, isLocal: local != nil)
+        let user =
+            if let local { try NodeClient(node: local.url, token: local.key) } else { try keys.caller(of: invocation) }
+        let model = try user.model(named: givenName)
+        let name = client.modelName(given: givenName, id: model.id)
         var target = ClientTarget(
             node: user.node, model: name, contextTokens: model.context_tokens, capabilities: model.capabilities,
             variable: { Environment.value($0) }, home: home, keyFile: keys.path)
@@ -30,12 +37,16 @@ package enum SetupCommand {
         for warning in client.warnings(target) { Output.note(warning) }
         let isCodex = client.name == Client.codex.name
         if isCodex { target.offersCodexCatalog = (try? user.get(CodexCatalog.path)) != nil }
+        let webUI = isOpenWebUI ? try OpenWebUISetup(user: user) : nil
+        try webUI?.chooseEmbeddingModel(given: invocation.text(.embeddingModel), beside: model, for: &target)
         if invocation.flag(.show) { return show(client, target) }
         if isCodex, target.offersCodexCatalog { target.installedCodex = InstalledCodex.find() }
 
+        let now = Int64(time(nil))
+        let ownKey = try webUI?.ownKey(for: target, now: now)
         let (key, summary) =
-            if let local { (local.key, "that of meshnode connect") } else {
-                try keys.findOrCreate(for: user, now: Int64(time(nil)))
+            if let ownKey { ownKey } else if let local { (local.key, "that of meshnode connect") } else {
+                try keys.findOrCreate(for: user, now: now)
             }
         if let local {
             var shared = files.address ?? local
@@ -48,18 +59,31 @@ package enum SetupCommand {
                 .sorted()
             try files.write(encode(shared), to: files.addressFile)
         }
-        Output.write("key: \(summary); kept in \(keys.path)\n")
+        Output.write("key: \(summary); kept in \(ownKey == nil ? keys.path : OpenWebUI.path(target))\n")
         target.key = key
         // Test first, so that a working client is not pointed at a model that does not respond.
         let node = try NodeClient(node: user.node, token: key, timeoutSeconds: ToolCallProbe.timeoutSeconds)
-        let (didCallTool, site) = try ToolCallProbe(api: client.api, model: name).send(to: node)
-        if didCallTool { target.capabilities.append("tools") }
+        let outcome: ToolCallProbe.Outcome
+        do throws(CommandFailure) { outcome = try ToolCallProbe(api: client.api, model: name).send(to: node) } catch {
+            webUI?.revokeIfNew(key, target)
+            throw error
+        }
+        if outcome.didCallTool { target.capabilities.append("tools") }
+        if isOpenWebUI, outcome.didRefuseTools { Output.note(OpenWebUISetup.toolsWarning(for: name)) }
+        target.openWebUI.secret = webUI?.countUsers(of: node, by: allowEndUsers)
         if let authority, let roots = target.rootsFile { try ClientRoots.write(authority: authority, to: roots) }
         let mergeFailure = try write(client.files(target), redacted: client.files(with: target, key: nil))
         if let code = client.code { Output.write(code(target)) }
+        try report(outcome, of: client, target, mergeFailure: mergeFailure)
+    }
 
-        let place = site.map { " at \(Quoting.cut($0))" } ?? ""
-        if didCallTool {
+    /// Says what works and how to start the client. Throws what the user still has to change.
+    private static func report(
+        _ outcome: ToolCallProbe.Outcome, of client: Client, _ target: ClientTarget, mergeFailure: CommandFailure?
+    ) throws(CommandFailure) {
+        let name = target.model
+        let place = outcome.site.map { " at \(Quoting.cut($0))" } ?? ""
+        if outcome.didCallTool {
             Output.write("\(name)\(place) called a tool when asked to\n")
         } else if client.needsTools {
             throw CommandFailure(
@@ -117,11 +141,27 @@ package enum SetupCommand {
     }
 }
 
+extension NodeClient {
+    func model(named name: String) throws(CommandFailure) -> ModelsResponse.Model {
+        try decode(ModelsResponse.Model.self, get("/v1/models/\(percentEncoded(name))"))
+    }
+}
+
 extension Client {
+    /// The name to configure. Two clients look their model up in the node's list, which has no aliases. Codex also works with a name that is
+    /// not listed, so it keeps `NAME@SITE`.
+    fileprivate func modelName(given: String, id: String) -> String {
+        let needsID = name == Self.openWebUI.name || name == Self.codex.name && !given.contains("@")
+        guard needsID, given != id, Names.isModel(id) else { return given }
+        Output.note("\(name) knows models by their ids, so it gets \(id) in place of \(given)")
+        return id
+    }
+
     /// The client's files with the given key. Pass nil to get them for display.
     fileprivate func files(with target: ClientTarget, key: String?) -> [ClientFile] {
         var target = target
         target.key = key
+        if key == nil { target.openWebUI.secret = nil }
         return files(target)
     }
 
@@ -140,6 +180,13 @@ extension Client {
 
 /// A test request that a model can answer only by calling a tool, sent the way a client would send it.
 struct ToolCallProbe {
+    struct Outcome {
+        let didCallTool: Bool
+        let didRefuseTools: Bool
+        /// Where the model ran.
+        let site: String?
+    }
+
     let api: Client.API
     let model: String
     var offersTool = true
@@ -210,9 +257,8 @@ struct ToolCallProbe {
 
     /// Sends the request to a node.
     ///
-    /// - Returns: whether the model called the tool, and the site where it ran.
     /// - Throws: if the node rejects the request.
-    func send(to node: NodeClient) throws(CommandFailure) -> (didCallTool: Bool, site: String?) {
+    func send(to node: NodeClient) throws(CommandFailure) -> Outcome {
         var request = node.request("POST", path)
         request.fields.append((name: "Content-Type", value: "application/json"))
         if api == .messages { request.fields.append((name: "anthropic-version", value: "2023-06-01")) }
@@ -227,8 +273,9 @@ struct ToolCallProbe {
         guard (200..<300).contains(response.status) else {
             throw CommandFailure(exitCode: 1, message: node.explain(response))
         }
-        return (
-            try decode(Response.self, response.body).callsTool, response.fields.first { $0.name == "x-mesh-site" }?.value
+        return Outcome(
+            didCallTool: try decode(Response.self, response.body).callsTool, didRefuseTools: !offersTool,
+            site: response.fields.first { $0.name == "x-mesh-site" }?.value
         )
     }
 }
@@ -236,22 +283,48 @@ struct ToolCallProbe {
 extension ClientKey {
     /// A key is replaced when fewer than this many seconds remain.
     static let renewalSeconds: Int64 = 86_400
+    static let givenSummary = "the one that you gave"
+
+    /// Who sets a client up. A key in `MESHNODE_KEY` goes before a login and the operator's token.
+    ///
+    /// Many shells have that variable from an earlier `setup`. So the caller's own stored key, which may need renewal, does not count as given,
+    /// and the key of another site is sent to no other machine.
+    func caller(of invocation: Invocation) throws(CommandFailure) -> NodeClient {
+        let (node, credential) = try CallerCredential.find(invocation)
+        let usual = try NodeClient(node: node, credential: credential)
+        guard try CallerCredential.explicitToken(invocation) == nil,
+            let key = Environment.value(Self.variable).map({ SecretText.token(in: Array($0.utf8)) }), key != credential.token
+        else { return usual }
+        // A shared node keeps its keys when a join changes its site's name.
+        let isOwnNode = credential.recipient != nil
+        let isOfThatSite = (try? NodeDiscovery.fetch(usual.node)).map { key.hasPrefix("mk_\($0.site)_") } ?? false
+        guard isOwnNode && key.hasPrefix("mk_") || isOfThatSite,
+            let holder = try? NodeClient(node: node, token: key), let identity = KeysCommand.Identity(of: holder)
+        else {
+            Output.note("\(Self.variable) is not used: it is not a valid API key of \(usual.node)")
+            return usual
+        }
+        let isStored = key == VariableSettings.value(of: Self.variable, in: try read())
+        return isStored && identity.subject == KeysCommand.Identity(of: usual)?.subject ? usual : holder
+    }
+
+    /// Returns a stored key if the node lists it, and it needs no renewal.
+    static func keep(_ key: String?, among listed: [KeysCommand.Key], now: Int64) -> (key: String, summary: String)? {
+        guard let key, let existing = listed.first(where: { $0.id == id(of: key) }) else { return nil }
+        if let end = existing.expiresAt.flatMap(Timestamp.seconds), end - now < renewalSeconds { return nil }
+        return (key, "kept, \(describe(existing))")
+    }
 
     /// Returns the stored key if the node still accepts it, or else creates a new one. A user who has only a key cannot create another, and
     /// keeps that one.
     func findOrCreate(for user: NodeClient, now: Int64) throws(CommandFailure) -> (key: String, summary: String) {
         if let given = user.apiKey {
             try store(given)
-            return (given, "the one that you gave")
+            return (given, Self.givenSummary)
         }
         let text = try read()
         let listed = try decode(KeysCommand.Keys.self, user.get(KeysCommand.path)).data
-        if let key = VariableSettings.value(of: Self.variable, in: text),
-            let existing = listed.first(where: { $0.id == Self.id(of: key) })
-        {
-            let end = existing.expiresAt.flatMap(Timestamp.seconds)
-            if end.map({ $0 - now >= Self.renewalSeconds }) ?? true { return (key, "kept, \(Self.describe(existing))") }
-        }
+        if let kept = Self.keep(VariableSettings.value(of: Self.variable, in: text), among: listed, now: now) { return kept }
         let request = KeysCommand.CreateKeyRequest(
             name: "clients on \(NodeName.machine ?? "a machine")".prefix(64).description)
         let response = try user.post(KeysCommand.path, request)

@@ -58,6 +58,7 @@ class StandIn(LoopbackServer):
         self.answer_probe: Callable[[Handler, dict], None] = lambda handler, _: handler.refuse(400, "not probed")
         #: What Ollama says of each model.
         self.shown: dict = {"capabilities": ["completion", "tools"]}
+        self.shown_by_model: dict[str, dict] = {}
         self.polls = 0
         #: How many of the next polls get no answer.
         self.late_polls = 0
@@ -160,8 +161,8 @@ class Handler(JSONHandler):
         if self.path in owner.failing:
             return self.answer(500, {"error": "failed"})
         if owner.make == "ollama" and self.path == "/api/show":
-            location = owner.location(json.loads(raw)["model"])
-            return self.answer(200, {**owner.shown, **location})
+            model = json.loads(raw)["model"]
+            return self.answer(200, {**owner.shown_by_model.get(model, owner.shown), **owner.location(model)})
         if owner.make == "ollama" and self.path == "/api/generate":
             owner.loads.append(json.loads(raw)["model"].removesuffix(":latest") + ":latest")
             return self.answer(200, {"done_reason": "load"})

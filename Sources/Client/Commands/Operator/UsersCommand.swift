@@ -10,9 +10,11 @@ package enum UsersCommand {
 
     private struct WayIn: Encodable {
         var name: String?
-        var key: Bool
+        var key = true
         var expiresInSeconds: Int?
         var logOut: Bool?
+
+        init(keyFor name: String?) { self.name = name }
 
         init(_ invocation: Invocation) throws(CommandFailure) {
             key = invocation.flag(.withKey)
@@ -58,6 +60,17 @@ package enum UsersCommand {
         var request = try WayIn(invocation)
         request.logOut = invocation.flag(.logOut)
         try show(try NodeClient(invocation).post("\(userPath(invocation))/link", request), invocation)
+    }
+
+    /// Makes an API key for a person, who is added if they are new.
+    static func makeKey(for name: String, at node: NodeClient) throws(CommandFailure) -> (key: String, expiresAt: String) {
+        let isKnown = try decode(Users.self, node.get(path)).users.contains { $0.name == name }
+        let body = try node.post(isKnown ? "\(path)/\(name)/link" : path, WayIn(keyFor: isKnown ? nil : name))
+        let invitation = try decode(Invitation.self, body)
+        guard let key = invitation.key, Names.isVisible(key) else {
+            throw CommandFailure(exitCode: 1, message: "the node returned no valid key")
+        }
+        return (key, invitation.expiresAt)
     }
 
     /// Prints the link or the key alone on standard output, and what to do with it on standard error.
