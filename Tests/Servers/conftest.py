@@ -7,6 +7,7 @@ pytest in that server's network, with `-m "not destructive"` if the server is to
 
 import contextlib
 import functools
+import os
 import signal
 from collections.abc import Callable, Iterator
 
@@ -18,6 +19,7 @@ pytest.register_assert_rewrite("federation")
 from federation import Federation, model  # noqa: E402
 
 from testkit.inference.stub import Stub  # noqa: E402
+from testkit.levels import without_programs  # noqa: E402
 from testkit.real.programs import CHAT_OPTIONS, Vllm, vllm_serving  # noqa: E402
 
 # Each `httpx.get` would read all root certificates, with a processor that vLLM needs.
@@ -47,6 +49,14 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for report in terminalreporter.getreports("passed") + terminalreporter.getreports("failed"):
         for name, value in report.user_properties:
             terminalreporter.line(f"{name}: {value}")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def no_scheduler(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Beside the Slurm of other tests, `share` would take this machine for a login node."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", without_programs({"sbatch", "qsub"}, os.environ["PATH"], tmp_path_factory.mktemp("path")))
+        yield
 
 
 @pytest.fixture(scope="session")
