@@ -19,6 +19,16 @@ CONTEXT_TOKENS = 128
 LONG_TEXT = "7" * (CONTEXT_TOKENS + 20)
 
 
+def create_model(url: str, name: str, files: dict[str, pathlib.Path]) -> None:
+    digests = {}
+    for file, path in files.items():
+        content = path.read_bytes()
+        digests[file] = f"sha256:{hashlib.sha256(content).hexdigest()}"
+        httpx.post(f"{url}/api/blobs/{digests[file]}", content=content, timeout=SECONDS).raise_for_status()
+    order = {"model": name, "files": digests, "parameters": {"num_thread": 1}, "stream": False}
+    httpx.post(f"{url}/api/create", json=order, timeout=SECONDS).raise_for_status()
+
+
 @contextlib.contextmanager
 def serving_ollama(folder: pathlib.Path, port: int, context_tokens: int) -> Iterator[str]:
     """With one model. Yields its URL."""
@@ -27,12 +37,7 @@ def serving_ollama(folder: pathlib.Path, port: int, context_tokens: int) -> Iter
     environment = {"HOME": str(folder), "OLLAMA_NO_CLOUD": "1", "OLLAMA_HOST": address,
                    "OLLAMA_CONTEXT_LENGTH": str(context_tokens)}
     with running([INSTALLED / "ollama/bin/ollama", "serve"], url, folder, environment):
-        weights = next((ROOT / ".build-real-llm").rglob("*.gguf")).read_bytes()
-        digest = f"sha256:{hashlib.sha256(weights).hexdigest()}"
-        httpx.post(f"{url}/api/blobs/{digest}", content=weights, timeout=SECONDS).raise_for_status()
-        httpx.post(f"{url}/api/create", timeout=SECONDS, json={
-            "model": UPSTREAM_MODEL, "files": {"model.gguf": digest}, "parameters": {"num_thread": 1}, "stream": False,
-        }).raise_for_status()
+        create_model(url, UPSTREAM_MODEL, {"model.gguf": next((ROOT / ".build-real-llm").rglob("*.gguf"))})
         yield url
 
 
