@@ -50,11 +50,8 @@ struct NodeFileChange {
         self.path = path
         // FIPS must be settled before anything uses OpenSSL.
         _ = try ServeCommand.load(path)
-        lock =
-            invocation.flag(AddOptions.dryRun)
-            ? nil
-            : try Self.lock(
-                path, alternative: invocation.command == .federationInvite ? "" : ", or print the change with --dry-run")
+        let alternative = [.add, .remove].contains(invocation.command) ? ", or print the change with --dry-run" : ""
+        lock = invocation.flag(AddOptions.dryRun) ? nil : try Self.lock(path, alternative: alternative)
         editor = try NodeFileEditor(path: path)
         configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
     }

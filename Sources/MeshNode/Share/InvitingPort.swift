@@ -15,7 +15,7 @@ struct InvitingPort {
     init?(_ invocation: Invocation, at url: String) throws(CommandFailure) {
         guard let node = LocalNode.shared, node.address.matches(url) else { return nil }
         path = node.folder.configurationFile
-        let configuration = try ServeCommand.read(path)
+        let configuration = try ServeCommand.load(path)
         let given = invocation.text(.inviteAddress).flatMap { HostAndPort($0) }
         guard configuration.trust.issuer != nil, !SharedNames.isLoopback(given?.host ?? "") else { return nil }
         self.invocation = invocation
@@ -42,17 +42,13 @@ struct InvitingPort {
             try MeshPortOpening.open(in: &change, at: newAddress)
             // Standard output is for the invitation alone.
             isReloaded = try change.commit(print: { _ in }) != .saved
+            Output.note("opening the mesh port at \(newAddress), for invited sites only: a firewall must let them reach it")
         }
-        guard let address = HostAndPort(token.address), isReloaded, !SharedNames.isLoopback(address.host) else {
-            throw CommandFailure(
-                exitCode: 1,
-                message: "the running node's mesh port is still on loopback: restart the node, and run this again")
-        }
-        if newAddress != nil {
-            Output.note(
-                "the mesh port is open at \(address); it serves only invited sites. A firewall must let them reach it")
-        }
+        let stillClosed = CommandFailure(
+            exitCode: 1, message: "the running node's mesh port is still on loopback: restart the node, and run this again")
+        guard let address = HostAndPort(token.address), !SharedNames.isLoopback(address.host) else { throw stillClosed }
         do throws(JoinFailure) { try JoinClient.probe(token) } catch {
+            guard isReloaded else { throw stillClosed }
             // An address that a router forwards often cannot be reached from the inside.
             guard SharedNames.contains(address.host), invocation.text(.inviteAddress) == nil else {
                 return Output.note("warning: tried from this machine, the invitation does not work: \(error.message)")
