@@ -35,9 +35,7 @@ def pair(tmp_path_factory, ollama):
 
 
 def findings(node):
-    """Except that about the short life of the tests' certificates."""
-    found = json.loads(node.command("status", "--json").stdout)["findings"]
-    return [finding for finding in found if finding["name"] != "certificate"]
+    return json.loads(node.command("status", "--json").stdout)["findings"]
 
 
 def test_status_shows_a_healthy_link_without_a_finding(pair):
@@ -68,8 +66,13 @@ def test_each_request_gets_the_reason_of_a_refusal(pair):
 
 @pytest.mark.parametrize("name", ["named", "whole"])
 def test_a_named_site_causes_a_job(pair, name):
-    answer = pair[1].ask(name=name)
+    south, north = pair
+    answer = north.ask(name=name)
     assert answer.status_code == 200, answer.text
+    # A job outlives its node.
+    [job] = south.plan(name)["jobs"]
+    assert south.command("jobs", "cancel", job["name"]).returncode == 0
+    south.await_jobs("ended", name=name)
 
 
 def test_status_says_why_each_link_is_down(tmp_path):

@@ -126,8 +126,7 @@ def test_a_node_that_is_not_counted_is_named(nodes):
 def test_a_one_way_link_mirrors_at_midnight_and_after_a_crash(tmp_path, offering):
     clocks = [Clock(tmp_path, name=name) for name in ("north", "south")]
     with LinkedSites(tmp_path) as sites:
-        # Certificates are valid for a day before and after now, so take the nearest.
-        midnight = round(time.time() / 86_400) * 86_400 - int(time.time())
+        midnight = 86_400 - int(time.time()) % 86_400
         sites.north.environment, sites.south.environment = (clock.environment for clock in clocks)
         clocks[0].set(midnight - 25)
         clocks[1].set(midnight)

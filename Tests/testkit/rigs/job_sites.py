@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import httpx
 
-from testkit.certificates import Authority
+from testkit.certificates import DAY, Authority
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.nodes import TOKENS, serving, tell, write_configuration
@@ -100,6 +100,7 @@ class Node:
 
 class Sites(contextlib.ExitStack):
     federation = "tests"
+    certificate_life = DAY
     admitted = ("gpu", "entry")
 
     def __init__(self, folder: pathlib.Path, models: list[dict], environment: dict[str, str] | None = None,
@@ -121,8 +122,9 @@ class Sites(contextlib.ExitStack):
 
     def add(self, site: str, name: str, program: pathlib.Path = PROGRAM, seeds: list[str] | None = None,
             **settings: object) -> Node:
+        identity = self.authority.issue(site, name, ends_in=self.certificate_life)
         path = write_configuration(
-            self.folder, self.authority.issue(site, name), self.federation, site, name,
+            self.folder, identity, self.federation, site, name,
             seeds or [node.settings["listen"]["mesh"] for node in self.nodes],
             **{"listen": {"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{free_port()}"}, "loops": 2,
                **settings})

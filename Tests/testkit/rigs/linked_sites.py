@@ -3,7 +3,7 @@
 import contextlib
 import pathlib
 
-from testkit.certificates import Authority
+from testkit.certificates import DAY, Authority
 from testkit.processes import free_port, wait_for
 from testkit.rigs.harness import PROGRAM
 from testkit.rigs.job_sites import SECONDS, Node, Sites
@@ -11,6 +11,7 @@ from testkit.rigs.job_sites import SECONDS, Node, Sites
 
 class Side(Sites):
     admitted = ("lab", "other")
+    certificate_life = 7 * DAY
 
     def __init__(self, folder: pathlib.Path, federation: str):
         contextlib.ExitStack.__init__(self)
