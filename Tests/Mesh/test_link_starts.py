@@ -24,7 +24,9 @@ def ollama():
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory, ollama):
     models = [{"id": name, "backend": {"kind": "openai", "url": ollama.url}} for name in (NAME, "other")]
-    models += [model(name, scheduler="local", start={"sites": sites}) for name, sites in CONSENTS.items()]
+    # A job outlives its node, so these end by themselves.
+    models += [model(name, scheduler="local", start={"sites": sites}, command=["sh", "-c", "exit", "{socket}"])
+               for name, sites in CONSENTS.items()]
     members = {"sites": ["north:*"], "groups": ["1f1a2b3c-0000-4000-8000-00000000000a"]}
     models.append(model("members", scheduler="local", start=members))
     with LinkedSites(tmp_path_factory.mktemp("links")) as sites:
@@ -67,12 +69,8 @@ def test_each_request_gets_the_reason_of_a_refusal(pair):
 @pytest.mark.parametrize("name", ["named", "whole"])
 def test_a_named_site_causes_a_job(pair, name):
     south, north = pair
-    answer = north.ask(name=name)
-    assert answer.status_code == 200, answer.text
-    # A job outlives its node.
-    [job] = south.plan(name)["jobs"]
-    assert south.command("jobs", "cancel", job["name"]).returncode == 0
-    south.await_jobs("ended", name=name)
+    assert "is being started" in north.ask(name=name, headers={"Mesh-Deadline": "1"}).text
+    wait_for("the job", lambda: south.plan(name)["jobs"], SECONDS)
 
 
 def test_status_says_why_each_link_is_down(tmp_path):
