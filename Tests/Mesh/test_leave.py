@@ -56,6 +56,8 @@ def test_leave_reverses_join_and_keeps_what_came_since(labs):
 
     assert guest.federation == own
     assert guest.read("/v1/usage?by=user")["rows"] == usage
+    given, taken = (lab.read("/mesh/usage/sites")["rows"] for lab in (host, guest))
+    assert given and given == [row | {"site": "physics", "direction": "served"} for row in taken]
     assert guest.request(f"/v1/files/{file['id']}/content", bob).text == "text"
     assert guest.request(f"/v1/responses/{stored['id']}", bob).status_code == 200
     assert guest.ask(f"{guest.model}@physics", bob).headers["x-mesh-site"] == "bohr"
