@@ -171,11 +171,13 @@ def test_the_others_are_told_later_and_an_old_notice_harms_no_new_membership(lab
     guest.use_model_of(host)
 
 
-def test_a_revoked_node_says_so_and_is_missed_nowhere(labs):
+def test_a_node_that_was_revoked_while_down_says_so_and_is_missed_nowhere(labs):
     host, guest, _ = labs
     guest.join(host, "--offer-models")
     host.await_offer(guest)
+    guest.stop()
     host.run("federation", "revoke", "bohr", "--reason", "the project has ended")
+    guest.share()
     wait_for("the finding", lambda: any("the project has ended" in text for text in guest.findings()), SECONDS)
     guest.run("federation", "leave")
     await_no_findings(host, guest)

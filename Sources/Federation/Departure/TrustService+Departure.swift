@@ -74,7 +74,7 @@ extension TrustService {
     /// For a site that was admitted with fewer nodes than this.
     private static let maxDeparturesPerSite = 16
 
-    private func statement(revoking node: NodeID, _ leaf: Certificate) -> [UInt8]? {
+    nonisolated func statement(revoking node: NodeID, _ leaf: Certificate) -> [UInt8]? {
         guard
             let revocation = ledger.revocation(
                 site: node.site, node: node.node, notBefore: leaf.notBefore, now: PeerGate.now)

@@ -33,6 +33,12 @@ package struct Recovery: Sendable {
         var refusal: String?
     }
 
+    /// The refusal of a revoked node, which may have been down or cut off when the others were told.
+    private struct Revoked: Codable {
+        var error: [String: String]
+        var revocation: String
+    }
+
     /// Mesh ports to contact: seeds, relays, and the nodes known before this start.
     let addresses: [HostPort]
     package let dialPath: @Sendable (String) -> DialPath
@@ -85,7 +91,8 @@ package struct Recovery: Sendable {
                     ? "its version cannot renew expired certificates" : ErrorBody.message(response.body)
                 return .failure(
                     RenewalFailure(
-                        description: "\(address): \(Quoting.cut(reason ?? "status \(response.status)", scalars: 300))")
+                        description: "\(address): \(Quoting.cut(reason ?? "status \(response.status)", scalars: 300))",
+                        revocation: JSONCoding.decode(Revoked.self, response.body)?.revocation)
                 )
             } catch { return .failure(RenewalFailure(description: "\(address): \(error)")) }
         }
@@ -110,7 +117,13 @@ package struct Recovery: Sendable {
             node = NodeID(site: id.site, node: id.node)
         } catch {
             trustService.audit.record(.refusal, actor: "unknown", subject: "late renewal", detail: "\(error)")
-            return .refusal(403, "not_trusted", "\(error)")
+            guard case .revoked = error, let id = try? SPIFFEID(of: leaf),
+                let statement = trustService.statement(revoking: NodeID(site: id.site, node: id.node), leaf)
+            else { return .refusal(403, "not_trusted", "\(error)") }
+            let body = Revoked(
+                error: ["code": "not_trusted", "message": "\(error)"], revocation: String(decoding: statement, as: UTF8.self)
+            )
+            return EnrolmentResponse(status: 403, body: JoinJSON.encode(body))
         }
         trustService.trust.clocks.note(node, aheadSeconds: Double(message.at) - Double(now))
         var response = Response(at: now)

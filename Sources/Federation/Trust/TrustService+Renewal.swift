@@ -289,4 +289,6 @@ struct RenewalState {
 /// Why a certificate was not renewed.
 struct RenewalFailure: Error, CustomStringConvertible {
     var description: String
+    /// The statement that revokes this node, if a peer has sent one. It is not verified.
+    var revocation: String?
 }

@@ -39,6 +39,7 @@ package actor TrustService {
     /// Rate-limits the renewals served to other nodes.
     nonisolated let renewals = RenewalLimiter()
     private var clocksDueAt = mesh_monotonic_ns() + Readiness.settlingNanoseconds
+    private var inquiry = InquirySchedule(now: mesh_monotonic_ns())
     /// The digest of the ledger against which this node's own certificate was last checked, and when that is due anyway.
     private var ownCheck: (ledger: String, dueAt: UInt64)?
     /// What the list of authorities was last made from.
@@ -84,6 +85,7 @@ package actor TrustService {
             for worker in workers { await worker.endExpiredConnections(now: PeerGate.now) }
             logOwnRevocation()
             watchClocks()
+            askWhyAlone()
             await alarm.sleep(nanoseconds: UInt64((Self.tickSeconds * (0.8 + 0.4 * randomFraction())) * 1e9))
         }
     }
@@ -135,7 +137,7 @@ package actor TrustService {
         } catch { log.warning("cannot save the list of registration authorities; it is kept in memory only: \(error)") }
     }
 
-    /// Logs skewed clocks once a minute. A node that reaches no peer checks its own clock, since a wrong one fails every handshake.
+    /// Logs skewed clocks once a minute.
     private func watchClocks() {
         guard mesh_monotonic_ns() >= clocksDueAt else { return }
         clocksDueAt = mesh_monotonic_ns() + 60_000_000_000
@@ -144,15 +146,23 @@ package actor TrustService {
                 "a clock is too far off for the mesh: correct it (timedatectl); node=\(node) aheadSeconds=\(seconds.rounded())"
             )
         }
-        guard !meshState.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }),
-            meshState.blocks.current == nil
-        else { return }
+    }
+
+    /// A wrong clock fails every handshake, and so does a revocation. So a node that reaches no peer asks one without a certificate.
+    private func askWhyAlone() {
+        let now = mesh_monotonic_ns()
+        guard !meshState.view.mesh.nodes.contains(where: { $0.id != me && $0.state == .alive }) else {
+            inquiry = InquirySchedule(now: now)
+            return
+        }
+        guard inquiry.takeTurn(now: now), meshState.blocks.current == nil, ownRevocation == nil else { return }
         Task(executorPreference: loop) {
             let former = await self.mesh.formerMemberAddresses
-            guard let address = self.recovery.addresses.filter({ !former.contains($0.description) }).randomElement() else {
-                return
-            }
-            _ = await self.recover(at: address, request: nil)
+            guard let address = self.recovery.addresses.filter({ !former.contains($0.description) }).randomElement(),
+                case .failure(let failure) = await self.recover(at: address, request: nil),
+                let statement = failure.revocation
+            else { return }
+            _ = await self.importStatements([Array(statement.utf8)], from: nil)
         }
     }
 
@@ -182,5 +192,22 @@ package actor TrustService {
         ownCheck = (digest, now + Self.ownCheckNanoseconds)
         guard let refusal = ownRevocation else { return }
         log.error("THIS NODE WAS REVOKED: all other nodes reject it; contact the federation's operator. \(refusal)")
+    }
+}
+
+/// When a node that is alone asks why: after a few seconds, and then ever more seldom.
+private struct InquirySchedule {
+    private static let maxPauseNanoseconds: UInt64 = 60_000_000_000
+
+    private var pauseNanoseconds = Readiness.settlingNanoseconds
+    private var lastAt: UInt64
+
+    init(now: UInt64) { lastAt = now }
+
+    mutating func takeTurn(now: UInt64) -> Bool {
+        guard now >= lastAt + pauseNanoseconds else { return false }
+        lastAt = now
+        pauseNanoseconds = min(2 * pauseNanoseconds, Self.maxPauseNanoseconds)
+        return true
     }
 }
