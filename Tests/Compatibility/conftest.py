@@ -11,6 +11,10 @@ from testkit.rigs.harness import PROGRAM
 pytest_plugins = ["testkit.isolation"]
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--life-seed", type=int, action="append", help="a long walk of test_life.py, in place of new ones")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     if not PROGRAM.exists():
         raise pytest.UsageError(f"{PROGRAM} is not built; scripts/test builds it")

@@ -1,6 +1,5 @@
-"""Sites come and go. LIFE_SEEDS="3 17" repeats those of the long walks."""
+"""Sites come and go. `-m long --life-seed N` repeats one of the long walks."""
 
-import os
 import random
 
 import pytest
@@ -13,7 +12,11 @@ from testkit.rigs.labs import Labs
 #: The first release with `meshnode share`.
 RELEASE = "28bc51b4"
 LONG_WALKS = 20
-SEEDS = [int(seed) for seed in os.environ.get("LIFE_SEEDS", "").split()]
+
+
+def pytest_generate_tests(metafunc):
+    if "seed" in metafunc.fixturenames:
+        metafunc.parametrize("seed", metafunc.config.option.life_seed or [None] * LONG_WALKS)
 
 
 @pytest.fixture
@@ -30,11 +33,10 @@ def test_a_short_walk(labs, released_programs):
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("seed", SEEDS or [None] * LONG_WALKS)
 def test_a_long_walk(labs, released_programs, seed):
     if seed is None:
         seed = random.randrange(1 << 32)
-    print(f"LIFE_SEEDS={seed}")
+    print(f"--life-seed {seed}")
     walk = Walk(labs, released_programs[RELEASE], seed)
     for _ in range(25):
         walk.step()
