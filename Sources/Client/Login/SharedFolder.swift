@@ -17,7 +17,7 @@ extension JoinFolder {
     package static var shared: JoinFolder? { forSharing.flatMap { $0.isComplete ? $0 : nil } }
 
     package var federationDirectory: String { "\(path)/\(identityPrefix)federation" }
-    /// That of the federation which `leave` has founded for the node, or else that of `share`.
+    /// The folder of the federation that `leave` has founded for the node, or else the one that `share` has made.
     fileprivate var ownFederationDirectory: String {
         let later = (try? NodeConfiguration.loadCore(path: configurationFile)).map {
             inFederation($0.federation).federationDirectory

@@ -33,7 +33,7 @@ package struct Recovery: Sendable {
         var refusal: String?
     }
 
-    /// The refusal of a revoked node, which may have been down or cut off when the others were told.
+    /// The refusal of a revoked node, which may have been down or cut off when its revocation spread.
     private struct Revoked: Codable {
         var error: [String: String]
         var revocation: String

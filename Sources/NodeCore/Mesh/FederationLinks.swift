@@ -21,7 +21,7 @@ actor FederationLinks {
         var lastContactAt: UInt64?
         /// Index of the gateway that last responded.
         var gateway = 0
-        /// That gateway's connection, for early polls. A regular poll dials again, which verifies both certificates.
+        /// The connection to the last gateway, for early polls. A regular poll dials again, which verifies both certificates.
         var upstream: Upstream?
         var isPolling = false
         /// Why the roots cannot be read, or the last poll failed.

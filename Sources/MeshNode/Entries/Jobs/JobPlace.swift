@@ -9,7 +9,7 @@ import Storage
 struct JobPlace {
     /// The name of the shared job, if it is one.
     let sharedJob: String?
-    /// That job's index in `sharedJobs`; nil for a new one.
+    /// The shared job's index in `sharedJobs`; nil for a new one.
     let index: Int?
     /// The GPUs of that job, if they are settled.
     let gpus: Int?
