@@ -159,6 +159,15 @@ final class JobModel: Sendable {
         state.hasChanged = true
     }
 
+    /// Ends a job, or lets go of a server that was attached by hand.
+    func cancel(_ name: String, reason: String) {
+        state.withLock {
+            $0.attachments[name]?.manual?.isReleased = true
+            $0.hasChanged = true
+        }
+        update { $0.onCancel(name, reason: reason) }
+    }
+
     /// Where a job's commands run.
     func scheduler(of job: Job) -> (access: SchedulerAccess, launcher: (any Launcher)?) {
         state.withLock { state in

@@ -166,11 +166,7 @@ extension JobsCapability {
     private func cancelJob(_ call: HTTPCall) async throws(APIError) {
         let (model, name) = try job(try await field("job", of: call))
         let actor = call.actor
-        model.state.withLock {
-            $0.attachments[name]?.manual?.isReleased = true
-            $0.hasChanged = true
-        }
-        model.update { $0.onCancel(name, reason: "\(actor) has cancelled it") }
+        model.cancel(name, reason: "\(actor) has cancelled it")
         audit.record(.operator, actor: actor, subject: "job \(name)", detail: "cancel")
         await call.json(JSONWriter.object { $0.field("job", name) })
     }

@@ -74,6 +74,14 @@ package final class JobsCapability: Capability {
         }
     }
 
+    /// A job accepts only the name and the issuer that its node had when it was submitted, so none can attach in another federation.
+    package func cancelJobsOfFormerFederation() {
+        for model in models {
+            let names = model.state.withLock { $0.planner.memory.jobs.map(\.name) + $0.attachments.keys }
+            for name in names.uniqued { model.cancel(name, reason: "the node has changed its federation") }
+        }
+    }
+
     package func start() {
         guard !models.isEmpty, !isRunning.exchange(true, ordering: .relaxed) else { return }
         guard startThread(name: "jobs", { self.drive() }) else {

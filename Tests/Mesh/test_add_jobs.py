@@ -12,6 +12,7 @@ from testkit.processes import wait_for
 from testkit.rigs.harness import run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, SERVER, Sites
 from testkit.rigs.lab import Lab, stand_in_ollama
+from testkit.rigs.labs import Labs
 from testkit.stand_ins.model_hub import model_files, write_model
 from testkit.standalone import slurm_stand_in
 
@@ -110,3 +111,20 @@ def test_any_nodes_file_takes_a_model_for_its_own_gpus_and_for_one_person(tmp_pa
         finally:
             assert run("remove", "tiny", "--config", node.path).returncode == 0
             wait_for("the job ends", lambda: not node.read("/mesh/jobs")["models"], SECONDS)
+
+
+def test_a_job_is_replaced_when_its_node_joins_or_leaves(tmp_path, model):
+    with Labs(tmp_path) as labs:
+        host, guest, _ = labs.all
+        host.share()
+        guest.share()
+        guest.run("add", *model, "--scheduler", "local")
+        try:
+            assert guest.ask("tiny").status_code == 200
+            guest.join(host)
+            assert guest.ask("tiny").status_code == 200
+            guest.run("federation", "leave")
+            assert guest.ask("tiny").status_code == 200
+        finally:
+            guest.run("remove", "tiny", "--force")
+            wait_for("the jobs end", lambda: not guest.read("/mesh/jobs")["models"], SECONDS)

@@ -1,3 +1,4 @@
+import Backends
 import Client
 import ClientSetup
 import Configuration
@@ -60,6 +61,9 @@ struct FederationEdit {
         if !previous.links.isEmpty, let roots = try? result().trust.caFile {
             let linked = previous.links.map(\.link.federation).listed
             warnings.append("its links work only if \(linked) link to \(name.federation), with the roots in \(roots)")
+        }
+        if previous.models.contains(where: { $0.job != nil }) {
+            warnings.append("its jobs know it by its old name: they are cancelled, and replaced as needed")
         }
         if name.site != previous.site, !settingsWithOldSite.isEmpty {
             warnings.append(

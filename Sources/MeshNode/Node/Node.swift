@@ -85,7 +85,7 @@ final class Node {
         self.configuration = configuration
         directoryLock = try StateDirectory.claim(configuration.stateDirectory)
         PendingRestore.run(in: configuration.stateDirectory, federation: configuration.federation, log: log)
-        let departure = FederationChange.isPending(configuration) ? DepartureNotice(pendingFor: configuration) : nil
+        let changesFederation = FederationChange.isPending(configuration)
         try FederationChange.complete(configuration, log: log)
         environment = try NodeEnvironment(configuration, log: log)
         for warning in configuration.warnings { log.warning(warning) }
@@ -101,6 +101,7 @@ final class Node {
         reloads.register(in: &registry)
         let server = APIServer(api, registry)
         let meshPort = parts.meshPort(list.federation, attachments: list.jobs.attachments, routes: registry.peerRoutes)
+        if changesFederation { list.jobs.cancelJobsOfFormerFederation() }
         for capability in capabilities { capability.start() }
         meshService = ports.openMesh(meshPort, securedBy: node.trust.serverTLS)
         // Clients wait, for a limited time, for the first poll of the node's own servers.
@@ -111,7 +112,7 @@ final class Node {
         for warning in stateWarnings { log.warning(warning) }
         announceAddress()
         list.mesh.maintainLinks(meshService)
-        if let departure { deliver(departure) }
+        if changesFederation, let notice = DepartureNotice(pendingFor: configuration) { deliver(notice) }
         log.info(
             "listening: API \(ports.apiURL), mesh \(ports.meshURL), \(environment.workers.count) loops, \(parts.local.backends.models.count) models"
         )
