@@ -174,7 +174,7 @@ private func invocation(_ line: String) throws -> Invocation {
         #expect(
             groups.map { $0[0] } == ["Use models:", "Run a node:", "Run a federation:", "Look at the mesh:", "Try it out:"])
         #expect(groups.allSatisfy { $0.count <= 6 })
-        #expect(text.contains("\n  login, logout, token, keys  ") && text.contains("\n  federation create, join  "))
+        #expect(text.contains("\n  login, logout, token, keys  ") && text.contains("\n  federation create, join, leave  "))
         #expect(text.split(separator: "\n").allSatisfy { $0.count <= 100 })
     }
 
