@@ -106,7 +106,7 @@ class Walk:
     # Steps
 
     def cut_power(self, site: Site, *command: object, stdin: str = "") -> bool:
-        """Sometimes kills a command and its node, and starts the node. Returns whether the command has ended instead."""
+        """Sometimes kills a command and its node, and starts the node. Returns true if the command ends first."""
         call, last = self.random.choice(KILL_POINTS)
         count = self.random.randint(1, last)
         if self.random.random() >= KILL_SHARE or not site.is_upgraded:
@@ -234,8 +234,9 @@ class Walk:
 
     def check_findings(self, site: Site) -> bool:
         findings = site.lab.findings()
-        down = [federation for federation, other in site.links.items() if other not in self.linked(site) or other.federation != federation]
-        required = [f"the link with {federation} is down" for federation in down] + ["is no longer a member"] * site.is_revoked
+        up = [other.federation for other in self.linked(site)]
+        required = [f"the link with {federation} is down" for federation in site.links if federation not in up]
+        required += ["is no longer a member"] * site.is_revoked
         lost = [other.lab.model for other in self.sites if site.is_revoked and other is not site]
         mixed = ["nodes run"] * any(not other.is_upgraded for other in self.fellows(site))
         allowed = [*required, *lost, *mixed, *site.missed]
