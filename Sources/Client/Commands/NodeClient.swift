@@ -111,7 +111,7 @@ package struct NodeClient {
 
     /// Describes a non-2xx response for the user.
     func explain(_ response: WebResponse) -> String {
-        let errorMessage = ErrorBody.message(response.body).map { Quoting.cut($0, scalars: 1000) }
+        let errorMessage = ErrorBody.message(response.body).map(Quoting.message)
         switch response.status {
         case 401:
             let reason = errorMessage.map { ": \($0)" } ?? ""

@@ -20,6 +20,14 @@ package enum Quoting {
         return text.unicodeScalars.count > scalars ? excerpt + "…" : excerpt
     }
 
+    private static let maxMessageScalars = 4000
+
+    /// Another program's message, safe for a terminal. Quotes and backslashes stay, so that its advice can be typed as it is printed.
+    package static func message(_ text: String) -> String {
+        let start = text.unicodeScalars.prefix(maxMessageScalars).map { $0 == "\"" || $0 == "\\" ? String($0) : escaped($0) }
+        return start.joined() + (text.unicodeScalars.count > maxMessageScalars ? "…" : "")
+    }
+
     /// Formats names as a list for a message.
     package static func list(_ names: [String]) -> String {
         names.isEmpty ? "none is defined" : names.map { json($0) }.joined(separator: ", ")
