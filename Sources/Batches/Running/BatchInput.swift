@@ -239,7 +239,8 @@ struct BatchLine {
             throw BatchFault("duplicate_field", parameter: field, error.reason)
         }
         guard let customID = members.customID else {
-            throw .missing("custom_id", "a string that identifies the request's result")
+            let advice = members.body == nil ? ". If the file is a table, give a model and a prompt (--model, --prompt)" : ""
+            throw .missing("custom_id", "a string that identifies the request's result\(advice)")
         }
         guard members.method == "POST" else {
             throw BatchFault("invalid_method", parameter: "method", "`method` must be POST")

@@ -9,6 +9,10 @@ struct BatchTable: Codable, Sendable, Equatable {
     var task: TableTask
     var format: TableFormat
     var header: [String]
+    /// Further rows of the header, such as a survey's questions.
+    var subheaders: [[String]]?
+    /// Whether the cells were fields of references or of JSON, where none of them was a formula.
+    var isFromRecords: Bool?
     var rowCount = 0
     /// Whether the cells were text in a workbook, where none of them was a formula.
     var isFromWorkbook = false
@@ -60,7 +64,7 @@ struct TablePage: Codable, Sendable {
     var isValid: Bool {
         let descriptionBytes = (JSONCoding.encode(table)?.count ?? 0) + (JSONCoding.encode(metadata)?.count ?? 0)
         return !rows.isEmpty && descriptionBytes <= Self.maxDescriptionBytes && table.header.count <= RecordReader.maxColumns
-            && table.task.columns.count <= TableTask.maxColumns
+            && table.task.columns.count <= TableTask.maxColumns && table.subheaders?.count ?? 0 <= TableLayout.maxDataRow
             && fields.values.allSatisfy { $0.isEmpty || $0.isLine(maximumBytes: Self.maxFieldBytes) }
     }
 }

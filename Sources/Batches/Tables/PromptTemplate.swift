@@ -12,7 +12,7 @@ struct PromptTemplate {
         for (written, name) in Self.pieces(of: text) {
             if let index = name.flatMap(columns.index) {
                 parts.append(.cell(index))
-            } else if let name, Self.looksLikeName(name) {
+            } else if let name, TableColumns.isCertainName(name) {
                 throw columns.error(for: name)
             } else {
                 parts.append(.text(written))
@@ -20,8 +20,10 @@ struct PromptTemplate {
         }
     }
 
-    /// What a text must mean as names of columns.
-    static func names(in text: String) -> [String] { pieces(of: text).compactMap(\.name).filter(looksLikeName) }
+    /// What a text may mean as names of columns: all in braces, except what begins as JSON does.
+    static func names(in text: String) -> [String] {
+        pieces(of: text).compactMap(\.name).filter { !$0.isBlank && !$0.drop(while: \.isWhitespace).hasPrefix("\"") }
+    }
 
     /// The indices of the columns that it names.
     var columns: [Int] { parts.compactMap { if case .cell(let index) = $0 { index } else { nil } } }
@@ -38,10 +40,6 @@ struct PromptTemplate {
             case .cell(let index): index < cells.count ? cells[index] : ""
             }
         }
-    }
-
-    private static func looksLikeName(_ text: String) -> Bool {
-        !text.isBlank && !text.utf8.contains { "\":".utf8.contains($0) }
     }
 
     /// - Returns: each piece as it is written and, if it is in braces, what they enclose.

@@ -5,7 +5,10 @@ struct ResultCSV {
     private static let quote = UInt8(ascii: "\"")
     private var separator: UInt8 { table.format.separator ?? UInt8(ascii: ",") }
 
-    var start: [UInt8] { TextEncoding.utf8Mark + line(own: table.header, new: table.newHeader) }
+    var start: [UInt8] {
+        let subheaders = (table.subheaders ?? []).map { TableRow(cells: $0, answer: TableAnswer()) }
+        return TextEncoding.utf8Mark + line(own: table.header, new: table.newHeader) + lines(subheaders)
+    }
 
     func lines(_ rows: [TableRow]) -> [UInt8] {
         rows.flatMap { line(own: table.cells(of: $0), new: table.newCells(of: $0)) }
@@ -13,9 +16,10 @@ struct ResultCSV {
 
     private func line(own: [String], new: [String]) -> [UInt8] {
         // A spreadsheet may be set to split at several separators.
-        let allSeparators = TableFormat.allCases.compactMap(\.separator)
+        let allSeparators = TableFormat.common.compactMap(\.separator)
         let formulas = FormulaGuard(separator: separator)
-        let ownFields = own.map { Self.field(table.isFromWorkbook ? formulas.asText($0) : $0, quotedFor: [separator]) }
+        let isText = table.isFromWorkbook || table.isFromRecords == true
+        let ownFields = own.map { Self.field(isText ? formulas.asText($0) : $0, quotedFor: [separator]) }
         let newFields = new.map { Self.field(formulas.asText($0), quotedFor: allSeparators) }
         return Array((ownFields + newFields).joined(separator: [separator])) + [13, 10]
     }

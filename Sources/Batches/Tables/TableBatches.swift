@@ -22,8 +22,7 @@ extension BatchesCapability {
         let task = try TableTask(options)
         var remaining = try options.optionalInteger("first_rows", in: 1...Int(Int32.max)) ?? .max
         var upload = try await TableUpload(request.file, options: options, names: task.namedColumns, self, call)
-        let layout = upload.reader.layout
-        var table = BatchTable(file: "", task: task, format: layout.format, header: layout.header)
+        var table = try await upload.table(for: task)
         table.isFromWorkbook = options["from_workbook"]?.truth ?? false
         return try await createBatch(of: table, try manifest(of: request, terms, call), terms, call) {
             () async throws(APIError) in

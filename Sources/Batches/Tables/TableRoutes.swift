@@ -17,14 +17,18 @@ extension BatchesCapability {
             "tablePreview", .post, "/v1/tables/preview", role: .user, handler: previewTable,
             .init(
                 .storedData, "Check an uploaded table, and get its columns and first rows",
-                text: "A column's `name` is what a prompt writes in braces. `bytes` is the size of all its cells.",
+                text: "A column's `name` is what a prompt writes in braces. `bytes` is the size of all its cells. "
+                    + "`notes` say how the file was read. "
+                    + "Each of `questions` is a guess: set its `field` in `table` to the `value` of a choice. "
+                    + "A batch needs that for those that are `required`.",
                 body: .init(
-                    schema: ["input_file_id": .text, "table": .optional(.object(Schema.tableLayout))],
+                    schema: ["input_file_id": .text, "table": .optional(.object(Schema.tablePreview))],
                     example: #"{"input_file_id":"file-…"}"#),
                 response: [
                     "format": .enumeration(TableFormat.self), "encoding": .enumeration(TextEncoding.self),
                     "header_row": .integer, "row_count": .integer, "columns": [["name": .text, "bytes": .integer]],
-                    "rows": [[.text]],
+                    "rows": [[.text]], "quotes": .enumeration(QuoteStyle.self), "data_row": .integer, "notes": [.text],
+                    "questions": [Schema.readingQuestion],
                 ]))
         registry.route(
             "batchTable", .get, "/v1/batches/{id}/table", role: .user, handler: sendTable,
@@ -57,11 +61,14 @@ extension BatchesCapability {
         guard let file = request["input_file_id"]?.text else {
             throw .invalidParameter("input_file_id", "`input_file_id` takes the id of an uploaded file")
         }
-        var upload = try await TableUpload(file, options: request["table"] ?? .null, names: [], self, call)
+        let options = request["table"] ?? .null
+        let prompts = [try options.optionalText("prompt"), try options.optionalText("system")].compactMap(\.self)
+        let wantedRows = try options.optionalInteger("first_rows", in: 1...Int(Int32.max)) ?? .max
+        var upload = try await TableUpload(file, options: options, names: prompts.flatMap(PromptTemplate.names), self, call)
         let layout = upload.reader.layout
         var first: [[String]] = []
         var columnBytes = layout.header.map { _ in 0 }
-        while let rows = try await upload.next() {
+        while upload.reader.rowCount < wantedRows, let rows = try await upload.next() {
             first += rows.prefix(Self.previewRows - first.count)
             for row in rows { for (index, cell) in row.enumerated() { columnBytes[index] += cell.utf8.count } }
         }
@@ -70,6 +77,10 @@ extension BatchesCapability {
                 root.field("format", layout.format.rawValue)
                 root.field("encoding", upload.reader.encoding.rawValue)
                 root.field("header_row", layout.headerRow)
+                root.field("data_row", layout.dataRow)
+                root.field("quotes", layout.quotes.rawValue)
+                root.field("notes", upload.reader.notes)
+                root.objects("questions", upload.questions) { Self.write($1, to: &$0) }
                 root.field("row_count", upload.reader.rowCount)
                 root.objects("columns", Array(zip(TableColumns(header: layout.header).names, columnBytes))) {
                     $0.field("name", $1.0)
@@ -79,6 +90,16 @@ extension BatchesCapability {
                     for row in first { list.array { for cell in Self.shortened(row) { $0.value(cell) } } }
                 }
             })
+    }
+
+    private static func write(_ question: ReadingQuestion, to object: inout JSONWriter) {
+        object.field("field", question.field)
+        object.field("text", question.text)
+        object.field("required", question.isRequired)
+        object.objects("choices", question.choices) {
+            $0.field("value", $1.value)
+            $0.field("text", $1.text)
+        }
     }
 
     private static func shortened(_ cells: [String]) -> [String] {
@@ -183,6 +204,19 @@ extension BatchesCapability {
 extension Schema {
     static let tableLayout: [(String, Schema)] = [
         ("format", .optional(.enumeration(TableFormat.self))), ("header_row", .optional(.integer)),
+        ("data_row", .optional(.integer)), ("encoding", .optional(.enumeration(TextEncoding.self))),
+        ("quotes", .optional(.enumeration(QuoteStyle.self))),
+    ]
+
+    /// With these, a preview reads a file as the batch will, and only as far.
+    fileprivate static let tablePreview: [(String, Schema)] =
+        tableLayout + [
+            ("model", .optional(.text)), ("prompt", .optional(.text)), ("system", .optional(.text)),
+            ("first_rows", .optional(.integer)),
+        ]
+
+    fileprivate static let readingQuestion: Schema = [
+        "field": .text, "text": .text, "required": .boolean, "choices": [["value": .text, "text": .text]],
     ]
 
     static let table = Schema.object(

@@ -1,32 +1,16 @@
-/// How a text is divided into rows and cells.
-enum TableFormat: String, CaseIterable, Codable, Sendable {
-    // If several separators suit a file equally, the first has it: the later ones are more common within cells.
-    case tab, semicolon, comma, pipe
-    /// One column, whose cells may be quoted.
-    case column
-    /// One cell a line, without quotes and without a header.
-    case lines
-
-    var separator: UInt8? {
-        switch self {
-        case .tab: 9
-        case .semicolon: UInt8(ascii: ";")
-        case .comma: UInt8(ascii: ",")
-        case .pipe: UInt8(ascii: "|")
-        case .column, .lines: nil
-        }
-    }
-}
-
 /// A row of a file that is not empty.
 struct TableRecord: Equatable {
     /// The row's number in a spreadsheet, from 1.
     let number: Int
     var cells: [String]
+    var beginsWithQuote = false
 
     /// The number of cells up to the last one that has text.
     var extent: Int { cells.lastIndex { !$0.isBlank }.map { $0 + 1 } ?? 0 }
     var filledCells: Int { cells.count { !$0.isBlank } }
+    /// Sentences in a single column also have commas, but a space follows each.
+    var isProse: Bool { cells.dropFirst().contains { $0.hasPrefix(" ") } }
+    var excerpt: String { cells.filter { !$0.isBlank }.joined(separator: " | ").excerpt }
 }
 
 extension String {
@@ -40,6 +24,7 @@ struct RecordReader {
     private enum State {
         case plain
         case quoted
+        case afterBackslash
         /// After a quote within quotes, and this many spaces. The next byte tells whether it has closed the cell.
         case afterQuote(spaces: Int)
     }
@@ -50,22 +35,24 @@ struct RecordReader {
 
     private static let quote = UInt8(ascii: "\"")
     private static let space = UInt8(ascii: " ")
+    private static let backslash = UInt8(ascii: "\\")
 
     private let separator: UInt8?
-    private let hasQuotes: Bool
+    private let quotes: QuoteStyle
     private var state = State.plain
     private var number = 1
     private var cells: [String] = []
     private var cell: [UInt8] = []
     private var rowBytes = 0
+    private var beginsWithQuote = false
     /// Whether the cell has nothing but spaces so far, and how many stood before its opening quote.
     private var isAtCellStart = true
     private var spacesBeforeQuote = 0
     private var followsCarriageReturn = false
 
-    init(_ format: TableFormat) {
+    init(_ format: TableFormat, quotes: QuoteStyle = .doubled) {
         separator = format.separator
-        hasQuotes = format != .lines
+        self.quotes = quotes
     }
 
     /// Appends the records that these bytes complete, also if it throws.
@@ -78,6 +65,10 @@ struct RecordReader {
             try check(byte)
             switch state {
             case .plain: try takePlain(byte, &records)
+            case .quoted where byte == Self.backslash && quotes == .backslash: state = .afterBackslash
+            case .afterBackslash:
+                cell += byte == Self.quote ? [byte] : [Self.backslash, byte]
+                state = .quoted
             case .quoted: if byte == Self.quote { state = .afterQuote(spaces: 0) } else { cell.append(byte) }
             case .afterQuote(let spaces): try takeAfterQuote(byte, spaces: spaces, &records)
             }
@@ -85,8 +76,10 @@ struct RecordReader {
     }
 
     mutating func finish(into records: inout [TableRecord]) throws(TableError) {
-        if case .quoted = state { throw unclosedQuote }
-        try endRow(&records)
+        switch state {
+        case .quoted, .afterBackslash: throw unclosedQuote
+        case .plain, .afterQuote: try endRow(&records)
+        }
     }
 
     private mutating func check(_ byte: UInt8) throws(TableError) {
@@ -108,7 +101,8 @@ struct RecordReader {
         } else if endsCell(byte) {
             followsCarriageReturn = byte == 13
             try endRow(&records)
-        } else if byte == Self.quote, isAtCellStart, hasQuotes {
+        } else if byte == Self.quote, isAtCellStart, quotes != .text {
+            if cells.isEmpty { beginsWithQuote = true }
             spacesBeforeQuote = cell.count
             cell.removeAll(keepingCapacity: true)
             isAtCellStart = false
@@ -125,7 +119,7 @@ struct RecordReader {
             state = .quoted
             return
         }
-        if byte == Self.space {
+        if byte == Self.space, byte != separator {
             state = .afterQuote(spaces: spaces + 1)
             return
         }
@@ -148,7 +142,8 @@ struct RecordReader {
         TableError(
             "unclosed_quote",
             "row \(number), column \(cells.count + 1) begins with a quote that is not closed at the cell's end: "
-                + "close it, and write a quote within the cell twice")
+                + "close it, and write a quote within the cell twice. If quotes are text or follow a backslash, set `quotes`"
+        )
     }
 
     private mutating func endCell() throws(TableError) {
@@ -162,8 +157,11 @@ struct RecordReader {
 
     private mutating func endRow(_ records: inout [TableRecord]) throws(TableError) {
         try endCell()
-        if !cells.allSatisfy(\.isBlank) { records.append(TableRecord(number: number, cells: cells)) }
+        if !cells.allSatisfy(\.isBlank) {
+            records.append(TableRecord(number: number, cells: cells, beginsWithQuote: beginsWithQuote))
+        }
         cells = []
+        beginsWithQuote = false
         number += 1
         rowBytes = 0
     }

@@ -7,4 +7,11 @@ struct TableError: Error, Equatable {
         self.code = code
         self.message = message
     }
+
+    /// - Parameter place: such as `line 3`.
+    static func mixed(_ format: TableFormat, with other: String, at place: String) -> TableError {
+        TableError(
+            "mixed_formats",
+            "the file is read as \(format.title), but \(other) begins at \(place): give each format a file of its own")
+    }
 }

@@ -1,11 +1,14 @@
 /// Reads the rows below a table's header from the pieces of its file. None has more cells than the header.
 struct TableReader {
     let encoding: TextEncoding
-    let layout: TableLayout
+    private(set) var layout: TableLayout
     private(set) var rowCount = 0
     private let maxRows: Int
     private var decoder: TextDecoder
     private var records: RecordReader
+    /// Takes the place of `records` if the format has named fields.
+    private var fields: FieldReader?
+    private let isFormatGuessed: Bool
     private var bytesToSkip: Int
 
     /// - Parameters:
@@ -18,9 +21,25 @@ struct TableReader {
         self.encoding = encoding
         self.maxRows = maxRows
         decoder = TextDecoder(encoding)
-        records = RecordReader(layout.format)
+        records = RecordReader(layout.format, quotes: layout.quotes)
+        fields = layout.format.hasNamedFields ? FieldReader(layout.format) : nil
+        isFormatGuessed = hints.format == nil
         bytesToSkip = layout.skippedBytes
     }
+
+    /// How the file was read so far. The first note has its format and its encoding.
+    var notes: [String] {
+        let quotes =
+            switch layout.quotes {
+            case .backslash: " A quote within a cell follows a backslash."
+            case .text where layout.format.separator != nil: " Quotes are text."
+            default: ""
+            }
+        return ["Read as \(layout.format.title), in \(encoding.rawValue).\(quotes)"] + layout.notes + (fields?.notes ?? [])
+    }
+
+    /// Records that name their fields have their whole header only at the file's end. This takes it from a reader that has got there.
+    mutating func takeHeader(from finished: TableReader) { layout.header = finished.layout.header }
 
     /// Returns the rows that a piece completes.
     mutating func consume(_ piece: [UInt8], isLast: Bool) throws(TableError) -> [[String]] {
@@ -28,20 +47,35 @@ struct TableReader {
         var found: [TableRecord] = []
         var failure: TableError?
         do throws(TableError) {
-            try records.consume(text.dropFirst(bytesToSkip), into: &found)
-            if isLast { try records.finish(into: &found) }
+            if fields == nil {
+                try records.consume(text.dropFirst(bytesToSkip), into: &found)
+                if isLast { try records.finish(into: &found) }
+            } else {
+                try fields?.consume(text[...], into: &found)
+                if isLast { try fields?.finish(into: &found) }
+            }
         } catch { failure = error }
+        if let header = fields?.header, header.count > layout.header.count { layout.header = header }
         bytesToSkip = max(0, bytesToSkip - text.count)
         // An earlier row's error comes first.
         var rows: [[String]] = []
-        for record in found where record.number > layout.headerRow { rows.append(try row(of: record)) }
+        for record in found where record.number >= layout.dataRow { rows.append(try row(of: record)) }
         if let failure { throw failure }
-        if isLast, rowCount == 0 { throw TableError("empty_file", "the table has no row below its header") }
+        if isLast, rowCount == 0 || layout.header.isEmpty {
+            let what =
+                fields == nil ? "the table has no row below its header" : "the file has no record in \(layout.format.title)"
+            throw TableError("empty_file", what)
+        }
         return rows
     }
 
     /// A row may lack its last cells. They are added when the result is written, so that short rows of a wide table stay small.
     private mutating func row(of record: TableRecord) throws(TableError) -> [String] {
+        if isFormatGuessed, fields == nil, record.cells.count == 1, !record.beginsWithQuote,
+            ["TY  - ", "PMID- ", "FN Clarivate", "FN Thomson"].contains(where: record.cells[0].hasPrefix)
+        {
+            throw .mixed(layout.format, with: "an export of references", at: "row \(record.number)")
+        }
         let width = layout.header.count
         guard record.extent <= width else {
             throw TableError(

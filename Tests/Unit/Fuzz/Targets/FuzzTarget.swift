@@ -6,7 +6,7 @@ enum FuzzTarget: String, CaseIterable {
     case translation, rewriting
     case json, json5, token, gossip, difference
     case pickle, result, failure, frames
-    case table
+    case table, records
 
     /// - Throws: if the input breaks a rule that must hold for any input.
     func run(_ input: [UInt8]) throws {
@@ -29,6 +29,7 @@ enum FuzzTarget: String, CaseIterable {
         case .failure: try FailureTarget.run(input)
         case .frames: try FramesTarget.run(input)
         case .table: try TableTarget.run(input)
+        case .records: try RecordsTarget.run(input)
         }
     }
 }

@@ -6,16 +6,20 @@ enum TableTarget {
         let encoding = try readInAnyPieces(input) { pieces in
             var survey = EncodingSurvey()
             for piece in pieces { survey.consume(Array(piece)) }
+            try check(survey.question?.choices.isEmpty != true, "a question has choices")
             return TextEncoding.utf16(ofStart: input) ?? (try? survey.finish())
         }
+        var hints = TableLayout.Hints()
+        hints.quoteSurvey.consume(input)
         guard let encoding,
-            let reader = try? TableReader(start: input, isWhole: true, encoding: encoding, .init(), maxRows: 1000)
+            let reader = try? TableReader(start: input, isWhole: true, encoding: encoding, hints, maxRows: 1000)
         else { return }
         let names = TableColumns(header: reader.layout.header).names
         try check(Set(names.map(TableColumns.key)).count, equals: names.count, "each column has a name of its own")
 
         let outcome = try readInAnyPieces(input) { pieces in Outcome { try read(pieces, with: reader) } }
-        guard let rows = outcome.value, !rows.isEmpty else { return }
+        // `RecordsTarget` has the rules for records whose header grows as they are read.
+        guard let rows = outcome.value, !rows.isEmpty, !reader.layout.format.hasNamedFields else { return }
         try check(rows.allSatisfy { $0.count <= names.count }, "no row is wider than the header")
         var again = RecordReader(.semicolon)
         var records: [TableRecord] = []
