@@ -12,13 +12,28 @@ extension OptionSpecification {
     static let columns = OptionSpecification(
         name: "--columns", value: .text, placeholder: "A,B", summary: "values to extract, each into a column of its own")
     static let tableFormat = OptionSpecification(
-        name: "--format", value: .choice(["comma", "semicolon", "tab", "pipe", "column", "lines"]), placeholder: "FORMAT",
-        summary: "what divides the cells (default: detected)")
+        name: "--format",
+        value: .choice(["comma", "semicolon", "tab", "pipe", "column", "lines", "space", "ris", "pubmed", "wos", "jsonl"]),
+        placeholder: "FORMAT",
+        summary: "what divides the cells, or the kind of export (default: detected)")
     static let headerRow = OptionSpecification(
         name: "--header-row", value: .integer(0...100), placeholder: "N",
         summary: "the header's row, or 0 for none (default: detected)")
+    static let dataRow = OptionSpecification(
+        name: "--data-row", value: .integer(1...200), placeholder: "N", summary: "the first row to ask (default: detected)")
+    static let tableEncoding = OptionSpecification(
+        name: "--encoding", value: .text, placeholder: "NAME", summary: "such as UTF-8 or Windows-1250 (default: detected)")
+    static let tableQuotes = OptionSpecification(
+        name: "--quotes", value: .choice(["doubled", "backslash", "text"]), placeholder: "STYLE",
+        summary: "how a quote within a cell is written (default: detected)")
     static let firstRows = OptionSpecification(
         name: "--first-rows", value: .integer(1...10_000_000), placeholder: "N", summary: "try only this many rows")
+
+    /// How the file is read, each with the member of `table` that it sets.
+    static let reading: [(field: String, option: OptionSpecification)] = [
+        ("format", tableFormat), ("encoding", tableEncoding), ("quotes", tableQuotes), ("header_row", headerRow),
+        ("data_row", dataRow),
+    ]
 
     /// Each with the field of a chat request that it sets.
     static let sampling: [(field: String, option: OptionSpecification)] = [
@@ -51,6 +66,6 @@ extension OptionSpecification {
         ),
     ]
 
-    static let tableOptions =
-        [tableModel, prompt, systemPrompt, choices, columns] + sampling.map(\.option) + [tableFormat, headerRow, firstRows]
+    static let tableOptions: [OptionSpecification] =
+        [tableModel, prompt, systemPrompt, choices, columns] + (sampling + reading).map(\.option) + [firstRows]
 }

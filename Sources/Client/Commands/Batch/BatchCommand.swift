@@ -31,7 +31,10 @@ package enum BatchCommand {
             "input_file_id": .string(file.id), "endpoint": .string(endpoint), "completion_window": .string("24h"),
         ])
         if let metadata { request = request.with("metadata", .dictionary(metadata.map { WirePair($0, .string($1)) })) }
-        if let table { request = request.with("table", table) }
+        if let table {
+            let review = TableReview(client: client, fileID: file.id, timeoutSeconds: creationTimeoutSeconds)
+            request = request.with("table", try review.settle(table))
+        }
         try report(try create(request, at: path, client, invocation), client, invocation)
     }
 

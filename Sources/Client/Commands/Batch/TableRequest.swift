@@ -11,13 +11,16 @@ enum TableRequest {
             throw CommandFailure(
                 exitCode: 2, message: "batch submit: \(given.name) needs --model; meshnode models lists them")
         }
-        return object([
+        var table = object([
             "model": value(.tableModel, invocation), "parameters": parameters(invocation),
             "prompt": value(.prompt, invocation), "system": value(.systemPrompt, invocation),
             "choices": invocation.text(.choices).map(names), "columns": invocation.text(.columns).map(names),
-            "format": value(.tableFormat, invocation), "header_row": value(.headerRow, invocation),
             "first_rows": value(.firstRows, invocation),
         ])
+        for (field, option) in OptionSpecification.reading {
+            if let value = value(option, invocation) { table = table.with(field, value) }
+        }
+        return table
     }
 
     static func forRetry(_ invocation: Invocation) -> WireValue {
