@@ -157,6 +157,9 @@ static const struct {
     {"user/page.css", TEXT {
         #embed "Page/user/page.css" suffix(, 0)
     }},
+    {"user/reading.js", TEXT {
+        #embed "Page/user/reading.js" suffix(, 0)
+    }},
     {"user/session.js", TEXT {
         #embed "Page/user/session.js" suffix(, 0)
     }},

@@ -7,8 +7,9 @@ import { compact, count, plural } from "../format.js";
 import { bar, errorMessage, field, section, selectField } from "../parts.js";
 import { sortByState } from "./catalog.js";
 import { destination } from "./labels.js";
+import { howItWasRead } from "./reading.js";
 import {
-    TRIAL_ROWS, changeLayout, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, tryRows,
+    TRIAL_ROWS, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, tryRows,
 } from "./table.js";
 
 /**
@@ -20,10 +21,6 @@ import {
  * @typedef {(batch: import("../batch.js").Batch) => void} OnCreated
  */
 
-const FORMATS = [
-    ["", "detect"], ["comma", "commas"], ["semicolon", "semicolons"], ["tab", "tabs"], ["pipe", "vertical bars"],
-    ["column", "nothing: one column"], ["lines", "nothing: one prompt a line"],
-];
 const ANSWER_KINDS = [["text", "free text"], ["choices", "one of several choices"], ["columns", "several values, each in a column"]];
 /** @type {Record<string, string[] | undefined>} */
 const NAME_FIELDS = { choices: ["Choices, with commas", "yes, no, unclear"], columns: ["Values, with commas", "dose, unit"] };
@@ -83,18 +80,12 @@ const firstRows = ({ columns, rows, row_count: rowCount }) => [
 ];
 
 /** @param {Table} table */
-function layoutFields({ sheets, sheet, layout, preview, fileId, activity }) {
+function sheetField({ sheets, sheet, activity }) {
     /** @param {{ target: HTMLInputElement }} event */
-    const onchange = ({ target: { name, value } }) => {
-        if (name === "sheet") chooseSheet(Number(value));
-        else changeLayout({ [name]: value === "" ? null : name === "format" ? value : Number(value) });
-    };
+    const onchange = ({ target }) => chooseSheet(Number(target.value));
     const sheetOptions = [...sheet === undefined ? [["", "choose one"]] : [], ...sheets?.map(({ name }, index) => [index, name]) ?? []];
     return h("fieldset", { class: "filter", disabled: Boolean(activity), onchange },
-        sheets && sheets.length > 1 && selectField("Which sheet?", "sheet", sheetOptions, sheet ?? ""),
-        fileId && !sheets && selectField("Cells are divided by", "format", FORMATS, preview?.format ?? layout.format ?? ""),
-        fileId && preview?.format !== "lines" && field("Row of the headings (0: none)", "header_row",
-            { type: "number", min: 0, max: 100, value: preview?.header_row ?? layout.header_row ?? "" }));
+        sheets && sheets.length > 1 && selectField("Which sheet?", "sheet", sheetOptions, sheet ?? ""));
 }
 
 /** @param {string} text */
@@ -225,9 +216,10 @@ function promptForm({ activity, trial }, preview, { models, quotas }, onCreated)
 export function tableForm(table, offer, onCreated) {
     const { name, preview, activity, share, problem } = table;
     return section(name,
-        layoutFields(table),
+        sheetField(table),
+        howItWasRead(table),
         h("div", {}, preview && firstRows(preview)),
-        preview && promptForm(table, preview, offer, onCreated),
+        preview && !preview.questions.length && promptForm(table, preview, offer, onCreated),
         h("div", { "data-key": "status" },
             activity && activity !== "Trying" && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
             problem && errorMessage(problem),

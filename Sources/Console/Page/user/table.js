@@ -11,9 +11,8 @@ import { isZip, openWorkbook } from "./workbook.js";
 /**
  * @typedef {import("../batch.js").Batch} Batch
  * @typedef {{ model: string, prompt: string, system: string, parameters: object }} Task
- * @typedef {{ format?: string | null, header_row?: number | null }} Layout
- * @typedef {{ format: string, header_row: number, row_count: number, columns: { name: string, bytes: number }[], rows: string[][]
- *     }} Preview
+ * @typedef {import("./reading.js").Layout} Layout
+ * @typedef {import("./reading.js").Reading & { row_count: number, columns: { name: string, bytes: number }[], rows: string[][] }} Preview
  * @typedef {{ header: string[], new_header: string[], rows: { cells: string[], new_cells: string[] }[] }} Results
  * @typedef {{ batch: Batch, task: Task, results?: Results }} Trial
  */
@@ -150,7 +149,7 @@ export function openTable(file) {
 /** @param {number} index */
 export const chooseSheet = index => step("Reading", table => sendSheet(table, index));
 
-/** @param {Layout} change `format` or `header_row` */
+/** @param {Layout} change */
 export const changeLayout = change => step("Reading", table => {
     table.layout = { ...table.layout, ...change };
     return readPreview(table);
@@ -166,7 +165,10 @@ const createBatch = (table, task, fields) => read("/v1/batches", {
     method: "POST", headers: labelHeaders(),
     body: {
         input_file_id: table.fileId, endpoint: "/v1/chat/completions", ...fields,
-        table: { ...task, format: table.preview?.format, header_row: table.preview?.header_row, from_workbook: table.sheets !== undefined },
+        table: {
+            ...task, ...table.layout, format: table.preview?.format, header_row: table.preview?.header_row,
+            from_workbook: table.sheets !== undefined,
+        },
     },
 });
 

@@ -16,7 +16,7 @@ import { onOtherUser } from "./work.js";
  *     controller during its upload, and then a problem or a batch.
  */
 
-const START_BYTES = 256;
+const START_BYTES = 65_536;
 
 /**
  * The files of the last drop.
@@ -34,11 +34,16 @@ onOtherUser(() => {
 addEventListener("beforeunload", event => isUploading() && event.preventDefault());
 
 /**
- * Byte order marks, and the zero bytes of UTF-16, may stand before the first brace.
+ * Tells requests, also faulty ones, from JSON Lines that are a table.
  * @param {File} file
  */
-const hasRequests = async file => /\.(jsonl?|ndjson)$/i.test(file.name)
-    || /^[\s\0\ufffd]*\{[\s\0]*"/.test(await file.slice(0, START_BYTES).text());
+async function hasRequests(file) {
+    // Without its zero bytes and its byte order mark, UTF-16 has the same names.
+    const start = (await file.slice(0, START_BYTES).text()).replace(/[\0\ufffd]/g, "").trimStart();
+    if (!/^[[{]/.test(start)) return false;
+    const signs = [/"custom_id"\s*:/, /"(body|params)"\s*:\s*\{/, /"url"\s*:\s*"\\?\/v1/, /"body"\s*:\s*\{\s*"(model|messages|input)"/];
+    return signs.filter(sign => sign.test(start)).length > 1;
+}
 
 /**
  * @param {File} file

@@ -1,0 +1,69 @@
+// How the node has read a file: what it took, what it left out, what it asks, and the fields that change it.
+
+import { h } from "../dom.js";
+import { field, selectField } from "../parts.js";
+import { changeLayout } from "./table.js";
+
+/**
+ * @typedef {Record<string, string | number | null | undefined>} Layout the members of a request's `table` that say how to read its file
+ * @typedef {{ field: string, text: string, choices: { value: string, text: string }[] }} Question
+ * @typedef {{ format: string, encoding: string, quotes: string, header_row: number, data_row: number, notes: string[],
+ *     questions: Question[] }} Reading
+ */
+
+const DETECT = ["", "detect"];
+const SEPARATED_FORMATS = [
+    ["comma", "commas"], ["semicolon", "semicolons"], ["tab", "tabs"], ["pipe", "vertical bars"], ["space", "spaces"],
+    ["column", "one column"],
+];
+const OTHER_FORMATS = [
+    ["lines", "one prompt a line"], ["ris", "RIS"], ["pubmed", "PubMed"], ["wos", "Web of Science"], ["jsonl", "JSON Lines"],
+];
+const ENCODINGS = [
+    ["UTF-8"], ["UTF-16LE"], ["UTF-16BE"], ["Windows-1252", "Western"], ["Windows-1250", "Central European"],
+    ["ISO-8859-2", "Central European"], ["Windows-1254", "Turkish"], ["Windows-1257", "Baltic"], ["Windows-1251", "Cyrillic"],
+    ["Windows-1253", "Greek"], ["MacRoman"],
+].map(([name, script]) => [name, script ? `${name} (${script})` : name]);
+const QUOTES = [["doubled", 'doubled: ""'], ["backslash", 'after a backslash: \\"'], ["text", "plain text"]];
+
+/** @param {{ name: string, value: string }} answer */
+function change({ name, value }) {
+    // Rows that were chosen for another format or header no longer apply.
+    const outdated = { format: { header_row: null, data_row: null }, header_row: { data_row: null } }[name];
+    const typed = name.endsWith("_row") ? Number(value) : value;
+    changeLayout({ ...outdated, [name]: value === "" ? null : typed });
+}
+
+/** @param {Question} question */
+const questionBox = ({ field: name, text, choices }) => h("div", { class: "notice", role: "alert" }, h("p", {}, text),
+    choices.map(choice => h("p", {},
+        h("button", { type: "button", onclick: () => change({ name, value: choice.value }) },
+            name.endsWith("_row") ? `Row ${choice.value}` : choice.value),
+        " ", h("bdi", {}, choice.text))));
+
+/**
+ * @param {Layout | Reading} values
+ * @param {boolean} isText whether the user's file is text, and not a workbook
+ */
+function fields(values, isText) {
+    const hasHeader = !OTHER_FORMATS.some(([format]) => format === values.format);
+    return h("div", { class: "filter", onchange: (/** @type {{ target: HTMLInputElement }} */ event) => change(event.target) },
+        isText && selectField("Format", "format", [DETECT, ...SEPARATED_FORMATS, ...OTHER_FORMATS], values.format ?? ""),
+        isText && selectField("Encoding", "encoding", [DETECT, ...ENCODINGS], values.encoding ?? ""),
+        isText && hasHeader && selectField("Quotes in a cell are", "quotes", [DETECT, ...QUOTES], values.quotes ?? ""),
+        hasHeader && field("Row of the headings (0: none)", "header_row",
+            { type: "number", min: 0, max: 100, value: values.header_row ?? "" }),
+        hasHeader && field("The data begins in row", "data_row", { type: "number", min: 1, max: 200, value: values.data_row ?? "" }));
+}
+
+/** @param {import("./table.js").Table} table */
+export function howItWasRead({ fileId, sheets, layout, preview, activity }) {
+    const [fileNote, ...notes] = preview?.notes ?? [];
+    const [question] = preview?.questions ?? [];
+    const settings = fields(preview ?? layout, !sheets);
+    return h("fieldset", { class: "reading", "data-key": "reading", disabled: Boolean(activity) }, fileId && [
+        h("ul", {}, (sheets || !fileNote ? notes : [fileNote, ...notes]).map(note => h("li", {}, note))),
+        h("details", {}, h("summary", {}, "Change how the file is read"), settings),
+        question && questionBox(question),
+    ]);
+}
