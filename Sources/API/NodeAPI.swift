@@ -95,6 +95,8 @@ package final class NodeAPI: Sendable {
     package let registry = Snapshot(Registry())
     /// Whether the operator offers the users' page; replaced by a reload.
     package let servesUserPage = Snapshot(false)
+    /// The limit of a table's rows, which the users' page checks before it reads a workbook. Nil if this node has no batches.
+    package let maxTableRows = Snapshot<Int?>(nil)
     package let callbackCounters = CallbackCounters()
     package let events = EventBuffer(firstID: mesh_realtime_ns() / 1000)
     /// The number of in-flight client requests.

@@ -336,7 +336,12 @@ extension Schema {
         "mesh": .object(
             batchProgress + [
                 ("failure", .optional(.text)),
-                ("table", .optional(["rows": .integer, "format": .enumeration(TableFormat.self)])),
+                (
+                    "table",
+                    .optional([
+                        "rows": .integer, "format": .enumeration(TableFormat.self), "from_workbook": .optional(.boolean),
+                    ])
+                ),
             ]),
     ]
 

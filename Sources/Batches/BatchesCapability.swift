@@ -16,6 +16,7 @@ package struct BatchesCapability: Capability {
         self.node = node
         manager = Self.makeManager(
             node.environment.configuration, workers: node.environment.workers, log: node.environment.log)
+        api.maxTableRows.replace(with: manager?.settings.lines)
     }
 
     package func register(in registry: inout Registry) {

@@ -92,6 +92,7 @@ package struct UserPageCapability: Capability {
                 root.field("about", page.about)
                 root.field("contact", page.contact)
                 root.field("recommendedModel", page.recommendedModel.map { api.routes(of: $0)?.id ?? $0 })
+                root.field("maxTableRows", api.maxTableRows.current)
                 root.objects("logins", api.webLogins) { item, login in
                     item.field("name", login.name)
                     item.field("title", login.title)
@@ -202,7 +203,7 @@ extension NamedRule {
 extension Schema {
     fileprivate static let site: Schema = [
         "at": .time, "site": .text, "title": .text, "about": .maybe(.text), "contact": .maybe(.text),
-        "recommendedModel": .maybe(.text),
+        "maxTableRows": .maybe(.integer), "recommendedModel": .maybe(.text),
         "logins": [["name": .text, "title": .text]], "certificate": certificate,
         "models": .maybe([
             ["id": .text, "state": modelState, "sites": [["site": .text, "state": modelState, "maintenance": maintenance]]]

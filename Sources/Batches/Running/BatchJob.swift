@@ -237,6 +237,7 @@ extension BatchJob {
                 $0.object("table") {
                     $0.field("rows", table.rowCount)
                     $0.field("format", table.format.rawValue)
+                    if table.isFromWorkbook { $0.field("from_workbook", true) }
                 }
             }
         }

@@ -16,6 +16,10 @@ struct BatchTable: Codable, Sendable, Equatable {
     var rowCount = 0
     /// Whether the cells were text in a workbook, where none of them was a formula.
     var isFromWorkbook = false
+    /// The page's note on which cells of the workbook were numbers and dates. The node only stores it.
+    var cellTypes: String?
+
+    static let maxCellTypesBytes = 32 << 10
 
     /// The headings of the new columns. One that is taken gets a suffix.
     var newHeader: [String] {

@@ -1,13 +1,18 @@
+import Host
+
 /// Writes a table with its answers, as CSV that Excel opens (RFC 4180, in UTF-8 with a byte order mark).
 struct ResultCSV {
     let table: BatchTable
+    /// Writes each row as a JSON array instead. No spreadsheet runs that, so its cells need no apostrophes.
+    var isJSONLines = false
 
     private static let quote = UInt8(ascii: "\"")
     private var separator: UInt8 { table.format.separator ?? UInt8(ascii: ",") }
 
     var start: [UInt8] {
         let subheaders = (table.subheaders ?? []).map { TableRow(cells: $0, answer: TableAnswer()) }
-        return TextEncoding.utf8Mark + line(own: table.header, new: table.newHeader) + lines(subheaders)
+        let mark = isJSONLines ? [] : TextEncoding.utf8Mark
+        return mark + line(own: table.header, new: table.newHeader) + lines(subheaders)
     }
 
     func lines(_ rows: [TableRow]) -> [UInt8] {
@@ -15,6 +20,7 @@ struct ResultCSV {
     }
 
     private func line(own: [String], new: [String]) -> [UInt8] {
+        if isJSONLines { return (JSONCoding.encode(own + new) ?? []) + [10] }
         // A spreadsheet may be set to split at several separators.
         let allSeparators = TableFormat.common.compactMap(\.separator)
         let formulas = FormulaGuard(separator: separator)

@@ -24,6 +24,10 @@ extension BatchesCapability {
         var upload = try await TableUpload(request.file, options: options, names: task.namedColumns, self, call)
         var table = try await upload.table(for: task)
         table.isFromWorkbook = options["from_workbook"]?.truth ?? false
+        table.cellTypes = try options.optionalText("cell_types")
+        guard JSONCoding.encode(table.cellTypes)?.count ?? 0 <= BatchTable.maxCellTypesBytes else {
+            throw .invalidTableField("cell_types", "a string of at most \(BatchTable.maxCellTypesBytes) bytes")
+        }
         return try await createBatch(of: table, try manifest(of: request, terms, call), terms, call) {
             () async throws(APIError) in
             guard remaining > 0, let rows = try await upload.next()?.prefix(remaining) else { return nil }

@@ -35,14 +35,19 @@ extension BatchesCapability {
             .init(
                 .storedData, "Download a batch's table, with the answers that it has so far",
                 query: [
-                    .init(name: "preview", text: "only this many rows, as JSON", schema: .count(1...Self.maxPreviewRows))
+                    .init(name: "preview", text: "only this many rows, as JSON", schema: .count(1...Self.maxPreviewRows)),
+                    .init(
+                        name: "format", text: "`jsonl`: each row as an array of its unchanged cells",
+                        schema: .word(["csv", "jsonl"])),
                 ],
                 responses: [
                     .init(type: "text/csv", schema: .text),
+                    .init(type: "application/jsonl", schema: .text),
                     .init(
                         type: "application/json",
                         schema: [
                             "header": [.text], "new_header": [.text], "rows": [["cells": [.text], "new_cells": [.text]]],
+                            "cell_types": .optional(.text),
                         ]),
                 ]))
         registry.route(
@@ -145,11 +150,13 @@ extension BatchesCapability {
     /// `GET /v1/batches/{id}/table`.
     private func sendTable(_ call: HTTPCall) async throws(APIError) {
         if let count = call.exchange.query("preview") { return try await sendPreview(ofRows: count, call) }
+        let format = call.exchange.query("format") ?? "csv"
+        guard ["csv", "jsonl"].contains(format) else { throw .invalidParameter("format", "`format` takes csv or jsonl") }
         var page = try await tablePage(at: 0, call)
-        let csv = ResultCSV(table: page.table)
+        let csv = ResultCSV(table: page.table, isJSONLines: format == "jsonl")
         let exchange = call.exchange
         exchange.startResponse(200)
-        exchange.field("Content-Type", "text/csv; charset=utf-8")
+        exchange.field("Content-Type", csv.isJSONLines ? "application/jsonl" : "text/csv; charset=utf-8")
         exchange.field("Cache-Control", "no-store")
         call.fields(exchange)
         exchange.endFields(.streamed)
@@ -191,6 +198,7 @@ extension BatchesCapability {
         }
         await call.json(
             JSONWriter.object { root in
+                if let cellTypes = table.cellTypes { root.field("cell_types", cellTypes) }
                 root.field("header", table.header)
                 root.field("new_header", table.newHeader)
                 root.objects("rows", rows) {
@@ -223,6 +231,6 @@ extension Schema {
         [
             ("model", .text), ("prompt", .optional(.text)), ("system", .optional(.text)), ("choices", .optional([.text])),
             ("columns", .optional([.text])), ("parameters", .optional(.object([]))), ("first_rows", .optional(.integer)),
-            ("from_workbook", .optional(.boolean)),
+            ("from_workbook", .optional(.boolean)), ("cell_types", .optional(.text)),
         ] + tableLayout)
 }
