@@ -8,7 +8,7 @@ extension HTTPCall {
     /// Allows only same-origin content and keeps text from becoming markup by mistake.
     private static let contentPolicy: StaticString = """
         default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
-        form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types workbook
+        form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'
         """
 
     private static let contentTypes: [String: StaticString] = [

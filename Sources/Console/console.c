@@ -181,11 +181,32 @@ static const struct {
     {"user/work.js", TEXT {
         #embed "Page/user/work.js" suffix(, 0)
     }},
-    {"user/workbook.js", TEXT {
-        #embed "Page/user/workbook.js" suffix(, 0)
+    {"user/workbook/cell-types.js", TEXT {
+        #embed "Page/user/workbook/cell-types.js" suffix(, 0)
     }},
-    {"user/zip.js", TEXT {
-        #embed "Page/user/zip.js" suffix(, 0)
+    {"user/workbook/formats.js", TEXT {
+        #embed "Page/user/workbook/formats.js" suffix(, 0)
+    }},
+    {"user/workbook/notes.js", TEXT {
+        #embed "Page/user/workbook/notes.js" suffix(, 0)
+    }},
+    {"user/workbook/open.js", TEXT {
+        #embed "Page/user/workbook/open.js" suffix(, 0)
+    }},
+    {"user/workbook/pieces.js", TEXT {
+        #embed "Page/user/workbook/pieces.js" suffix(, 0)
+    }},
+    {"user/workbook/sheet.js", TEXT {
+        #embed "Page/user/workbook/sheet.js" suffix(, 0)
+    }},
+    {"user/workbook/write.js", TEXT {
+        #embed "Page/user/workbook/write.js" suffix(, 0)
+    }},
+    {"user/workbook/xml.js", TEXT {
+        #embed "Page/user/workbook/xml.js" suffix(, 0)
+    }},
+    {"user/workbook/zip.js", TEXT {
+        #embed "Page/user/workbook/zip.js" suffix(, 0)
     }},
     {"users.js", TEXT {
         #embed "Page/users.js" suffix(, 0)

@@ -39,7 +39,7 @@ def user(browser, node):  # noqa: F811
 def test_a_workbook_comes_back_with_answers(user, node, tmp_path):
     assert screen_papers(user, tmp_path, "=Judge:") == [
         ["answer", "error"],
-        *([f"'=Judge: {row[2]}", ""] for row in PAPERS[1:]),
+        *([f"=Judge: {row[2]}", ""] for row in PAPERS[1:]),
     ]
     assert [file["purpose"] for file in node.client.get("/v1/files").json()["data"]] == ["batch_output"]
 
@@ -57,7 +57,7 @@ def test_cells_read_as_a_spreadsheet_shows_them(user, tmp_path, properties, comp
         ('<c s="4"><v>1.5</v></c>', "36:00:00"),
         ('<c s="5"><v>0.07</v></c>', "7%"),
         ('<c s="6"><v>7</v></c>', "007"),
-        ('<c s="7"><v>3</v></c>', "3"),
+        ('<c s="7"><v>3</v></c>', "3 days"),
         ('<c s="8"><v>-1.5E-3</v></c>', "-0.0015"),
         ("<c><f>A1</f><v>0.30000000000000004</v></c>", "0.3"),
         ('<c t="b"><v>1</v></c>', "TRUE"),

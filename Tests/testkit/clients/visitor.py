@@ -95,10 +95,14 @@ class Visitor(Page):
                 **place,
             )
 
-    def download(self, button: str, path: pathlib.Path) -> str:
+    def save(self, button: str, path: pathlib.Path) -> pathlib.Path:
         self.browser.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(path.parent))
         self.click(button, "button")
-        return wait_for(f"{path.name} is saved", lambda: path.exists() and path.read_text(), SECONDS)
+        wait_for(f"{path.name} is saved", lambda: path.exists() and path.stat().st_size, SECONDS)
+        return path
+
+    def download(self, button: str, path: pathlib.Path) -> str:
+        return self.save(button, path).read_text()
 
 
 def paste(lines: str, folder: pathlib.Path) -> str:

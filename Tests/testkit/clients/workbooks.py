@@ -2,6 +2,8 @@
 
 import pathlib
 import zipfile
+from xml.etree import ElementTree
+from xml.sax.saxutils import escape
 
 from testkit.clients.tables import convert, rows_of
 from testkit.clients.visitor import SECONDS, Visitor
@@ -22,7 +24,37 @@ def cells(user: Visitor, table: str = ".cells") -> list[list[str]]:
     )
 
 
-def workbook(path, sheet, formats=(), strings="", properties="", compression=zipfile.ZIP_DEFLATED):
+def row(*values: object, attributes: str = "") -> str:
+    def cell(value):
+        if isinstance(value, str):
+            return f'<c t="inlineStr"><is><t>{escape(value)}</t></is></c>'
+        if isinstance(value, bool):
+            return f'<c t="b"><v>{value:d}</v></c>'
+        return "<c/>" if value is None else f"<c><v>{value}</v></c>"
+
+    return f"<row {attributes}>{''.join(map(cell, values))}</row>"
+
+
+def saved_cells(path: pathlib.Path) -> list[list[object]]:
+    """The cells of a workbook that the page has written. A number with a format of its own is `(number, format)`."""
+    with zipfile.ZipFile(path) as archive:
+        sheet = ElementTree.fromstring(archive.read("xl/worksheets/sheet1.xml"))
+        styles = ElementTree.fromstring(archive.read("xl/styles.xml"))
+    custom = {one.get("numFmtId"): one.get("formatCode") for one in styles.iterfind(".//{*}numFmt")}
+    codes = [custom.get(one.get("numFmtId")) for one in styles.iterfind("{*}cellXfs/*")]
+
+    def value(cell):
+        if cell.get("t") == "inlineStr":
+            return cell.findtext("{*}is/{*}t")
+        number = float(cell.findtext("{*}v"))
+        code = codes[int(cell.get("s", 0))]
+        return (number, code) if code else number
+
+    assert sheet.find(".//{*}f") is None
+    return [[value(cell) for cell in line] for line in sheet.iterfind(".//{*}row")]
+
+
+def workbook(path, sheet, formats=(), strings="", properties="", compression=zipfile.ZIP_DEFLATED, before="", after=""):
     """With the habits of other writers: prefixes, absolute paths and ZIP64. Style N has format N of `formats`."""
     custom = "".join(f'<numFmt numFmtId="{200 + index}" formatCode="{code}"/>' for index, code in enumerate(formats))
     ids = [code if isinstance(code, int) else 200 + index for index, code in enumerate(formats)]
@@ -38,7 +70,7 @@ def workbook(path, sheet, formats=(), strings="", properties="", compression=zip
         "_rels/workbook.xml.rels": f"<Relationships>{links}</Relationships>",
         "styles.xml": f"<styleSheet><numFmts>{custom}</numFmts><cellXfs>{styles}</cellXfs></styleSheet>",
         "sharedStrings.xml": f"<sst>{strings}</sst>",
-        "worksheet.xml": f'<worksheet xmlns="{MAIN}"><sheetData>{sheet}</sheetData></worksheet>',
+        "worksheet.xml": f'<worksheet xmlns="{MAIN}">{before}<sheetData>{sheet}</sheetData>{after}</worksheet>',
     }
     with zipfile.ZipFile(path, "w", compression) as archive:
         for name, text in parts.items():
@@ -98,11 +130,10 @@ def screen_papers(user: Visitor, folder: pathlib.Path, prompt: str) -> list[list
     user.sees("for the answers.", "You have no batches")
     user.click("Run all 7")
     user.sees("papers.xlsx was accepted", "7 of 7 rows", "First rows of papers.xlsx", "Delete")
-    user.download("Download", folder / "papers-answers.csv")
-    # Semicolons, UTF-8. LibreOffice would drop the zeros of the first column, unless it is told that they are text.
-    opened = convert(
-        folder / "papers-answers.csv", "csv:Text - txt - csv (StarCalc):59,34,76", "--infilter=CSV:44,34,76,1,1/2"
-    )
+    saved = user.save("Download", folder / "papers-answers.xlsx")
+    # Semicolons, UTF-8, and the cells as they are shown.
+    opened = convert(saved, "csv:Text - txt - csv (StarCalc):59,34,76,1,,0,false,true,true")
     rows = rows_of(b"\xef\xbb\xbf" + opened.read_bytes().replace(b"\n", b"\r\n"), ";")
-    assert [row[:3] for row in rows] == PAPERS
+    shown = [[number, f"{day[-1]}/3", text] for number, day, text in PAPERS[1:]]
+    assert [row[:3] for row in rows] == [PAPERS[0], *shown]
     return [row[3:] for row in rows]

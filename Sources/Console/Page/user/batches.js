@@ -15,11 +15,12 @@ import { resultTable, tableForm } from "./table-form.js";
 import { draft, isTrial, readResults } from "./table.js";
 import { announceBatch, dropZone, uploadStatus } from "./uploads.js";
 import { onOtherUser } from "./work.js";
+import { fetchWorkbook } from "./workbook/write.js";
 
 const ACTIVE = ["validating", "in_progress"];
 const PREVIEW_ROWS = 10;
 
-/** The download in progress or its error: `{ path, problem }`. */
+/** The download in progress or its error: `{ path, percent, problem }`. */
 let fetched = {};
 /** The ID of the batch whose first results are shown. */
 let shownId;
@@ -34,11 +35,12 @@ const exampleLine = models => `${JSON.stringify({
     body: { model: sortByState(models)[0]?.id ?? "MODEL", messages: [{ role: "user", content: "Hello." }] },
 })}\n`;
 
-async function fetchFile(path, name) {
+async function fetchFile(path, name, load = async () => (await call(path)).blob()) {
+    if (fetched.path === path) return;
     fetched = { path };
     notifyWatchers();
     try {
-        download(name, await (await call(path)).blob());
+        download(name, await load());
         fetched = {};
     } catch (problem) {
         fetched = { problem: problem instanceof TypeError ? new Error("The download broke off. Try again.") : problem };
@@ -58,9 +60,25 @@ function showNew(batch) {
 
 const nameOf = batch => batch.metadata?.file ?? batch.id;
 
-const downloadButton = (batch, path, text, ending) => h("button", {
-    type: "button", onclick: () => fetchFile(path, `${nameOf(batch).replace(/\.\w+$/, "")}-${ending}`),
-}, fetched.path === path ? "Downloading …" : text);
+const downloadButton = (batch, path, text, ending, load) => h("button", {
+    type: "button", onclick: () => fetchFile(path, `${nameOf(batch).replace(/\.\w+$/, "")}-${ending}`, load),
+}, fetched.path === path ? `Downloading ${fetched.percent ? `${fetched.percent} %` : "…"}` : text);
+
+const workbookButton = (batch, text) => downloadButton(batch, batch.id, text, "answers.xlsx",
+    () => fetchWorkbook(batch.id, batch.mesh.table.rows, share => {
+        fetched.percent = Math.floor(share * 100);
+        notifyWatchers();
+    }));
+
+function tableDownloads(batch) {
+    const { format, from_workbook: isFromWorkbook } = batch.mesh.table;
+    const text = hasEnded(batch) ? "Download" : "Download so far";
+    const ending = format === "tab" ? "answers.tsv" : "answers.csv";
+    return [
+        isFromWorkbook && workbookButton(batch, text),
+        downloadButton(batch, `/v1/batches/${batch.id}/table`, isFromWorkbook ? "As CSV" : text, ending),
+    ];
+}
 
 const fileButtons = batch => [[batch.output_file_id, "Results"], [batch.error_file_id, "Errors"]].map(([id, text]) =>
     id && downloadButton(batch, `/v1/files/${id}/content`, text, `${text.toLowerCase()}.jsonl`));
@@ -75,8 +93,7 @@ const retryButton = batch => actionButton("Run failed rows again", {
 });
 
 const tableButtons = batch => [
-    downloadButton(batch, `/v1/batches/${batch.id}/table`, hasEnded(batch) ? "Download" : "Download so far",
-        batch.mesh.table.format === "tab" ? "answers.tsv" : "answers.csv"),
+    tableDownloads(batch),
     shownId !== batch.id && h("button", { type: "button", onclick: () => show(batch.id) }, "Preview"),
     hasEnded(batch) && batch.request_counts.completed < batch.request_counts.total && retryButton(batch),
 ];

@@ -11,6 +11,7 @@ import { howItWasRead } from "./reading.js";
 import {
     TRIAL_ROWS, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, tryRows,
 } from "./table.js";
+import { sheetNotes } from "./workbook/notes.js";
 
 /**
  * @typedef {import("./catalog.js").Model} Model
@@ -217,6 +218,7 @@ export function tableForm(table, offer, onCreated) {
     const { name, preview, activity, share, problem } = table;
     return section(name,
         sheetField(table),
+        sheetNotes(table, chooseSheet),
         howItWasRead(table),
         h("div", {}, preview && firstRows(preview)),
         preview && !preview.questions.length && promptForm(table, preview, offer, onCreated),

@@ -5,8 +5,9 @@ import { call, read, upload } from "../node.js";
 import { reload } from "../router.js";
 import { notifyWatchers } from "../watch.js";
 import { labelHeaders } from "./labels.js";
+import { session } from "./session.js";
 import { onOtherUser, recall, remember } from "./work.js";
-import { isZip, openWorkbook } from "./workbook.js";
+import { isZip, openWorkbook } from "./workbook/open.js";
 
 /**
  * @typedef {import("../batch.js").Batch} Batch
@@ -22,13 +23,14 @@ import { isZip, openWorkbook } from "./workbook.js";
  * @property {string} name
  * @property {AbortController} controller
  * @property {Layout} layout what the user or the workbook says of it
- * @property {import("./workbook.js").Sheet[]} [sheets]
+ * @property {import("./workbook/open.js").Sheet[]} [sheets]
  * @property {number} [sheet] the index of the chosen one
+ * @property {string} [cellTypes] which cells of that sheet are numbers and dates
  * @property {string} [fileId]
  * @property {Preview | null} [preview]
  * @property {Trial | null} [trial]
  * @property {string | null} [activity] what the page does with it now
- * @property {number | null} [share] how much is uploaded
+ * @property {number | null} [share] how much is read or uploaded
  * @property {import("../node.js").Problem | null} [problem]
  */
 
@@ -108,7 +110,6 @@ async function readPreview(table) {
  * @param {string} name
  */
 async function send(table, content, name) {
-    if (table.fileId) remove(`/v1/files/${table.fileId}`);
     const form = new FormData();
     form.append("purpose", "user_data");
     form.append("expires_after[anchor]", "created_at");
@@ -129,8 +130,18 @@ async function send(table, content, name) {
 async function sendSheet(table, index) {
     const sheet = table.sheets?.[index];
     if (!sheet) return;
-    Object.assign(table, { sheet: index, preview: null });
-    const { blob, format } = await sheet.toCSV();
+    if (table.fileId) remove(`/v1/files/${table.fileId}`);
+    Object.assign(table, { sheet: index, preview: null, fileId: undefined });
+    const csv = await sheet.toCSV({
+        maxRows: session.site?.maxTableRows ?? Infinity, signal: table.controller.signal,
+        onProgress(share) {
+            table.share = share;
+            notifyWatchers();
+        },
+    });
+    if (!csv) return;
+    const { blob, format, cellTypes } = csv;
+    Object.assign(table, { cellTypes, activity: "Uploading" });
     table.layout = { format };
     await send(table, blob, "sheet.csv");
 }
@@ -167,7 +178,7 @@ const createBatch = (table, task, fields) => read("/v1/batches", {
         input_file_id: table.fileId, endpoint: "/v1/chat/completions", ...fields,
         table: {
             ...task, ...table.layout, format: table.preview?.format, header_row: table.preview?.header_row,
-            from_workbook: table.sheets !== undefined,
+            from_workbook: table.sheets !== undefined, cell_types: table.cellTypes,
         },
     },
 });

@@ -1,0 +1,41 @@
+// Says where the table differs from what a spreadsheet shows of the sheet, and asks about hidden rows.
+
+import { h } from "../../dom.js";
+import { plural } from "../../format.js";
+import { columnName } from "./sheet.js";
+
+const MAX_PLACES = 8;
+
+/**
+ * @param {number[]} places
+ * @param {(place: number) => string | number} nameOf
+ */
+const listOf = (places, nameOf) => places.slice(0, MAX_PLACES).map(nameOf).join(", ") + (places.length > MAX_PLACES ? ", …" : "");
+
+/**
+ * @param {import("../table.js").Table} table
+ * @param {(index: number) => unknown} readSheet
+ */
+export function sheetNotes({ sheets, sheet: index = -1, activity }, readSheet) {
+    const sheet = sheets?.[index];
+    if (!sheet?.survey) return null;
+    const { survey: { hiddenRows, hiddenColumns, merged }, keepsHidden } = sheet;
+    /** @type {(text: string, keeps: boolean) => Node | false} */
+    const choice = (text, keeps) => keeps !== keepsHidden && h("button", {
+        type: "button", disabled: Boolean(activity),
+        onclick() {
+            sheet.keepsHidden = keeps;
+            readSheet(index);
+        },
+    }, text);
+    const effect = keepsHidden ? "Hidden rows go to the model too." : "Hidden rows stay on this computer, and are not in the result.";
+    return h("div", { "data-key": "sheet notes" },
+        hiddenRows.length > 0 && h("div", { class: keepsHidden === undefined ? "notice" : "muted", role: "status" },
+            `This sheet hides ${plural(hiddenRows.length, "row")} (number ${listOf(hiddenRows, row => row + 1)}). `,
+            keepsHidden === undefined ? "Should hidden rows go to the model?" : effect,
+            h("p", { class: "buttons" }, choice("Leave hidden rows out", false), choice("Include hidden rows", true))),
+        hiddenColumns.length > 0 && h("p", { class: "muted" },
+            `The table includes ${plural(hiddenColumns.length, "hidden column")} (${listOf(hiddenColumns, columnName)}). `
+            + "The model gets only the columns that the prompt names."),
+        merged.length > 0 && h("p", { class: "muted" }, "Each row of a merged cell gets that cell's value."));
+}
