@@ -32,7 +32,8 @@ CANDIDATE = {
     "roundTripSeconds": unknown_or(number), "failedSecondsAgo": unknown_or(number), "excluded": unknown_or(text)}
 RECEIPT = {
     "id": count, "requestId": text, "at": instant, "model": text, "user": text, "entry": text, "site": unknown_or(text),
-    "reason": unknown_or(REASON), "tries": count, "bounces": count, "candidates": [CANDIDATE], "outcome": text}
+    "reason": unknown_or(REASON), "tries": count, "bounces": count, "candidates": [CANDIDATE], "outcome": text,
+    "usage": {"milliseconds": count, "inputTokens": count, "outputTokens": count, "estimated": flag}}
 DECISION = {
     "version": count, "settings": {"failureRest": count}, "limits": {"refusals": count, "failovers": count},
     "places": [{"site": text, "node": text, "isLocal": flag}],

@@ -151,6 +151,9 @@ extension Schema {
         "site": .maybe(.text),
         "reason": .maybe(.enumeration(RouteReason.self)), "tries": .integer, "bounces": .integer, "outcome": .text,
         "candidates": [seen], "decision": .optional(.anything), "idempotency": .optional(.word(["node"])),
+        "usage": .optional([
+            "milliseconds": .integer, "inputTokens": .integer, "outputTokens": .integer, "estimated": .boolean,
+        ]),
     ]
 
 }

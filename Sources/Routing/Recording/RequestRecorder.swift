@@ -206,6 +206,19 @@ public final class RequestRecorder: Sendable {
         Int((until &- min(request.inFlight.startedAt, until)) / 1_000_000)
     }
 
+    private func usage(of request: InferenceRequest) -> Receipt.Usage {
+        var usage = Receipt.Usage(milliseconds: milliseconds(request, request.loop.now))
+        let parts = request.inFlight.parts
+        for index in parts.indices {
+            let tokens = parts[index].tokens
+            // The counts come from servers, so their sum must not trap.
+            if !parts[index].isContinuation { usage.inputTokens &+= tokens.input }
+            usage.outputTokens &+= tokens.output
+            if tokens.isEstimated { usage.estimated = true }
+        }
+        return usage
+    }
+
     /// Records the outcome of a request in counters, accounts, trace and receipt. `progress` gives up its trail.
     @inline(never)
     func record(
@@ -235,6 +248,7 @@ public final class RequestRecorder: Sendable {
         if isTracing, let recorder = request.trace?.recorder { progress.receipt.addSpans(to: recorder) }
         // Batch lines are rejected by the thousand, and their receipts would displace useful ones.
         if !isRetried || failure?.kind == .unreachable {
+            progress.receipt.usage = usage(of: request)
             request.inFlight.spareTrail = receipts.add(progress.slot)
         } else {
             progress.receipt.clear()

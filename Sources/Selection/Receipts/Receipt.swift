@@ -27,6 +27,19 @@ public struct Receipt: Sendable, Equatable {
     public var idempotency: String?
     /// Nil if omitted.
     public var decision: Decision?
+    /// Nil in receipts of older versions.
+    public var usage: Usage?
+
+    /// What a request took, from its arrival to its end, at all sites together.
+    public struct Usage: Sendable, Equatable, Codable {
+        public var milliseconds: Int
+        public var inputTokens = 0
+        public var outputTokens = 0
+        /// Whether a server omitted some counts.
+        public var estimated = false
+
+        public init(milliseconds: Int) { self.milliseconds = milliseconds }
+    }
 
     /// The first word of an outcome.
     public static func kind(ofOutcome outcome: String) -> String { String(outcome.prefix { $0 != ":" }) }
@@ -119,7 +132,7 @@ extension Receipt.Seen: Codable {
 
 extension Receipt: Codable {
     private enum CodingKeys: String, CodingKey {
-        case id, at, model, user, entry, site, reason, tries, bounces, outcome, candidates, idempotency, decision
+        case id, at, model, user, entry, site, reason, tries, bounces, outcome, candidates, idempotency, decision, usage
         case requestID = "requestId"
     }
 
@@ -143,6 +156,7 @@ extension Receipt: Codable {
         candidates = try fields.decode([Seen].self, forKey: .candidates)
         idempotency = try fields.decodeIfPresent(String.self, forKey: .idempotency)
         decision = try fields.decodeIfPresent(Decision.self, forKey: .decision)
+        usage = try fields.decodeIfPresent(Usage.self, forKey: .usage)
     }
 
     public func encode(to encoder: any Encoder) throws {
@@ -161,6 +175,7 @@ extension Receipt: Codable {
         try fields.encode(candidates, forKey: .candidates)
         try fields.encodeIfPresent(idempotency, forKey: .idempotency)
         try fields.encodeIfPresent(decision, forKey: .decision)
+        try fields.encodeIfPresent(usage, forKey: .usage)
     }
 }
 

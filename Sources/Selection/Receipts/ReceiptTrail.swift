@@ -91,6 +91,7 @@ public struct ReceiptTrail: Sendable {
     public var tries = 0
     public var bounces = 0
     public var outcome = Outcome.pending
+    public var usage: Receipt.Usage?
     public var isShared = false
     public internal(set) var marks: ContiguousArray<Mark> = []
     /// One load sample per candidate for each mark.
@@ -154,6 +155,7 @@ public struct ReceiptTrail: Sendable {
         tries = 0
         bounces = 0
         outcome = .pending
+        usage = nil
         isShared = false
         marks.removeFew()
         samples.removeFew()
@@ -238,7 +240,7 @@ extension ReceiptTrail {
         Receipt(
             id: id, requestID: requestID, at: at / 1_000_000, model: model, user: user, entry: "\(entry)", site: site,
             reason: reason, tries: tries, bounces: bounces, outcome: outcome.text, candidates: candidateSnapshots(choice),
-            idempotency: isShared ? "node" : nil, decision: whole ? decision(choice) : nil)
+            idempotency: isShared ? "node" : nil, decision: whole ? decision(choice) : nil, usage: usage)
     }
 
     /// The distinct sites that were tried.
