@@ -52,7 +52,8 @@ function draw() {
         viewBox: `0 0 ${width} ${height}`, width, height, class: isCrowded ? "crowded" : null, role: "group",
         "aria-label": "Map of the mesh; the Sites table has the same information",
     },
-    positions.rings.map(ring => s("g", { class: "ring", "aria-hidden": "true" },
+    // Rings would run through the names, so only a map of dots has them.
+    isCrowded && positions.rings.map(ring => s("g", { class: "ring", "aria-hidden": "true" },
         s("ellipse", { cx: positions.center.x, cy: positions.center.y, rx: ring.rx, ry: ring.ry }),
         s("text", { x: positions.center.x, y: positions.center.y - ring.ry - 4 }, duration(ring.milliseconds / 1000)))),
     positions.sites.map(entry => wire(positions.center, entry, sent.get(entry.site.site) ?? 0)),
@@ -170,6 +171,11 @@ watchRequests(request => {
     flight.animate(keyframes, { duration: FLIGHT_MILLISECONDS, easing: "ease-in-out" }).onfinish = () => flight.remove();
 });
 
-export const legend = () => h("p", { class: "legend" },
-    "Distance from the center is round-trip time. The ring around a site fills with its load. A thicker line means more requests "
-    + "in the last minute. Small circles are models: filled is running, half-filled is starting, empty is cold, a cross is unavailable.");
+const legendEntry = (text, ...symbol) => h("li", {}, s("svg", { viewBox: "-8 -8 16 16", "aria-hidden": "true" }, symbol), text);
+
+export const legend = () => h("ul", { class: "legend", "aria-label": "Legend" },
+    legendEntry("load", s("g", { class: "spot" },
+        s("circle", { r: 6, class: "disc" }), s("path", { d: "M0-6a6 6 0 0 1 4.2 10.2", class: "load" }))),
+    legendEntry("requests", s("g", { class: "wire" }, s("line", { x1: -8, x2: 8, "stroke-width": 4 }))),
+    Object.entries({ "model runs": "good", starts: "begins", cold: "idle", down: "bad" }).map(([name, style]) =>
+        legendEntry(name, s("g", { class: "pips" }, modelMarker(style, 3)))));
