@@ -140,6 +140,28 @@ def test_nothing_keeps_people_out(running: Mesh, page: Page, width: int, scheme:
     assert found == []
 
 
+def test_requests_have_durations_and_tokens(running: Mesh, page: Page):
+    answer = running.chat(running.nodes[0], "solo")
+    identifier = running.receipt(answer, running.nodes[0])["requestId"]
+    show(page, "#/requests")
+    line = f"document.querySelector('tr[data-key=\"{identifier}\"]')"
+    cells = dict(page.wait(f"[...{line}?.cells ?? []].map(cell => [cell.dataset.title, cell.innerText])"))
+    usage = answer.json()["usage"]
+    assert [cells["Tokens in"], cells["Tokens out"]] == [str(usage["prompt_tokens"]), str(usage["completion_tokens"])]
+    assert cells["Duration"].endswith((" ms", " s"))
+
+
+def test_a_phone_folds_the_menu_and_the_filters(page: Page):
+    page.show_as(420, 900)
+    has_menu = "document.querySelector('nav').checkVisibility()"
+    page.wait(f"!{has_menu}")
+    page.evaluate("document.querySelector('#menu').click()")
+    assert page.evaluate(has_menu)
+    page.evaluate("document.querySelector('nav a[href$=requests]').click()")
+    show(page, "#/requests?model=solo", "Filters: solo")
+    assert not page.evaluate(f"{has_menu} || document.querySelector('input[name=model]').checkVisibility()")
+
+
 def test_a_chat_shows_where_it_ran(page: Page):
     show(page, "#/try", "Send")
     page.wait("document.querySelectorAll('select[name=model] option').length === 3")

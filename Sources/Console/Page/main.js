@@ -59,6 +59,7 @@ function draw() {
     const link = store.problem ? [mark("bad"), "no response"] : store.isLive ? [mark("good"), "live"] : [mark("begins"), "connecting"];
     morph(find("link"), h("span", { id: "link", role: "status" }, mesh && link));
     find("forget").hidden = !hasToken();
+    find("menu").hidden = !hasToken();
 }
 
 /** Hides the buttons that the token's role could not use. */
@@ -73,6 +74,8 @@ find("forget").onclick = () => {
     store.problem = null;
     setToken(null);
 };
+find("menu").onclick = () => find("menu").setAttribute("aria-expanded", find("menu").matches("[aria-expanded=false]"));
+find("pages").addEventListener("click", () => find("menu").setAttribute("aria-expanded", false));
 // The router discards a previous user's data, so it must precede `start`, which renders.
 startRouter(PAGES, draw);
 start();

@@ -5,7 +5,7 @@ import { count, duration, utc } from "./format.js";
 import { candidates } from "./model.js";
 import { read, withQuery } from "./node.js";
 import { definitionList, link, section } from "./parts.js";
-import { failureTable, outcome } from "./requests.js";
+import { failureTable, outcome, requestDuration, tokenCount } from "./requests.js";
 import { modelLink, siteLink } from "./troubles.js";
 import { REASONS, STATE_STYLES, outcomeKind } from "./words.js";
 
@@ -56,6 +56,8 @@ export const request = {
                 ["Received", utc(receipt.at)], ["User", receipt.user], ["Entry node", receipt.entry],
                 ["Ran at", receipt.site && link(siteLink(receipt.site), receipt.site)],
                 ["Model", link(modelLink(receipt.model), receipt.model)],
+                ["Duration", requestDuration(receipt)],
+                ["Tokens in", tokenCount(receipt, "inputTokens")], ["Tokens out", tokenCount(receipt, "outputTokens")],
                 ["Attempts", count(receipt.tries)], ["Rejected as full", count(receipt.bounces)],
                 ["Request id", h("code", {}, name)],
             ]),
