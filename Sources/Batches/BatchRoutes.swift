@@ -18,7 +18,8 @@ extension BatchesCapability {
             "batches", .post, "/v1/batches", role: .user, handler: batches,
             .init(
                 .storedData, "Create a batch: run a file's requests on spare capacity, behind interactive requests",
-                text: "With `table`, the file is CSV or text, and each of its rows becomes a request.",
+                text: "With `table`, the file is CSV or text, and each of its rows becomes a request. "
+                    + "`input_file_id` may then be the id of a table's batch, to ask its rows a new question.",
                 body: .init(
                     schema: .batchRequest,
                     example: #"{"input_file_id":"file-…","endpoint":"/v1/chat/completions","completion_window":"24h"}"#),
@@ -75,6 +76,9 @@ extension BatchesCapability {
         }
         let body = try await call.body(limit: CreateBatchRequest.maxBytes)
         let request = try CreateBatchRequest(body)
+        if let table = request.table, let earlier = StoredObjectID(request.file), earlier.kind == .batch {
+            return await call.json(JSONWriter.text(try await createBatch(ofTable: table, in: earlier, request, call).write))
+        }
         let input = try fileID(request.file)
         var terms = try api.terms(of: call)
         let metadata = try await fetchMetadata(of: input, call)
@@ -163,7 +167,7 @@ extension BatchesCapability {
             throw APIError(
                 405, code: "method_not_allowed",
                 "allowed methods: GET and DELETE for a batch, or POST on /v1/batches/ID/cancel")
-        default: throw APIError(404, code: "unknown_route", "only /cancel, /table or /retry may follow a batch id")
+        default: throw APIError(404, code: "unknown_route", "only /cancel, /table, /summary or /retry may follow a batch id")
         }
         await api.pass(try await api.ask(verb, try batchID(parts[0]), call), call)
     }
@@ -340,6 +344,7 @@ extension Schema {
                     "table",
                     .optional([
                         "rows": .integer, "format": .enumeration(TableFormat.self), "from_workbook": .optional(.boolean),
+                        "prompt_start": .optional(.maybe(.text)), "partial": .optional(.boolean),
                     ])
                 ),
             ]),

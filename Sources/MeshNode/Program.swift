@@ -102,6 +102,7 @@ struct Program {
             case .batchWatch: try BatchCommand.watch(invocation)
             case .batchCancel: try BatchCommand.cancel(invocation)
             case .batchRetry: try BatchCommand.retry(invocation)
+            case .batchAsk: try BatchCommand.ask(invocation)
             case .batchFetch: try BatchFetch.run(invocation)
             case .batchExport: try BatchTransferCommand.exportBatches(invocation)
             case .batchImport: try BatchTransferCommand.importBatches(invocation)

@@ -235,6 +235,8 @@ extension BatchJob {
                 if let failure = state.firstFailure { $0.field("failure", failure) }
                 guard let table = manifest.table else { return }
                 $0.object("table") {
+                    $0.field("prompt_start", table.task.promptStart)
+                    $0.field("partial", table.isPartial ?? false)
                     $0.field("rows", table.rowCount)
                     $0.field("format", table.format.rawValue)
                     if table.isFromWorkbook { $0.field("from_workbook", true) }

@@ -93,8 +93,9 @@ struct BatchLane: Sendable {
             let error = response.error
             let reason = attempt.reason ?? error.message ?? "the response has the status \(response.status)"
             guard let wait = BatchWait(after: outcome, code: error.code, message: reason) else {
+                let answeredAt = job.manifest.table == nil ? nil : wallSeconds()
                 let result = await offLoop(.parsing(response.body.count)) {
-                    response.result(line: work.position.line, customID: customID, tag: job.tag)
+                    response.result(line: work.position.line, customID: customID, tag: job.tag, answeredAt: answeredAt)
                 }
                 let failure = outcome == .answered ? await tableError(in: result.1) : reason
                 if let failure { job.recordFailure(failure) }
@@ -252,7 +253,7 @@ private final class LineSink: ResponseSink {
         return LineResponse(
             status: status, requestID: header("x-request-id") ?? "", site: header("x-mesh-site") ?? "",
             retryAfterSeconds: header("retry-after").flatMap { Int($0) }, isFinal: header("x-should-retry") == "false",
-            body: body, contentType: header("content-type") ?? "")
+            body: body, contentType: header("content-type") ?? "", variant: header("x-mesh-variant") ?? "")
     }
 
     func startResponse(_ status: Int) { self.status = status }

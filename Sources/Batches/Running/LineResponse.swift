@@ -13,6 +13,8 @@ struct LineResponse: Sendable {
     var isFinal: Bool
     var body: [UInt8]
     var contentType = ""
+    /// The header `X-Mesh-Variant`.
+    var variant = ""
 
     /// Maximum size of one response. A larger one fails its line.
     static let maxBytes = 64 << 20
@@ -33,11 +35,15 @@ struct LineResponse: Sendable {
     /// - Parameters:
     ///   - customID: a JSON string, including its quotes.
     ///   - tag: the batch's tag.
-    func result(line: Int, customID: some Sequence<UInt8>, tag: String) -> (BatchRecord, [UInt8]) {
+    ///   - answeredAt: seconds since 1970, if the line is to record its `AnswerOrigin`.
+    func result(line: Int, customID: some Sequence<UInt8>, tag: String, answeredAt: UInt64? = nil) -> (BatchRecord, [UInt8])
+    {
         let tokens = status < 300 ? TokenCount(reportedBy: body) : TokenCount()
         let record = BatchRecord(line: line, site: site, input: tokens.input, output: tokens.output)
         var response = Array(#"{"status_code":\#(status),"request_id":"\#(jsonEscaped(requestID))","body":"#.utf8)
         response += bodyAsJSON
+        // Not in the line's own `mesh`: earlier releases take a line with further members there for a truncated one.
+        if let answeredAt { response += #","mesh":{"variant":\#(jsonQuoted(variant)),"answered_at":\#(answeredAt)}"#.utf8 }
         response.append(UInt8(ascii: "}"))
         return (record, record.text(tag: tag, customID: customID, response: response, error: Self.null))
     }

@@ -18,8 +18,22 @@ struct BatchTable: Codable, Sendable, Equatable {
     var isFromWorkbook = false
     /// The page's note on which cells of the workbook were numbers and dates. The node only stores it.
     var cellTypes: String?
+    /// True if rows of the file were left out, as for a trial.
+    var isPartial: Bool?
+    /// The settings of the batches whose answers a retry has kept.
+    var earlierSettings: [RunSettings]?
 
     static let maxCellTypesBytes = 32 << 10
+
+    /// The indices of the columns that the prompts name, in their order.
+    var promptColumns: [Int] {
+        let columns = TableColumns(header: header)
+        let named = [task.prompt, task.system].compactMap(\.self).flatMap {
+            (try? PromptTemplate($0, columns))?.columns ?? []
+        }
+        var seen: Set<Int> = []
+        return named.isEmpty ? Array(header.indices.prefix(1)) : named.filter { seen.insert($0).inserted }
+    }
 
     /// The headings of the new columns. One that is taken gets a suffix.
     var newHeader: [String] {
@@ -47,6 +61,7 @@ struct TableRow: Codable, Sendable, Equatable {
     /// The line number in the batch's input.
     var line: Int?
     var answer: TableAnswer?
+    var origin: AnswerOrigin?
 }
 
 /// Consecutive rows of a batch with the answers that they have so far, as the node that stores it gives them to others.
@@ -69,6 +84,7 @@ struct TablePage: Codable, Sendable {
         let descriptionBytes = (JSONCoding.encode(table)?.count ?? 0) + (JSONCoding.encode(metadata)?.count ?? 0)
         return !rows.isEmpty && descriptionBytes <= Self.maxDescriptionBytes && table.header.count <= RecordReader.maxColumns
             && table.task.columns.count <= TableTask.maxColumns && table.subheaders?.count ?? 0 <= TableLayout.maxDataRow
+            && table.task.choices.count <= TableTask.maxChoices
             && fields.values.allSatisfy { $0.isEmpty || $0.isLine(maximumBytes: Self.maxFieldBytes) }
     }
 }
@@ -103,9 +119,9 @@ struct TableWriter {
     }
 
     /// - Parameter answer: one that the row has already.
-    mutating func add(_ cells: [String], answer: TableAnswer? = nil) {
+    mutating func add(_ cells: [String], answer: TableAnswer? = nil, origin: AnswerOrigin? = nil) {
         rowCount += 1
-        var row = TableRow(cells: cells, answer: answer)
+        var row = TableRow(cells: cells, answer: answer, origin: origin)
         if answer == nil { ask(&row) }
         rows += JSONCoding.encode(row) ?? []
         rows.append(10)

@@ -19,7 +19,10 @@ struct TableAnswer: Codable, Sendable, Equatable {
 extension TableTask {
     /// The answer in a line of a batch's results.
     func answer(inResult line: [UInt8]) -> TableAnswer {
-        let result = try? WireJSON.parse(line, limits: ParseLimits(bytes: line.count))
+        answer(inResult: try? WireJSON.parse(line, limits: ParseLimits(bytes: line.count)))
+    }
+
+    func answer(inResult result: WireValue?) -> TableAnswer {
         guard let status = result?["response"]?["status_code"]?.integer, let body = result?["response"]?["body"] else {
             return TableAnswer(error: result?["error"]?["message"]?.text ?? "the result cannot be read")
         }

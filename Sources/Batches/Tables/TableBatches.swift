@@ -9,7 +9,7 @@ import Selection
 import Storage
 import Transport
 
-/// Making a batch of a table: from an upload, or from the failed rows of an earlier batch.
+/// Making a batch of a table: from an upload, or from the rows of an earlier batch.
 extension BatchesCapability {
     /// Returns the next rows, each with the answer that it keeps; nil at the end.
     private typealias RowSource = () async throws(APIError) -> [TableRow]?
@@ -20,7 +20,7 @@ extension BatchesCapability {
         -> BatchJob
     {
         let task = try TableTask(options)
-        var remaining = try options.optionalInteger("first_rows", in: 1...Int(Int32.max)) ?? .max
+        let selection = try RowSelection(options)
         var upload = try await TableUpload(request.file, options: options, names: task.namedColumns, self, call)
         var table = try await upload.table(for: task)
         table.isFromWorkbook = options["from_workbook"]?.truth ?? false
@@ -28,11 +28,37 @@ extension BatchesCapability {
         guard JSONCoding.encode(table.cellTypes)?.count ?? 0 <= BatchTable.maxCellTypesBytes else {
             throw .invalidTableField("cell_types", "a string of at most \(BatchTable.maxCellTypesBytes) bytes")
         }
-        return try await createBatch(of: table, try manifest(of: request, terms, call), terms, call) {
-            () async throws(APIError) in
-            guard remaining > 0, let rows = try await upload.next()?.prefix(remaining) else { return nil }
-            remaining -= rows.count
-            return rows.map { TableRow(cells: $0) }
+        return try await createBatch(of: table, selection, try manifest(of: request, terms, call), terms, call) {
+            () async throws(APIError) in try await upload.next()?.map { TableRow(cells: $0) }
+        }
+    }
+
+    /// Asks a new question about the rows of an earlier batch, which keep their label.
+    func createBatch(ofTable options: WireValue, in earlier: StoredObjectID, _ request: CreateBatchRequest, _ call: HTTPCall)
+        async throws(APIError) -> BatchJob
+    {
+        var terms = try api.terms(of: call)
+        let first = try await tablePage(of: earlier, at: 0, call)
+        terms.narrow(by: RequestConditions.label(in: first.fields))
+        try api.checkMove(of: "the table", terms.conditions.label, from: earlier.storingNode.site, to: meshState.me.site)
+        var table = first.table
+        table.task = try TableTask(options)
+        table.earlierSettings = nil
+        var manifest = try manifest(of: request, terms, call)
+        manifest.metadata = request.metadata ?? first.metadata
+        let rows = storedRows(of: earlier, call) { TableRow(cells: $0.cells) }
+        return try await createBatch(of: table, try RowSelection(options), manifest, terms, call, source: rows)
+    }
+
+    private func storedRows(of batch: StoredObjectID, _ call: HTTPCall, as change: @escaping (TableRow) -> TableRow)
+        -> RowSource
+    {
+        var position: Int? = 0
+        return { () async throws(APIError) in
+            guard let from = position else { return nil }
+            let page = try await self.tablePage(of: batch, at: from, call)
+            position = page.next
+            return page.rows.map(change)
         }
     }
 
@@ -48,25 +74,23 @@ extension BatchesCapability {
             throw APIError(400, code: "batch_has_not_ended", "the batch is still running: wait for its end, or cancel it")
         }
         var table = first.table
+        let settingsIndex = table.keepSettings()
         if !body.isEmpty { try table.task.change(by: try CreateBatchRequest.object(body)) }
         var manifest = try manifest(of: CreateBatchRequest(.chat, in: StoredObjectID(.file, at: meshState.me)), terms, call)
         manifest.metadata = first.metadata
-        var position: Int? = 0
-        let job = try await createBatch(of: table, manifest, terms, call) { () async throws(APIError) in
-            guard let from = position else { return nil }
-            let page = try await tablePage(at: from, call)
-            position = page.next
-            return page.rows.map { TableRow(cells: $0.cells, answer: $0.answer?.error == nil ? $0.answer : nil) }
-        }
+        let rows = storedRows(of: try batchID(inPathOf: call), call) { $0.forRetry(settingsIndex: settingsIndex) }
+        let job = try await createBatch(of: table, RowSelection(), manifest, terms, call, source: rows)
         await call.json(JSONWriter.text(job.write))
     }
 
     private func createBatch(
-        of table: BatchTable, _ manifest: BatchManifest, _ terms: RequestTerms, _ call: HTTPCall, source: RowSource
+        of table: BatchTable, _ wanted: RowSelection, _ manifest: BatchManifest, _ terms: RequestTerms, _ call: HTTPCall,
+        source: RowSource
     )
         async throws(APIError) -> BatchJob
     {
         let manager = try requireManager()
+        var selection = wanted
         var writer: TableWriter
         do throws(TableError) { writer = try TableWriter(table, maxLineBytes: manager.settings.lineBytes) } catch {
             throw APIError(error)
@@ -78,12 +102,13 @@ extension BatchesCapability {
         do throws(APIError) {
             try await storeTemporaryFile(rowsID, for: manifest.owner, manager) { (rows) throws(APIError) in
                 try await self.storeTemporaryFile(inputID, for: manifest.owner, manager) { (input) throws(APIError) in
-                    writer = try await self.write(source, by: writer, to: (rows, input), call)
+                    writer = try await self.write(source, &selection, by: writer, to: (rows, input), call)
                 }
             }
             var complete = manifest
             complete.requests = writer.requestCount
             complete.table = table
+            if selection.leavesRowsOut { complete.table?.isPartial = true }
             complete.table?.file = "\(StoredObjectID(.file, at: meshState.me))"
             complete.table?.rowCount = writer.rowCount
             let job = try await createBatch(complete, manager) { (manifest) throws(APIError) in
@@ -111,17 +136,18 @@ extension BatchesCapability {
 
     /// Writes all rows and their requests, and returns the writer with their numbers.
     private func write(
-        _ source: RowSource, by first: TableWriter, to files: (rows: StoredFile, input: StoredFile), _ call: HTTPCall
+        _ source: RowSource, _ selection: inout RowSelection, by first: TableWriter,
+        to files: (rows: StoredFile, input: StoredFile), _ call: HTTPCall
     ) async throws(APIError) -> TableWriter {
         let manager = try requireManager()
         var writer = first
         var inputBytes = 0
-        while let rows = try await source() {
-            var rest = rows[...]
+        while selection.needsMoreRows, let rows = try await source() {
+            var rest = selection.select(from: rows)[...]
             while !rest.isEmpty {
                 await offLoop(.parsing(Self.chunkBytes)) {
                     while writer.requests.count < Self.chunkBytes, let row = rest.popFirst() {
-                        writer.add(row.cells, answer: row.answer)
+                        writer.add(row.cells, answer: row.answer, origin: row.origin)
                     }
                 }
                 if inputBytes == 0 { try Self.checkFirstRequest(in: writer.requests) }
@@ -138,6 +164,7 @@ extension BatchesCapability {
                 writer.requests = []
             }
         }
+        try selection.checkAllWereFound()
         guard writer.requestCount > 0 else {
             throw APIError(
                 400, code: "no_rows_to_run", "no row needs an answer: each has one, or its prompt's cells are empty")

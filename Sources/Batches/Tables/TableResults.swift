@@ -1,3 +1,4 @@
+import Base
 import Host
 import Storage
 
@@ -59,7 +60,9 @@ struct TableResults {
                 throw StorageError(.damaged, "\(file.path) has no row at byte \(next)")
             }
             if let number = row.line, let result = try result(ofLine: number) {
-                row.answer = task.answer(inResult: result)
+                let parsed = try? WireJSON.parse(result, limits: ParseLimits(bytes: result.count))
+                row.answer = task.answer(inResult: parsed)
+                row.origin = AnswerOrigin(result: parsed)
                 resultBytes += result.count
             }
             rows.append(row)

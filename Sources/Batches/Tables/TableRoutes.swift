@@ -11,6 +11,8 @@ extension BatchesCapability {
     private static let previewRows = 5
     private static let maxPreviewRows = 100
     private static let maxPreviewCharacters = 2000
+    /// A preview has answers and the prompt's cells whole, until its rows have this size.
+    private static let maxWholePreviewBytes = 2 << 20
 
     func registerTables(in registry: inout Registry) {
         registry.route(
@@ -48,8 +50,15 @@ extension BatchesCapability {
                         schema: [
                             "header": [.text], "new_header": [.text], "rows": [["cells": [.text], "new_cells": [.text]]],
                             "cell_types": .optional(.text),
+                            "names": [.text], "prompt_columns": [.integer],
                         ]),
                 ]))
+        registry.route(
+            "batchSummary", .get, "/v1/batches/{id}/summary", role: .user, handler: sendSummary,
+            .init(
+                .storedData, "Get what a table's batch asked, who answered, and a text for a paper's methods",
+                text: "Rows are counted once the batch has ended. `counts` has a number for each of `choices`.",
+                response: TableSummary.schema))
         registry.route(
             "batchRetry", .post, "/v1/batches/{id}/retry", role: .user, handler: retryTable,
             .init(
@@ -115,7 +124,11 @@ extension BatchesCapability {
 
     /// The page at `position` of the batch that the path names, from the node that stores it.
     func tablePage(at position: Int, _ call: HTTPCall) async throws(APIError) -> TablePage {
-        let response = try await api.ask(.table, try batchID(inPathOf: call), arguments: ["from": "\(position)"], call)
+        try await tablePage(of: try batchID(inPathOf: call), at: position, call)
+    }
+
+    func tablePage(of batch: StoredObjectID, at position: Int, _ call: HTTPCall) async throws(APIError) -> TablePage {
+        let response = try await api.ask(.table, batch, arguments: ["from": "\(position)"], call)
         guard response.status == 200 else { throw Self.remoteError(response, try? WireJSON.parse(response.body)) }
         let page = await offLoop(.parsing(4 * response.body.count)) { JSONCoding.decode(TablePage.self, response.body) }
         guard let page, page.isValid, page.next ?? .max > position else { throw Self.remoteError(response, nil) }
@@ -145,6 +158,20 @@ extension BatchesCapability {
             }
         }
         return .refusal(503, "storage_unavailable", "the results of \(job.id) are not available now: try again in a moment")
+    }
+
+    /// `GET /v1/batches/{id}/summary`.
+    private func sendSummary(_ call: HTTPCall) async throws(APIError) {
+        let batch = try await fetchMetadata(of: try batchID(inPathOf: call), call)
+        var page = try await tablePage(at: 0, call)
+        var summary = TableSummary(
+            page.table, hasEnded: BatchStatus(rawValue: batch["status"]?.text ?? "")?.isFinal ?? false)
+        while summary.hasEnded {
+            await offLoop(.parsing(Self.chunkBytes)) { [rows = page.rows] in for row in rows { summary.add(row) } }
+            guard let next = page.next else { break }
+            page = try await tablePage(at: next, call)
+        }
+        await call.json(await offLoop(.parsing(Self.chunkBytes)) { [summary] in summary.json(of: batch) })
     }
 
     /// `GET /v1/batches/{id}/table`.
@@ -189,9 +216,17 @@ extension BatchesCapability {
         var page = try await tablePage(at: 0, call)
         let table = page.table
         var rows: [(cells: [String], newCells: [String])] = []
+        let promptColumns = table.promptColumns
+        var bytes = 0
         while true {
-            rows += page.rows.prefix(count - rows.count).map {
-                (Self.shortened(table.cells(of: $0)), Self.shortened(table.newCells(of: $0)))
+            for row in page.rows.prefix(count - rows.count) {
+                let isWhole = bytes < Self.maxWholePreviewBytes
+                let cells = table.cells(of: row)
+                let newCells = table.newCells(of: row)
+                var shown = Self.shortened(cells)
+                for index in promptColumns where isWhole { shown[index] = cells[index] }
+                rows.append((shown, isWhole ? newCells : Self.shortened(newCells)))
+                bytes += (shown + newCells).reduce(0) { $0 + $1.utf8.count }
             }
             guard rows.count < count, let next = page.next else { break }
             page = try await tablePage(at: next, call)
@@ -201,6 +236,8 @@ extension BatchesCapability {
                 if let cellTypes = table.cellTypes { root.field("cell_types", cellTypes) }
                 root.field("header", table.header)
                 root.field("new_header", table.newHeader)
+                root.field("names", TableColumns(header: table.header).names)
+                root.array("prompt_columns") { for index in promptColumns { $0.value(index) } }
                 root.objects("rows", rows) {
                     $0.field("cells", $1.cells)
                     $0.field("new_cells", $1.newCells)
@@ -232,5 +269,6 @@ extension Schema {
             ("model", .text), ("prompt", .optional(.text)), ("system", .optional(.text)), ("choices", .optional([.text])),
             ("columns", .optional([.text])), ("parameters", .optional(.object([]))), ("first_rows", .optional(.integer)),
             ("from_workbook", .optional(.boolean)), ("cell_types", .optional(.text)),
+            ("row_numbers", .optional([.integer])),
         ] + tableLayout)
 }

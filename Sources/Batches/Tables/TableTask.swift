@@ -19,7 +19,14 @@ struct TableTask: Codable, Sendable, Equatable {
     static let maxColumns = 100
     private static let maxNameCharacters = 200
     private static let plainColumn = "answer"
+    private static let maxPromptStartCharacters = 160
 
+    /// Enough of the prompt to tell batches apart in a list.
+    var promptStart: String? {
+        prompt.map {
+            $0.dropFirst(Self.maxPromptStartCharacters).isEmpty ? $0 : "\($0.prefix(Self.maxPromptStartCharacters))…"
+        }
+    }
     /// The names of the answer's values.
     var valueNames: [String] { columns.isEmpty ? [Self.plainColumn] : columns }
     var isStructured: Bool { !choices.isEmpty || !columns.isEmpty }

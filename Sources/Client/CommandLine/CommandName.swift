@@ -13,6 +13,7 @@ package enum CommandName: String, CaseIterable, Sendable {
     case batchCancel = "batch cancel"
     case batchFetch = "batch fetch"
     case batchRetry = "batch retry"
+    case batchAsk = "batch ask"
     case batchExport = "batch export"
     case batchImport = "batch import"
     case provenance, verify, peers, check, doctor

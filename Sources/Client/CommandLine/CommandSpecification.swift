@@ -199,7 +199,8 @@ extension CommandSpecification {
             options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
                 + clientOptions),
         CommandSpecification(
-            name: .batchStatus, summary: "show a batch's progress", positionals: [batch], options: clientOptions),
+            name: .batchStatus, summary: "show a batch's progress, and what it asked of a table", positionals: [batch],
+            options: clientOptions),
         CommandSpecification(
             name: .batchList, summary: "list your batches, the newest first", options: [.batchLimit] + clientOptions),
         CommandSpecification(
@@ -219,6 +220,12 @@ extension CommandSpecification {
             name: .batchRetry, summary: "run a table's failed rows again",
             discussion: "Prints the id of a new batch, whose table also has the earlier answers.", positionals: [batch],
             options: [.tableModel] + OptionSpecification.sampling.map(\.option) + [.watch] + clientOptions),
+        CommandSpecification(
+            name: .batchAsk, summary: "ask a new question about the table of an earlier batch",
+            discussion:
+                "Prints the id of a new batch. It keeps the rows and their data label, but no options.",
+            positionals: [batch],
+            options: OptionSpecification.questionOptions + [.firstRows, .dataClass, .project, .watch] + clientOptions),
         CommandSpecification(
             name: .batchExport, summary: "export a lost node's batches to a directory, for batch import",
             discussion:

@@ -66,6 +66,6 @@ extension OptionSpecification {
         ),
     ]
 
-    static let tableOptions: [OptionSpecification] =
-        [tableModel, prompt, systemPrompt, choices, columns] + (sampling + reading).map(\.option) + [firstRows]
+    static let questionOptions = [tableModel, prompt, systemPrompt, choices, columns] + sampling.map(\.option)
+    static let tableOptions: [OptionSpecification] = questionOptions + reading.map(\.option) + [firstRows]
 }

@@ -28,6 +28,12 @@ package enum Quoting {
         return start.joined() + (text.unicodeScalars.count > maxMessageScalars ? "…" : "")
     }
 
+    /// Text of several lines for a terminal. Quotes, backslashes and the joiners of scripts such as Persian stay as they are.
+    package static func paragraphs(_ text: String) -> String {
+        text.unicodeScalars.map { "\"\\\n\t\u{200c}\u{200d}".unicodeScalars.contains($0) ? String($0) : escaped($0) }
+            .joined()
+    }
+
     /// Formats names as a list for a message.
     package static func list(_ names: [String]) -> String {
         names.isEmpty ? "none is defined" : names.map { json($0) }.joined(separator: ", ")

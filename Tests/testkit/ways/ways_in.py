@@ -229,6 +229,7 @@ DERIVED_WORK = [
     ),
     (stored_work("batch of a file", "POST /v1/batches", batch_of_file), batch_file),
     (stored_work("table", "POST /v1/batches", table), table_file),
+    (stored_work("new question", "POST /v1/batches", table), failed_table),
     (stored_work("retry", "POST /v1/batches/{id}/retry", retry), failed_table),
 ]
 
@@ -250,6 +251,7 @@ READING = [
     (reading("delete a batch", "DELETE /v1/batches/{id}", only_removes=True), ended_batch),
     (reading("preview a table", "POST /v1/tables/preview"), table_file),
     (reading("download a table", "GET /v1/batches/{id}/table"), failed_table),
+    (reading("summarize a table", "GET /v1/batches/{id}/summary"), failed_table),
     (reading("download a retried table", "GET /v1/batches/{id}/table"), retried_table),
     (reading("read a message batch", "GET /v1/messages/batches/{id}"), ended_message_batch),
     (reading("download message results", "GET /v1/messages/batches/{id}/results"), ended_message_batch),

@@ -5,7 +5,7 @@ import Glibc
 import Host
 import Transport
 
-/// `meshnode batch submit|retry|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
+/// `meshnode batch submit|ask|retry|status|list|watch|cancel`: manages batches through the OpenAI routes of any node.
 package enum BatchCommand {
     private static let path = "/v1/batches"
 
@@ -32,7 +32,7 @@ package enum BatchCommand {
         ])
         if let metadata { request = request.with("metadata", .dictionary(metadata.map { WirePair($0, .string($1)) })) }
         if let table {
-            let review = TableReview(client: client, fileID: file.id, timeoutSeconds: creationTimeoutSeconds)
+            let review = TableReview(client: client, fileID: file.id, timeoutSeconds: tableTimeoutSeconds)
             request = request.with("table", try review.settle(table))
         }
         try report(try create(request, at: path, client, invocation), client, invocation)
@@ -45,8 +45,24 @@ package enum BatchCommand {
             invocation)
     }
 
-    /// How long a node may take to make the requests of a large table.
-    private static let creationTimeoutSeconds = 900.0
+    package static func ask(_ invocation: Invocation) throws(CommandFailure) {
+        guard invocation.text(.tableModel) != nil, let table = try TableRequest.forSubmit(invocation) else {
+            throw CommandFailure(exitCode: 2, message: "batch ask needs --model; meshnode models lists them")
+        }
+        let client = try NodeClient(invocation)
+        let earlier = try decode(BatchResponse.self, try client.get(path(of: invocation)))
+        if earlier.mesh?.table?.partial == true {
+            Output.note("that batch has only some rows of its file; to ask all of them, submit the file")
+        }
+        let request = WireValue.members([
+            "input_file_id": .string(earlier.id), "endpoint": .string("/v1/chat/completions"),
+            "completion_window": .string("24h"), "table": table,
+        ])
+        try report(try create(request, at: path, client, invocation), client, invocation)
+    }
+
+    /// How long a node may take to go through a large table.
+    private static let tableTimeoutSeconds = 900.0
 
     /// Returns the new batch.
     private static func create(_ body: WireValue, at path: String, _ client: NodeClient, _ invocation: Invocation)
@@ -54,7 +70,7 @@ package enum BatchCommand {
     {
         var request = client.request("POST", path)
         request.body = body.json
-        request.timeoutSeconds = creationTimeoutSeconds
+        request.timeoutSeconds = tableTimeoutSeconds
         request.fields.append((name: "Content-Type", value: "application/json"))
         request.fields += (invocation.list(.dataClass) ?? []).map { (name: "Mesh-Data-Class", value: $0) }
         if let project = invocation.text(.project) { request.fields.append((name: "OpenAI-Project", value: project)) }
@@ -89,7 +105,26 @@ package enum BatchCommand {
     }
 
     package static func status(_ invocation: Invocation) throws(CommandFailure) {
-        try show(try NodeClient(invocation).get(path(of: invocation)), invocation)
+        let client = try NodeClient(invocation)
+        let body = try client.get(path(of: invocation))
+        guard let batch = try? WireJSON.parse(body), let mesh = batch["mesh"], mesh["table"] != nil,
+            let summary = try summary(client, invocation)
+        else { return try show(body, invocation) }
+        if invocation.flag(.json) { return Output.writeLine(batch.with("mesh", mesh.with("summary", summary)).json) }
+        try show(body, invocation)
+        Output.write("\n" + Quoting.paragraphs(summary["methods"]?.text ?? ""))
+    }
+
+    /// Returns nil, with a note, if the results have expired or the node is of an earlier release.
+    private static func summary(_ client: NodeClient, _ invocation: Invocation) throws(CommandFailure) -> WireValue? {
+        var request = client.request("GET", path(of: invocation) + "/summary")
+        request.timeoutSeconds = tableTimeoutSeconds
+        let response = try client.send(request)
+        guard response.status == 200 else {
+            Output.note("what was asked cannot be shown: \(client.explain(response))")
+            return nil
+        }
+        return try? WireJSON.parse(response.body, limits: ParseLimits(bytes: response.body.count))
     }
 
     package static func cancel(_ invocation: Invocation) throws(CommandFailure) {

@@ -31,7 +31,10 @@ struct BatchResponse: Decodable {
             var code: String
             var message: String
         }
-        struct Table: Decodable { var format: String }
+        struct Table: Decodable {
+            var format: String
+            var partial: Bool?
+        }
         var table: Table?
         var failure: String?
         var waiting: Wait?
