@@ -130,6 +130,9 @@ static const struct {
     {"usage.js", TEXT {
         #embed "Page/usage.js" suffix(, 0)
     }},
+    {"user/answers.js", TEXT {
+        #embed "Page/user/answers.js" suffix(, 0)
+    }},
     {"user/batches.js", TEXT {
         #embed "Page/user/batches.js" suffix(, 0)
     }},
@@ -138,6 +141,9 @@ static const struct {
     }},
     {"user/certificate.js", TEXT {
         #embed "Page/user/certificate.js" suffix(, 0)
+    }},
+    {"user/chats.js", TEXT {
+        #embed "Page/user/chats.js" suffix(, 0)
     }},
     {"user/keys.js", TEXT {
         #embed "Page/user/keys.js" suffix(, 0)

@@ -61,6 +61,14 @@ def test_a_table_is_read_and_retried_through_the_other_node(pair: list[Member]):
     assert rows_of(result_of(entry.client, retry)) == [["text", "answer", "error"], ["Hello.", ANSWER, ""]]
 
 
+def test_a_table_at_the_release_is_summarized(members: list[Member]):
+    release, current = members
+    created = create(release.client, "text\nHello.\n", model=f"at-{release.site}", prompt="Greet: {text}")
+    result_of(current.client, created)
+    summary = current.client.get(f"/v1/batches/{created.json()['id']}/summary").json()
+    assert (summary["prompt"], summary["answered"]) == ("Greet: {text}", 1)
+
+
 def test_a_table_that_must_stay_on_site_is_not_retried_through_the_other_node(pair: list[Member]):
     entry, owner = pair
     cut = create(owner.client, "text\nHello.\n", model=f"at-{owner.site}", prompt="{text}",

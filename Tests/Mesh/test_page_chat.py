@@ -42,7 +42,7 @@ def user(browser, node):  # noqa: F811
     with visiting(browser, node) as user:
         user.log_in(TOKENS["user"])
         user.sees("Your data goes to")
-        user.open("#/model/m", "Try it")
+        user.open("#/chat/m", "Send")
         yield user
 
 
@@ -89,8 +89,8 @@ def test_no_dead_ends(user, node):
     user.sees("maximum context length", "Start a new chat", within=".talk")
     colour = "getComputedStyle(document.querySelector('.talk .{}')).color"
     assert user.evaluate(colour.format("problem")) != user.evaluate(colour.format("ran"))
-    user.open("#/model/second", "Try it")
-    user.open("#/model/m", "cut in the middle")
+    user.open("#/chat/second", "Globus")
+    user.open("#/chat/m", "cut in the middle")
     user.click("New chat")
     say(user, "<think>Only thoughts")
     assert "Only thoughts" not in user.text(".said") and not user.evaluate(
@@ -111,6 +111,7 @@ def test_a_small_quota_limits_the_answer(user, node):
 def test_a_login_warns_and_its_end_keeps_the_work(user, node):
     say(user, "A secret.")
     user.type("textarea", "A draft.")
+    user.click("About this model")
     user.click("Create a key")
     user.sees("It expires in 30 days")
     user.wait("document.activeElement.className === 'new-key'")
@@ -118,7 +119,8 @@ def test_a_login_warns_and_its_end_keeps_the_work(user, node):
     user.open("#/keys", "Your login has ended")
     user.log_in(TOKENS["user"])
     user.sees("Log out")
-    user.open("#/model/m", "A secret.", "mk_other_")
+    user.open("#/model/m", "mk_other_")
+    user.open("#/chat/m", "A secret.")
 
     node.clock.set(3300)
     user.call("Page.reload")
@@ -129,6 +131,25 @@ def test_a_login_warns_and_its_end_keeps_the_work(user, node):
     user.sees("viewer", within="header")
     assert user.wait("document.querySelector('textarea')?.value").startswith("Explain")
     assert "A draft" not in user.evaluate("JSON.stringify(sessionStorage)")
+
+
+@pytest.mark.parametrize("end", ["logout", "expiry"])
+def test_a_conversation_survives_a_reload_and_ends_with_the_login(user, node, end):
+    say(user, "A secret.")
+    user.reload()
+    user.sees("A secret.", "Ran at other", within=".talk")
+    say(user, "Go on.")
+    assert sent(node) == ["A secret.", "A secret.", "Go on."]
+    if end == "logout":
+        user.click("Log out")
+    else:
+        node.clock.set(3601)
+        user.reload()
+    user.sees("Token or API key")
+    assert "A secret" not in user.evaluate("JSON.stringify([sessionStorage, localStorage])")
+    user.log_in(TOKENS["user"])
+    user.sees("Send")
+    assert user.text(".talk") == ""
 
 
 def test_a_second_tab_shares_the_login_and_its_end(user, node, browser):  # noqa: F811
@@ -145,7 +166,7 @@ def test_a_login_by_a_key(user, node):
     user.log_in(key["key"].replace("other", "elsewhere"))
     user.sees("elsewhere", within=".problem")
     user.log_in(key["key"])
-    user.sees("Put your API key in place of")
+    user.open("#/model/m", "Put your API key in place of")
     assert "Create a key" not in user.text()
 
 
@@ -159,10 +180,12 @@ def test_the_list_describes_recommends_and_names_the_cloud(user):
 def test_a_label_and_a_project_hold_for_chat_and_snippets(user, node):
     user.choose("project", "fusion")
     user.choose("dataClass", "phi")
+    user.click("About this model")
     user.sees('"Mesh-Data-Class": "phi", "OpenAI-Project": "fusion"', within=".steps")
+    user.click("Chat with it")
     say(user, "Hello.")
     wait_for("its usage", lambda: "fusion" in json.dumps(node.read("/mesh/usage?by=project")), SECONDS)
-    user.open("#/model/second", "No site takes data labelled phi")
+    user.open("#/chat/second", "No site takes data labelled phi")
     say(user, "Not for the cloud.")
     user.sees("phi", within=".talk .problem")
     assert sent(node) == ["Hello."]

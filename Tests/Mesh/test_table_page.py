@@ -10,7 +10,7 @@ from test_user_page import browser, picture_path, visiting, write_batch  # noqa:
 
 from testkit.clients.browser import PROGRAM
 from testkit.clients.tables import csv_of, repeating_node
-from testkit.clients.workbooks import PAPERS, cells, screen_papers, workbook
+from testkit.clients.workbooks import PAPERS, answered_rows, cells, screen_papers, workbook
 from testkit.rigs.lone_node import entry
 from testkit.rigs.nodes import TOKENS
 
@@ -29,7 +29,7 @@ def node(tmp_path):
 def user(browser, node):  # noqa: F811
     with visiting(browser, node) as user:
         user.log_in(TOKENS["user"])
-        user.click("Batches")
+        user.click("Tables")
         user.sees("You have no batches")
         yield user
 
@@ -102,7 +102,7 @@ def test_failures_are_shown_and_run_again(user, tmp_path):
     user.click("Run failed rows again")
     user.type("dialog input", "500")
     user.click("Run them")
-    user.wait("document.querySelector('.cells tbody')?.textContent === 'cut onecut onecut twocut two'")
+    user.wait("document.querySelector('.answers tbody')?.textContent === '1cut onecut one2cut twocut two'")
 
 
 def test_a_table_beyond_the_quota_says_why_it_waits(user, node, tmp_path):
@@ -148,7 +148,7 @@ def test_the_page_fits_and_keeps_nobody_out(user, tmp_path, width):
     user.drop(tmp_path / "papers.csv")
     user.type("textarea[name=prompt]", "Is this a randomized trial? {abstract}")
     user.click("Try 5 rows")
-    cells(user, ".trial .cells")
+    answered_rows(user)
     user.picture(picture_path(tmp_path, f"user-table-{width}.png"))
     user.evaluate(AXE.read_text())
     assert user.evaluate("document.documentElement.scrollWidth") <= width

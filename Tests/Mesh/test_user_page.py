@@ -216,6 +216,7 @@ def test_models_and_a_chat(user: Visitor):
     user.sees("chat, tools", "65,536", "Retires on 2099-03-01, then use org/chat", "label your data phi")
     assert "secret" not in user.text()
     user.click("org/chat")
+    user.click("Chat with it")
     user.click("Send")
     user.sees("é0 é1 é2 é3 é4", "Ran at other. First token after")
     user.open("#/model/secret", "No model of this name is open to you")
@@ -223,6 +224,7 @@ def test_models_and_a_chat(user: Visitor):
 
 def test_a_models_output_is_text(user: Visitor):
     user.click("slow")
+    user.click("Chat with it")
     user.click("Send")
     user.sees(MARKUP, within=".said")
     user.click("Reasoning")
@@ -233,6 +235,7 @@ def test_a_models_output_is_text(user: Visitor):
 
 def test_a_node_that_goes_away_in_mid_answer(user: Visitor, node: Node):
     user.click("slow")
+    user.click("Chat with it")
     user.type("textarea", "A long story, please.")
     user.click("Send")
     begun = user.wait("document.querySelector('.said').innerText")
@@ -422,7 +425,7 @@ def test_a_batch_from_its_mistakes_to_its_results(user: Visitor, tmp_path: pathl
     path = write_batch(tmp_path / "questions.jsonl", 5)
     good = path.read_text()
     path.write_text(good.replace("q2", "q1") + "{not json\n")
-    user.click("Batches")
+    user.click("Tables")
     user.drop(path)
     user.sees("questions.jsonl was not accepted")
     assert [
@@ -438,7 +441,7 @@ def test_a_batch_from_its_mistakes_to_its_results(user: Visitor, tmp_path: pathl
 def test_a_batch_of_200_megabytes_and_one_too_large(user: Visitor, tmp_path: pathlib.Path):
     path = write_batch(tmp_path / "large.jsonl", 20_000, "word " * 1970, name="slow")
     assert 200e6 < path.stat().st_size < 200 << 20
-    user.click("Batches")
+    user.click("Tables")
     user.drop(path)
     user.sees("large.jsonl was accepted", "of 20,000 lines")
     user.click("Cancel")
@@ -460,8 +463,12 @@ def test_by_keyboard_alone(user: Visitor):
 
     activate("org/chat")
     user.sees("Create a key")
+    activate("Chat with it")
+    user.sees("Send")
     activate("Send")
     user.sees("First token after")
+    activate("About this model")
+    user.sees("Create a key")
     activate("Create a key")
     user.sees("contain your new key")
     user.evaluate("navigator.clipboard.writeText('')")
@@ -493,9 +500,11 @@ def test_every_page_fits_and_keeps_nobody_out(
     guest.log_in(TOKENS["user"])
     guest.sees("label your data")
     check("models")
-    guest.open("#/model/org%2Fchat", "Create a key")
+    guest.open("#/chat/org%2Fchat", "Send")
     guest.click("Send")
     guest.sees("First token after")
+    check("chat")
+    guest.open("#/model/org%2Fchat", "Create a key")
     guest.click("Create a key")
     guest.sees("contain your new key")
     check("model")

@@ -88,6 +88,7 @@ def test_five_clicks_from_the_address_to_an_answer(service: tuple[str, pathlib.P
         assert paste(lines, tmp_path) == "from the stub\n"
         assert visitor.clicks == 5
 
+        visitor.click("Chat with it")
         visitor.click("Send")
         visitor.sees("é4", "Ran at other")
         # Alice is an operator, but her page is not.

@@ -80,8 +80,8 @@ function statistics({ firstSeconds, totalSeconds, tokens }) {
 
 function status(turn, describeRoute) {
     if (turn.problem) return [errorMessage(turn.problem), ADVICE[turn.problem.code] && h("p", {}, ADVICE[turn.problem.code])];
-    const text = turn.isStopped ? "Stopped." : !turn.response ? "Waiting for the model …"
-        : [describeRoute(turn.response), turn.totalSeconds !== undefined && statistics(turn)];
+    const text = turn.isStopped ? "Stopped." : !turn.response && !turn.route ? "Waiting for the model …"
+        : [turn.route ?? describeRoute(turn.response), turn.totalSeconds !== undefined && statistics(turn)];
     return [h("p", { class: "ran", role: "status" }, text),
         turn.isCut && h("p", { class: "notice" }, "The answer was cut at a limit of tokens: the model's, or your quota's.")];
 }
@@ -99,10 +99,11 @@ function following(element, change) {
  * @param headers returns further header fields of a request
  * @param describeRoute returns a sentence, without its full stop, on where a response comes from
  * @param onDraft is called with the message that has not been sent, when it changes
- * @returns `{ pane, draw, clear }`. The page calls `draw` whenever it renders.
+ * @param earlierTurns what `savedTurns` has returned
+ * @returns `{ pane, draw, clear, savedTurns }`. The page calls `draw` whenever it renders.
  */
-export function createChat({ fields = [], model, headers = () => ({}), draft, describeRoute, onDraft = () => {} }) {
-    let turns = [];
+export function createChat({ fields = [], model, headers = () => ({}), draft, describeRoute, onDraft = () => {}, earlierTurns = [] }) {
+    let turns = earlierTurns;
     let inFlight;
     const text = h("textarea", { name: "text", rows: 3, required: true, dir: "auto", oninput: () => onDraft(text.value) }, draft);
     const send = h("button", { class: "strong" }, "Send");
@@ -202,5 +203,11 @@ export function createChat({ fields = [], model, headers = () => ({}), draft, de
         form.reset();
     }
 
-    return { pane: h("div", {}, transcript, form), draw, clear };
+    /** The turns as JSON can hold them. An answer that is still being written counts as stopped. */
+    const savedTurns = () => turns.map(({ response, problem, ...turn }) => ({
+        ...turn, route: response ? describeRoute(response) : turn.route, isStopped: turn.totalSeconds === undefined,
+        problem: problem && { message: problem.message, code: problem.code },
+    }));
+
+    return { pane: h("div", {}, transcript, form), draw, clear, savedTurns };
 }

@@ -73,6 +73,11 @@ class Visitor(Page):
         self.evaluate(f"location.hash = {json.dumps(place)}")
         self.sees(*words, within="main")
 
+    def reload(self) -> None:
+        self.evaluate("window.isOld = true")
+        self.call("Page.reload")
+        self.wait("!window.isOld")
+
     @property
     def token(self) -> str:
         [token] = self.evaluate(

@@ -24,6 +24,15 @@ def cells(user: Visitor, table: str = ".cells") -> list[list[str]]:
     )
 
 
+def answered_rows(user: Visitor) -> list[list[str]]:
+    """Of each row that is shown with its answer: its number, the prompt's cells, the other cells, and the new ones."""
+    return user.wait(
+        """[...document.querySelectorAll('.answers tbody tr')].map(row =>
+        [...row.querySelectorAll('th, .cell, .error')].map(cell => cell.textContent))""",
+        SECONDS,
+    )
+
+
 def row(*values: object, attributes: str = "") -> str:
     def cell(value):
         if isinstance(value, str):
@@ -123,10 +132,10 @@ def screen_papers(user: Visitor, folder: pathlib.Path, prompt: str) -> list[list
     user.choose("sheet", "1")
     assert cells(user) == PAPERS[:6]
     user.type("textarea[name=prompt]", prompt)
-    user.click("Abstract", ".cells button")
+    user.click("Abstract", ".names button")
     user.sees("for the prompts. Try some rows")
     user.click("Try 5 rows")
-    assert [row[2:] for row in cells(user, ".trial .cells")] == PAPERS[:6]
+    assert [[row[2], row[3], row[1]] for row in answered_rows(user)] == PAPERS[1:6]
     user.sees("for the answers.", "You have no batches")
     user.click("Run all 7")
     user.sees("papers.xlsx was accepted", "7 of 7 rows", "First rows of papers.xlsx", "Delete")

@@ -146,8 +146,8 @@ def picture_table(browser: Browser, folder: pathlib.Path, path: pathlib.Path) ->
                         quotas=[{"name": "daily", "each": "user", "tokensPerDay": 2_000_000}]) as node:
         node.configure(models=[entry(node.server, "chat-large")])
         node.server.script = screen
-        visitor = Visitor(browser, f"{node.api}/#/batches", width=1100)
-        visitor.show_as(1100, 1800)
+        visitor = Visitor(browser, f"{node.api}/#/tables")
+        visitor.show_as(WIDTH_PIXELS, 1800)
         visitor.log_in(TOKENS["user"])
         visitor.drop(folder / "papers.csv")
         visitor.type("textarea[name=prompt]", "Is this a randomized trial? {abstract}")
@@ -155,8 +155,7 @@ def picture_table(browser: Browser, folder: pathlib.Path, path: pathlib.Path) ->
         visitor.type("input[name=choices]", "yes, no, unclear")
         visitor.click("Try 5 rows")
         visitor.sees("for the answers.")
-        top = bounds(visitor, "section")["top"] - 16
-        save(visitor, path, x=0, y=top, width=1100, height=bounds(visitor, ".trial")["bottom"] + 8 - top, scale=1)
+        save(visitor, path, x=0, y=0, width=WIDTH_PIXELS, height=bounds(visitor, ".question")["bottom"] + 16, scale=1)
         visitor.close()
 
 

@@ -45,10 +45,11 @@ def chat_and_copy_script(lab: Lab, link: str, root: pathlib.Path, model: str) ->
         # A new tab needs no link.
         page = Visitor(browser, URL)
         page.click(model)
+        page.click("Chat with it")
         page.type("textarea", "Name a colour.")
         page.click("Send")
-        # Until the answer is complete, it pushes the buttons below it away from the mouse.
         page.sees("Ran at gpu1. First token after")
+        page.click("About this model")
         page.click("Create a key")
         page.sees("contain your new key")
         (lab.laptop.home / "ask.py").write_text(page.copy(1))

@@ -1,33 +1,41 @@
-// The user's batches: new ones, their progress and their results.
+// The page Tables: new batches, the list of all, and one batch with its results.
 
 import { batchProgress, batchState, hasEnded } from "../batch.js";
 import { actionButton, post } from "../dialog.js";
 import { h } from "../dom.js";
 import { DASH, duration, relativeTime } from "../format.js";
 import { call, read } from "../node.js";
-import { errorMessage, field, section, table } from "../parts.js";
-import { reload } from "../router.js";
+import { errorMessage, field, link, section, table } from "../parts.js";
 import { download, snippet } from "../snippet.js";
 import { notifyWatchers } from "../watch.js";
+import { answerCounts, answerTable, methodsText } from "./answers.js";
 import { readModels, sortByState } from "./catalog.js";
 import { labelForm, readProjects } from "./labels.js";
-import { resultTable, tableForm } from "./table-form.js";
-import { draft, isTrial, readResults } from "./table.js";
+import { fillForm, tableForm } from "./table-form.js";
+import { closeTable, draft, isTrial, openTable, readResults, reopenTable } from "./table.js";
 import { announceBatch, dropZone, uploadStatus } from "./uploads.js";
 import { onOtherUser } from "./work.js";
 import { fetchWorkbook } from "./workbook/write.js";
 
 const ACTIVE = ["validating", "in_progress"];
 const PREVIEW_ROWS = 10;
+const EXAMPLE_TABLE = `title,abstract
+Sleep and memory,We review 40 studies of sleep and memory.
+A drug for migraine,212 patients were randomly given the drug or a placebo.
+Night shifts,We followed 5000 nurses for ten years.
+`;
+const EXAMPLE_QUESTION = {
+    prompt: "Is this a randomized trial? {abstract}", choices: ["yes", "no", "unclear"], columns: [], parameters: {},
+};
 
 /** The download in progress or its error: `{ path, percent, problem }`. */
 let fetched = {};
-/** The ID of the batch whose first results are shown. */
-let shownId;
+/** The summary that was read last, `{ key, summary, problem }`. The node reads the whole table to make one. */
+let summarized = {};
 
 onOtherUser(() => {
     fetched = {};
-    shownId = undefined;
+    summarized = {};
 });
 
 const exampleLine = models => `${JSON.stringify({
@@ -48,20 +56,18 @@ async function fetchFile(path, name, load = async () => (await call(path)).blob(
     notifyWatchers();
 }
 
-function show(id) {
-    shownId = id;
-    reload();
-}
+const batchLink = batch => `#/tables/${batch.id}`;
 
 function showNew(batch) {
-    shownId = batch.id;
     announceBatch(batch);
+    location.hash = batchLink(batch);
 }
 
 const nameOf = batch => batch.metadata?.file ?? batch.id;
+const fileName = (batch, ending) => `${nameOf(batch).replace(/\.\w+$/, "")}-${ending}`;
 
 const downloadButton = (batch, path, text, ending, load) => h("button", {
-    type: "button", onclick: () => fetchFile(path, `${nameOf(batch).replace(/\.\w+$/, "")}-${ending}`, load),
+    type: "button", onclick: () => fetchFile(path, fileName(batch, ending), load),
 }, fetched.path === path ? `Downloading ${fetched.percent ? `${fetched.percent} %` : "…"}` : text);
 
 const workbookButton = (batch, text) => downloadButton(batch, batch.id, text, "answers.xlsx",
@@ -88,28 +94,37 @@ const retryButton = batch => actionButton("Run failed rows again", {
     fields: field("Most tokens an answer, if answers were cut (empty: as before)", "limit", { type: "number", min: 1 }),
     async perform({ limit }) {
         const response = await post(`/v1/batches/${batch.id}/retry`, limit ? { parameters: { max_tokens: Number(limit) } } : {});
-        shownId = (await response.json()).id;
+        location.hash = batchLink(await response.json());
     },
 });
 
 const tableButtons = batch => [
     tableDownloads(batch),
-    shownId !== batch.id && h("button", { type: "button", onclick: () => show(batch.id) }, "Preview"),
     hasEnded(batch) && batch.request_counts.completed < batch.request_counts.total && retryButton(batch),
 ];
 
-const actions = batch => h("div", { class: "buttons" }, batch.mesh.table ? tableButtons(batch) : fileButtons(batch),
+const actions = (batch, ...more) => h("div", { class: "buttons" }, batch.mesh.table ? tableButtons(batch) : fileButtons(batch), more,
     ACTIVE.includes(batch.status) && actionButton("Cancel", {
         title: "Cancel this batch?", action: "Cancel the batch", text: "The lines that are finished keep their results.",
         perform: async () => void await post(`/v1/batches/${batch.id}/cancel`),
     }),
     hasEnded(batch) && actionButton("Delete", {
         title: `Delete ${nameOf(batch)}?`, action: "Delete the batch", text: "Its results are deleted from the node.",
-        perform: async () => void await call(`/v1/batches/${batch.id}`, { method: "DELETE" }),
+        async perform() {
+            await call(`/v1/batches/${batch.id}`, { method: "DELETE" });
+            if (draft?.batchId === batch.id) closeTable();
+            location.hash = "#/tables";
+        },
     }));
 
+function nameCell(batch) {
+    const name = batch.metadata?.file ?? h("code", {}, batch.id);
+    return [batch.mesh.table ? link(batchLink(batch), name) : name,
+        h("span", { class: "detail" }, [batch.model, batch.mesh.table?.prompt_start].filter(Boolean).join(": "))];
+}
+
 const list = batches => section("Your batches", table("Your batches, the latest first", [
-    { title: "Batch", cell: batch => [batch.metadata?.file ?? h("code", {}, batch.id), h("span", { class: "detail" }, batch.model)] },
+    { title: "Batch", cell: nameCell },
     { title: "State", cell: batchState },
     { title: "Progress", cell: batchProgress },
     { title: "Time left", cell: batch => batch.mesh.etaSeconds ? duration(batch.mesh.etaSeconds) : DASH },
@@ -117,34 +132,83 @@ const list = batches => section("Your batches", table("Your batches, the latest 
     { title: "", cell: actions },
 ], batches, { key: batch => batch.id, isStacked: true, empty: "You have no batches." }));
 
-const preview = ({ batch, results, problem }) =>
-    section(`First rows of ${nameOf(batch)}`, problem ? errorMessage(problem) : resultTable(results));
+/** Returns at once, so that a large table can be downloaded while its answers are counted. */
+function requestSummary({ id, status }) {
+    const key = `${id} ${status}`;
+    if (summarized.key === key && !summarized.problem) return summarized;
+    const entry = { key };
+    summarized = entry;
+    read(`/v1/batches/${id}/summary`).then(summary => ({ summary }), problem => ({ problem })).then(outcome => {
+        Object.assign(entry, outcome);
+        notifyWatchers();
+    });
+    return entry;
+}
+
+async function loadBatch(id) {
+    const batch = await read(`/v1/batches/${encodeURIComponent(id)}`);
+    try {
+        return { batches: [batch], results: await readResults(batch.id, PREVIEW_ROWS), asked: requestSummary(batch) };
+    } catch (problem) {
+        // A batch has no results in its first moment.
+        return { batches: [batch], problem: batch.status !== "validating" && problem };
+    }
+}
+
+async function loadList() {
+    const [{ data }, models, projects, { quotas }] = await Promise.all([
+        read("/v1/batches?limit=100"), readModels(), readProjects(), read("/v1/quotas"),
+    ]);
+    return { batches: data.filter(entry => !isTrial(entry)), models, projects, quotas };
+}
+
+function askAgain(batch, summary) {
+    fillForm(summary);
+    reopenTable(batch.id, nameOf(batch), batch.mesh.table.rows);
+    location.hash = "#/tables";
+}
+
+function openExample() {
+    fillForm(EXAMPLE_QUESTION);
+    openTable(new File([EXAMPLE_TABLE], "example.csv"));
+}
+
+const notices = shown => h("div", {}, uploadStatus(shown), fetched.problem && errorMessage(fetched.problem));
+
+const summaryView = (batch, { summary, problem }) => summary
+    ? [answerCounts(summary, batch.mesh.table.rows), methodsText(summary, fileName(batch, "methods.txt"))]
+    : section("What was asked", problem ? errorMessage(problem) : h("p", { class: "none" }, "Loading …"));
+
+const batchView = ({ batches: [batch], results, asked, problem }) => [
+    h("div", { class: "progress" }, h("span", {}, batchState(batch)), batchProgress(batch),
+        batch.mesh.etaSeconds > 0 && `${duration(batch.mesh.etaSeconds)} left`),
+    actions(batch, asked?.summary && h("button", { type: "button", onclick: () => askAgain(batch, asked.summary) }, "Ask a new question")),
+    notices([batch]),
+    problem ? errorMessage(problem) : results && h("div", { class: "outcome" },
+        h("div", {}, summaryView(batch, asked)),
+        section(`First rows of ${nameOf(batch)}`, answerTable(results))),
+];
+
+const listView = data => [
+    h("p", { class: "lead", hidden: draft !== null }, "Ask a model the same question about each row of a spreadsheet, a literature search "
+        + "or a list, and get the table back with the answers. It runs as a batch when there is room, so it can take hours."),
+    h("div", { class: "choices" }, labelForm(data.models, data.projects), dropZone(draft !== null)),
+    h("div", { hidden: draft !== null },
+        h("p", { class: "formats" }, "Excel (.xlsx), CSV, RIS, PubMed, Web of Science, JSON Lines, or one prompt a line. ",
+            h("button", { type: "button", onclick: openExample }, "Open an example")),
+        h("details", {}, h("summary", {}, "For programmers: a file with one request a line"),
+            snippet(exampleLine(data.models), "A line of a batch"))),
+    notices(draft ? data.batches.filter(batch => !batch.mesh.table) : data.batches),
+    h("div", {}, draft && tableForm(draft, data, showNew)),
+    list(data.batches),
+];
 
 export const batches = {
-    title: "Batches",
+    title: "Tables",
     every: data => data?.batches.some(batch => !hasEnded(batch)) ? 2 : 15,
-    async load() {
-        const [{ data }, models, projects, { quotas }] = await Promise.all([
-            read("/v1/batches?limit=100"), readModels(), readProjects(), read("/v1/quotas"),
-        ]);
-        const batch = data.find(entry => entry.id === shownId);
-        const shown = batch && await readResults(batch.id, PREVIEW_ROWS)
-            .then(results => ({ batch, results }), problem => ({ batch, problem }));
-        return { batches: data.filter(entry => !isTrial(entry)), models, projects, quotas, shown };
-    },
-    view: data => [
-        h("h1", { tabindex: -1 }, "Batches"),
-        data && [
-            h("p", { class: "lead" }, "Drop a table (.xlsx or CSV) or a text with one prompt a line, and get it back with an answer "
-                + "in each row. A batch runs when there is room, so it can take hours."),
-            h("details", {}, h("summary", {}, "For programmers: a file with one request a line"),
-                snippet(exampleLine(data.models), "A line of a batch")),
-            labelForm(data.models, data.projects),
-            dropZone(),
-            h("div", {}, uploadStatus(data.batches), fetched.problem && errorMessage(fetched.problem)),
-            h("div", {}, draft && tableForm(draft, data, showNew)),
-            list(data.batches),
-            data.shown && preview(data.shown),
-        ],
+    load: ({ name }) => name ? loadBatch(name) : loadList(),
+    view: (data, { name }) => [
+        h("h1", { tabindex: -1 }, name && data ? nameOf(data.batches[0]) : "Tables"),
+        data && (name ? batchView(data) : listView(data)),
     ],
 };

@@ -6,6 +6,7 @@ import { hasToken } from "../node.js";
 import { pageContent, render, route, startRouter } from "../router.js";
 import { batches } from "./batches.js";
 import { certificate } from "./certificate.js";
+import { chat } from "./chats.js";
 import { expiryWarnings, keys } from "./keys.js";
 import { model } from "./model.js";
 import { models } from "./models.js";
@@ -13,8 +14,10 @@ import { logInAgain, logOut, secondsToLoginEnd, session, startSession, takeTicke
 import { usage } from "./usage.js";
 import { contact, welcome } from "./welcome.js";
 
-const PAGES = { "": models, model, keys, usage, batches };
-const MENU = ["", "keys", "usage", "batches"];
+const PAGES = { "": models, model, chat, tables: batches, batches, keys, usage };
+const MENU = ["", "chat", "tables", "keys", "usage"];
+/** The menu's entry for a page that has none. Tables was at `#/batches` until 0.3.0. */
+const MENU_KEYS = { model: "", batches: "tables" };
 
 function loginWarning() {
     const seconds = secondsToLoginEnd();
@@ -29,7 +32,7 @@ const content = () => session.isUserChecked ? [loginWarning(), h("div", {}, expi
 function draw() {
     const title = session.site?.title ?? "MeshNode";
     const isLoggedIn = hasToken() && session.link === null;
-    render(isLoggedIn ? content() : welcome(), MENU, route.key === "model" ? "" : route.key);
+    render(isLoggedIn ? content() : welcome(), MENU, MENU_KEYS[route.key] ?? route.key);
     document.title = isLoggedIn ? `${route.name || route.page.title} – ${title}` : title;
     morph(document.getElementById("header"), h("header", { id: "header" }, isLoggedIn && [
         h("a", { class: "name", href: "#/" }, title), h("span", { id: "user" }, session.user?.username),

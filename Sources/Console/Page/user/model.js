@@ -1,44 +1,21 @@
-// One model: its facts, a chat, and what to copy into other programs.
+// One model: its facts, and what to copy into other programs.
 
-import { createChat, supportsChat } from "../chat.js";
-import { h, registerOwner } from "../dom.js";
+import { supportsChat } from "../chat.js";
+import { h } from "../dom.js";
 import { count } from "../format.js";
 import { state } from "../marks.js";
 import { nodeURL, read, withQuery } from "../node.js";
 import { definitionList, filterForm, link, section, selectField, table } from "../parts.js";
-import { route } from "../router.js";
 import { snippet } from "../snippet.js";
 import {
     abilities, abilityName, maintenanceNotices, modelLink, modelState, readModels, recommendation, refreshSeconds, retirement, startButton,
 } from "./catalog.js";
+import { chatLink } from "./chats.js";
 import { canCreateKeys, keyForm, newKey, newKeyNotice } from "./keys.js";
-import { destination, labelForm, labelHeaders, labels, pathText, readProjects } from "./labels.js";
-import { onOtherUser, recall, remember } from "./work.js";
+import { destination, labelForm, labels, pathText, readProjects } from "./labels.js";
 
 const SHELLS = [["posix", "macOS or Linux"], ["powershell", "Windows"]];
 const shellOf = query => query.get("shell") ?? (navigator.userAgent.includes("Windows") ? "powershell" : "posix");
-
-const EXAMPLE = "Explain in two sentences what a language model is.";
-
-/** The chat with each model that the user has opened. */
-const chats = new Map();
-
-onOtherUser(() => {
-    for (const chat of chats.values()) chat.clear();
-    chats.clear();
-});
-
-const openChat = name => createChat({
-    model: () => name, headers: labelHeaders, draft: recall(`draft ${name}`) || EXAMPLE, onDraft: text => remember(`draft ${name}`, text),
-    describeRoute: response => [response.headers.has("x-mesh-site") ? `Ran at ${response.headers.get("x-mesh-site")}` : "Accepted"],
-});
-
-registerOwner("chat", container => {
-    if (!chats.has(route.name)) chats.set(route.name, openChat(route.name));
-    const chat = chats.get(route.name);
-    if (container.firstChild !== chat.pane) container.replaceChildren(chat.pane);
-    chat.draw();
-});
 
 function keyStatus(placeholder) {
     if (newKey) return newKeyNotice(`The lines below contain your new key “${newKey.name}”.`);
@@ -86,7 +63,7 @@ function details({ model, setup, projects }, query) {
         maintenanceNotices([model]),
         labelForm([model], projects),
         destination(model),
-        supportsChat(model) && section("Try it", h("div", { "data-own": "chat", "data-key": "chat" })),
+        supportsChat(model) && h("p", { class: "buttons" }, link(chatLink(model.id), "Chat with it", { class: "button" })),
         instructions(model, setup, query),
         siteTable(model),
     ];

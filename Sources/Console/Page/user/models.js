@@ -34,7 +34,8 @@ function list(models) {
     const found = models.filter(model => words.every(word => searchText(model).includes(word)));
     const [rows, more] = firstRows(sortByState(found), "Type a name to find the others.");
     return [
-        h("p", { class: "lead" }, "Choose a model to try it here, and to use it from your own programs."),
+        h("p", { class: "lead" }, "Choose a model to use it from your own programs. Or stay here, to ", link("#/chat", "chat"),
+            " or to ", link("#/tables", "get an answer for each row of a spreadsheet"), "."),
         maintenanceNotices(models),
         h("div", { class: "filter", role: "search" }, field("Find by name or ability", "find", {
             type: "search", value: search,

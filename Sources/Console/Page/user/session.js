@@ -149,7 +149,7 @@ export function startSession(ticket) {
         if (!hasToken()) sessionStorage.removeItem(EXPIRY_KEY);
         session.user = null;
         session.isUserChecked = false;
-        session.problem = refusal && new Error("Your login has ended. Log in again to continue. Your work, keys and batches are kept.");
+        session.problem = refusal && new Error("Your login has ended. Log in again to continue. Your drafts, keys and batches are kept.");
         if (hasToken()) readUser();
         notifyWatchers();
     });

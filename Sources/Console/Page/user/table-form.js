@@ -4,12 +4,13 @@ import { batchProgress, batchState } from "../batch.js";
 import { supportsChat } from "../chat.js";
 import { h } from "../dom.js";
 import { compact, count, plural } from "../format.js";
-import { bar, errorMessage, field, section, selectField } from "../parts.js";
+import { bar, errorMessage, field, selectField } from "../parts.js";
+import { answerTable } from "./answers.js";
 import { sortByState } from "./catalog.js";
 import { destination } from "./labels.js";
 import { howItWasRead } from "./reading.js";
 import {
-    TRIAL_ROWS, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, tryRows,
+    TRIAL_ROWS, chooseSheet, closeTable, formValues, runTable, setFormValues, stopTrial, trialNumbers, tryRows,
 } from "./table.js";
 import { sheetNotes } from "./workbook/notes.js";
 
@@ -40,31 +41,6 @@ const TEMPLATE_TOKENS = 30;
 /** The share of a limit that batches leave for the user's other requests. */
 const RESERVED_SHARE = 0.25;
 
-/**
- * Rows of cells under these headings. The first `newCount` columns are the answers.
- * @param {string} caption
- * @param {(Node | string)[]} headings
- * @param {string[][]} rows
- */
-function cellTable(caption, headings, rows, newCount = 0) {
-    /** @param {(Node | string)[]} cells */
-    const shown = cells => cells.slice(0, MAX_COLUMNS_SHOWN);
-    /** @param {number} index */
-    const kind = index => index < newCount && "new";
-    return h("div", { class: "scroll", tabindex: 0 }, h("table", { class: "cells" }, h("caption", { class: "unseen" }, caption),
-        h("thead", {}, h("tr", {}, shown(headings).map((heading, index) => h("th", { scope: "col", class: kind(index) }, heading)))),
-        h("tbody", {}, rows.map(cells => h("tr", {},
-            shown(headings).map((_, index) => h("td", { class: kind(index) }, h("div", { dir: "auto" }, cells[index]))))))));
-}
-
-/**
- * The answers stand first, so that they are in view beside a wide table.
- * @param {import("./table.js").Results} results
- */
-export const resultTable = ({ header, new_header: newHeader, rows }) => cellTable("The first rows with their answers",
-    [...newHeader, ...header.map((heading, index) => heading || `column ${index + 1}`)],
-    rows.map(row => [...row.new_cells, ...row.cells]), newHeader.length);
-
 /** @param {string} name */
 function insertColumn(name) {
     const prompt = /** @type {HTMLTextAreaElement} */ (document.querySelector("textarea[name=prompt]"));
@@ -74,11 +50,29 @@ function insertColumn(name) {
     setFormValues({ prompt: prompt.value });
 }
 
+/**
+ * The main column stands first, because a long list scrolls.
+ * @param {Preview} preview
+ */
+const columnButtons = preview => h("div", { class: "names", role: "group", "aria-label": "Columns" },
+    h("span", {}, "Put a column into the prompt:"),
+    [...new Set([mainColumn(preview), ...preview.columns])].map(({ name }) =>
+        h("button", { type: "button", dir: "auto", title: name, onclick: () => insertColumn(name) }, name)));
+
+/**
+ * The column that a prompt most likely asks about.
+ * @param {Preview} preview
+ */
+const mainColumn = ({ columns }) => columns.find(({ name }) => name.toLowerCase() === "abstract")
+    ?? columns.reduce((longest, column) => column.bytes > longest.bytes ? column : longest);
+
 /** @param {Preview} preview */
-const firstRows = ({ columns, rows, row_count: rowCount }) => [
-    h("p", {}, `${plural(rowCount, "row")}. Click a column's name to put it into the prompt.`),
-    cellTable("The first rows", columns.map(({ name }) => h("button", { type: "button", onclick: () => insertColumn(name) }, name)), rows),
-];
+function firstRows({ columns, rows }) {
+    const shown = columns.slice(0, MAX_COLUMNS_SHOWN);
+    return h("div", { class: "scroll", tabindex: 0 }, h("table", { class: "cells" }, h("caption", { class: "unseen" }, "The first rows"),
+        h("thead", {}, h("tr", {}, shown.map(({ name }) => h("th", { scope: "col" }, name)))),
+        h("tbody", {}, rows.map(cells => h("tr", {}, shown.map((_, index) => h("td", {}, h("div", { dir: "auto" }, cells[index]))))))));
+}
 
 /** @param {Table} table */
 function sheetField({ sheets, sheet, activity }) {
@@ -98,6 +92,18 @@ function taskOf(model) {
     const numbers = NUMBER_FIELDS.filter(([name]) => values[name]).map(([name]) => [name, Number(values[name])]);
     const names = NAME_FIELDS[values.kind] && { [values.kind]: namesIn(values[values.kind] ?? "") };
     return { model: model.id, prompt: values.prompt ?? "", system: values.system ?? "", parameters: Object.fromEntries(numbers), ...names };
+}
+
+/**
+ * Fills the form with what an earlier batch asked.
+ * @param {import("./answers.js").Summary} summary
+ */
+export function fillForm({ model, prompt, system, choices, columns, parameters }) {
+    const kind = columns.length ? "columns" : choices.length ? "choices" : "text";
+    setFormValues({
+        model, prompt: prompt ?? "", system: system ?? "", kind, choices: choices.join(", "), columns: columns.join(", "),
+        ...Object.fromEntries(NUMBER_FIELDS.map(([name]) => [name, String(parameters[name] ?? "")])),
+    });
 }
 
 /**
@@ -158,8 +164,8 @@ function textArea(label, name, properties) {
  * @param {import("./table.js").Trial} trial
  * @param {boolean} isRunning
  */
-function trialResults({ batch, results }, isRunning) {
-    if (results && batch.status !== "failed") return resultTable(results);
+function trialResults({ batch, numbers, results }, isRunning) {
+    if (results && batch.status !== "failed") return answerTable(results, numbers);
     return h("p", { class: "busy" }, batchProgress(batch), h("span", {}, batchState(batch)),
         isRunning && h("button", { type: "button", onclick: () => stopTrial(batch) }, "Stop"));
 }
@@ -170,7 +176,8 @@ function trialResults({ batch, results }, isRunning) {
  * @param {Offer} offer
  * @param {OnCreated} onCreated
  */
-function promptForm({ activity, trial }, preview, { models, quotas }, onCreated) {
+function promptForm(table, preview, { models, quotas }, onCreated) {
+    const { activity, trial } = table;
     const offered = sortByState(models.filter(supportsChat));
     if (!offered.length) return h("p", { class: "notice" }, "No model that can chat is open to you.");
     const values = formValues();
@@ -182,15 +189,17 @@ function promptForm({ activity, trial }, preview, { models, quotas }, onCreated)
     /** @param {SubmitEvent} event */
     const onsubmit = event => {
         event.preventDefault();
-        if (event.submitter?.getAttribute("value") === "all") runTable(taskOf(model), isOver ? "7d" : "24h", onCreated);
-        else tryRows(taskOf(model));
+        const rows = event.submitter?.getAttribute("value");
+        if (rows === "all") runTable(taskOf(model), isOver ? "7d" : "24h", onCreated);
+        else tryRows(taskOf(model), rows === "random");
     };
     /** @param {{ target: HTMLInputElement }} event */
     const onEdit = ({ target }) => setFormValues({ model: model.id, [target.name]: target.value });
     return h("form", { class: "ask", "data-key": "ask", onsubmit, oninput: onEdit, onchange: onEdit },
+        columnButtons(preview),
         textArea("Prompt for each row", "prompt", {
             rows: 4, required: preview.columns.length > 1,
-            placeholder: preview.columns.length > 1 ? `Summarize in one sentence: {${preview.columns.at(-1)?.name}}`
+            placeholder: preview.columns.length > 1 ? `Summarize in one sentence: {${mainColumn(preview).name}}`
                 : "Empty: each row is its own prompt",
         }),
         h("div", { class: "filter" },
@@ -204,9 +213,9 @@ function promptForm({ activity, trial }, preview, { models, quotas }, onCreated)
         destination(model),
         cost(tokens, quota, isOver),
         h("p", { class: "buttons" },
-            h("button", { disabled: Boolean(activity) }, `Try ${plural(Math.min(TRIAL_ROWS, preview.row_count), "row")}`),
-            h("button", { class: "strong", value: "all", disabled: Boolean(activity) }, `Run all ${count(preview.row_count)}`)),
-        h("div", { class: "trial" }, trial && trialResults(trial, Boolean(activity))));
+            h("button", { disabled: Boolean(activity) }, `Try ${plural(trialNumbers(table).length, "row")}`),
+            preview.row_count > TRIAL_ROWS && h("button", { value: "random", disabled: Boolean(activity) }, "Try random rows"),
+            h("button", { class: "strong", value: "all", disabled: Boolean(activity) }, `Run all ${count(preview.row_count)}`)));
 }
 
 /**
@@ -215,15 +224,21 @@ function promptForm({ activity, trial }, preview, { models, quotas }, onCreated)
  * @param {OnCreated} onCreated is called with the batch, when the table is run
  */
 export function tableForm(table, offer, onCreated) {
-    const { name, preview, activity, share, problem } = table;
-    return section(name,
-        sheetField(table),
-        sheetNotes(table, chooseSheet),
-        howItWasRead(table),
-        h("div", {}, preview && firstRows(preview)),
-        preview && !preview.questions.length && promptForm(table, preview, offer, onCreated),
-        h("div", { "data-key": "status" },
-            activity && activity !== "Trying" && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
-            problem && errorMessage(problem),
-            h("p", { class: "buttons" }, h("button", { type: "button", onclick: closeTable }, "Close this table"))));
+    const { name, preview, activity, share, problem, trial } = table;
+    const isReady = preview && !preview.questions?.length;
+    return h("section", { class: isReady ? "draft ready" : "draft" },
+        h("div", { class: "title" }, h("h2", {}, name), h("span", { class: "muted" }, preview && plural(preview.row_count, "row")),
+            h("button", { type: "button", class: "quiet", onclick: closeTable }, "Close this table")),
+        h("div", { class: "file" },
+            sheetField(table),
+            sheetNotes(table, chooseSheet),
+            howItWasRead(table),
+            h("div", {}, preview && firstRows(preview))),
+        h("div", { class: "question" },
+            isReady && promptForm(table, preview, offer, onCreated),
+            h("div", { "data-key": "status" },
+                activity && activity !== "Trying"
+                    && h("p", { class: "busy", role: "status" }, share !== null && bar(share), `${activity} …`),
+                problem && errorMessage(problem))),
+        h("div", { class: "trial" }, isReady && trial && [h("h3", {}, "Trial"), trialResults(trial, Boolean(activity))]));
 }

@@ -14,8 +14,9 @@ import { isZip, openWorkbook } from "./workbook/open.js";
  * @typedef {{ model: string, prompt: string, system: string, parameters: object }} Task
  * @typedef {import("./reading.js").Layout} Layout
  * @typedef {import("./reading.js").Reading & { row_count: number, columns: { name: string, bytes: number }[], rows: string[][] }} Preview
- * @typedef {{ header: string[], new_header: string[], rows: { cells: string[], new_cells: string[] }[] }} Results
- * @typedef {{ batch: Batch, task: Task, results?: Results }} Trial
+ * @typedef {{ header: string[], names: string[], prompt_columns: number[], new_header: string[],
+ *     rows: { cells: string[], new_cells: string[] }[] }} Results
+ * @typedef {{ batch: Batch, task: Task, numbers: number[], results?: Results }} Trial
  */
 
 /**
@@ -29,12 +30,16 @@ import { isZip, openWorkbook } from "./workbook/open.js";
  * @property {string} [fileId]
  * @property {Preview | null} [preview]
  * @property {Trial | null} [trial]
+ * @property {Set<number>} [tried] the numbers of the rows that trials have shown
+ * @property {string} [batchId] the earlier batch that has its rows, in place of a file
  * @property {string | null} [activity] what the page does with it now
  * @property {number | null} [share] how much is read or uploaded
  * @property {import("../node.js").Problem | null} [problem]
  */
 
 export const TRIAL_ROWS = 5;
+/** The size of a stored table is estimated from this many rows. */
+const SAMPLE_ROWS = 100;
 const POLL_MILLISECONDS = 500;
 /** What a closed tab leaves at the node is deleted after this long. */
 const UPLOAD_SECONDS = 86_400;
@@ -175,7 +180,7 @@ export const changeLayout = change => step("Reading", table => {
 const createBatch = (table, task, fields) => read("/v1/batches", {
     method: "POST", headers: labelHeaders(),
     body: {
-        input_file_id: table.fileId, endpoint: "/v1/chat/completions", ...fields,
+        input_file_id: table.batchId ?? table.fileId, endpoint: "/v1/chat/completions", ...fields,
         table: {
             ...task, ...table.layout, format: table.preview?.format, header_row: table.preview?.header_row,
             from_workbook: table.sheets !== undefined, cell_types: table.cellTypes,
@@ -197,17 +202,57 @@ export const readResults = (id, rows) => read(`/v1/batches/${id}/table?preview=$
 export const stopTrial = batch => call(`/v1/batches/${batch.id}/cancel`, { method: "POST" }).catch(() => {});
 
 /**
- * Runs the first rows as a batch of their own, so that they get just what the others will.
- * @param {Task} task
+ * Opens the table of an earlier batch for a new question.
+ * @param {string} batchId
+ * @param {string} name
+ * @param {number} rowCount
  */
-export const tryRows = task => step("Trying", async table => {
-    table.trial = null;
-    const batch = await createBatch(table, { ...task, first_rows: TRIAL_ROWS }, {
+export function reopenTable(batchId, name, rowCount) {
+    closeTable();
+    draft = { name, batchId, layout: {}, controller: new AbortController() };
+    return step("Reading", async table => {
+        const results = await readResults(batchId, SAMPLE_ROWS);
+        const rows = results.rows.map(row => row.cells);
+        const columns = results.names.map((heading, index) =>
+            ({ name: heading, bytes: new Blob(rows.map(cells => cells[index])).size / rows.length * rowCount }));
+        table.preview = /** @type {Preview} */ ({ row_count: rowCount, columns, rows: rows.slice(0, TRIAL_ROWS) });
+    });
+}
+
+/**
+ * The rows of the last trial, so that two prompts can be compared. At first, the first rows.
+ * @param {Table} table
+ */
+export const trialNumbers = ({ trial, preview }) =>
+    trial?.numbers ?? Array.from({ length: Math.min(TRIAL_ROWS, preview?.row_count ?? 0) }, (_, index) => index + 1);
+
+/**
+ * Rows that no trial has shown, while there are any.
+ * @param {Table} table
+ */
+function randomNumbers({ preview, tried }) {
+    const all = Array.from({ length: preview?.row_count ?? 0 }, (_, index) => index + 1);
+    const untried = all.filter(number => !tried?.has(number));
+    const pool = untried.length ? untried : all;
+    const numbers = [];
+    while (pool.length && numbers.length < TRIAL_ROWS) numbers.push(...pool.splice(Math.floor(Math.random() * pool.length), 1));
+    return numbers.sort((a, b) => a - b);
+}
+
+/**
+ * Runs some rows as a batch of their own, so that they get just what the others will.
+ * @param {Task} task
+ * @param {boolean} isRandom
+ */
+export const tryRows = (task, isRandom) => step("Trying", async table => {
+    const numbers = isRandom ? randomNumbers(table) : trialNumbers(table);
+    const batch = await createBatch(table, { ...task, row_numbers: numbers }, {
         completion_window: `${TRIAL_SECONDS}s`, output_expires_after: { anchor: "created_at", seconds: TRIAL_SECONDS },
         metadata: { trial: "true" },
     });
     /** @type {Trial} */
-    const trial = { batch, task };
+    const trial = { batch, task, numbers };
+    table.tried = new Set([...table.tried ?? [], ...numbers]);
     table.trial = trial;
     const path = `/v1/batches/${batch.id}`;
     while (!hasEnded(trial.batch)) {

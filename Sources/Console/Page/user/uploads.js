@@ -1,5 +1,6 @@
 // The files that the user drops. A table opens for a prompt, and each file of requests becomes a batch.
 
+import { hasEnded } from "../batch.js";
 import { h } from "../dom.js";
 import { call, read, upload } from "../node.js";
 import { bar } from "../parts.js";
@@ -125,7 +126,7 @@ function status({ name, share = 0, controller, problem, batchId }, batches) {
     const batch = batches.find(entry => entry.id === batchId);
     if (batch?.status === "validating") return h("p", { role: "status" }, `Checking ${name} …`);
     if (batch?.status === "failed") return refusal(name, batch.errors?.data.map(error => error.message) ?? []);
-    return batch && h("p", { role: "status" }, `${name} was accepted. You can close this page: the batch goes on.`);
+    return batch && h("p", { role: "status" }, `${name} was accepted.`, !hasEnded(batch) && " You can close this page: the batch goes on.");
 }
 
 /** @param {Batch[]} batches */
@@ -146,9 +147,10 @@ function onChoice({ target }) {
     target.value = "";
 }
 
-export const dropZone = () => h("div", {
-    class: isDraggedOver ? "drop over" : "drop", "data-key": "drop",
+/** @param {boolean} isSmall whether a table is open, and needs the room */
+export const dropZone = isSmall => h("label", {
+    class: `drop${isSmall ? " small" : ""}${isDraggedOver ? " over" : ""}`, "data-key": "drop",
     ondragover: onDrag(true), ondragleave: onDrag(false), ondrop: onDrag(false),
-}, h("label", {}, "Drop a file here, or choose one", h("input", {
-    type: "file", multiple: true, onchange: onChoice,
-})));
+}, isSmall ? "Drop a file to replace this table, or" : "Drop a file here, or",
+h("span", { class: isSmall ? "button" : "button strong" }, "Choose a file"),
+h("input", { type: "file", class: "unseen", multiple: true, onchange: onChoice }));
