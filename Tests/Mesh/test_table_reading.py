@@ -108,6 +108,7 @@ def test_refusals_name_the_cause(node, content, prompt, words):
         "no header": ("1,a\n2,b\n", "1|a", ["2|b"], ["header_row"]),
         "units": ("a,b\nkg,m\n1,2\n3,4\n5,6\n", "a|b", ["kg|m", "1|2", "3|4", "5|6"], ["data_row"]),
         "two separators": ("a;b,c\nd;e,f\n", "a|b,c", ["d|e,f"], ["format"]),
+        "semicolons in cells": ("a,b\nc,d;e\nf,g;h\n", "a|b", ["c|d;e", "f|g;h"], []),
         "RIS in a cell": ('a,b\n1,"\nTY  - JOUR\nER  - "\n', "a|b", ["1|\nTY  - JOUR\nER  - "], []),
     },
 )

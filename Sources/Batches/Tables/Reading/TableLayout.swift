@@ -113,7 +113,7 @@ struct TableLayout: Equatable {
         let rivals = guesses.filter { guess in
             guess.isRegular && guess.layout.format != sample.format
                 && !TableRecord(number: 0, cells: guess.layout.header).isProse
-                && (sample.format == .lines || hints.names.isEmpty)
+                && (sample.format == .lines || hints.names.isEmpty && guess.layout.headerRow <= guesses[0].layout.headerRow)
         }
         let choices = ([sample.format] + rivals.map(\.layout.format)).map(choice)
         if sample.format.separator == nil, !hints.hasSuffix(".csv", ".tsv"), let sign = LineGrouping(sample.records).sign {
