@@ -171,6 +171,11 @@ def test_another_encoding_must_be_named(node, text, encoding):
     assert preview(node, content, encoding=encoding.lower())["rows"] == [["1", text]]
 
 
+def test_the_examples_tell_encodings_apart(node):
+    [question] = preview(node, "id,text\n1,Łuk miła Żaba są\n".encode("cp1250"))["questions"]
+    assert len({choice["text"] for choice in question["choices"]}) == len(question["choices"])
+
+
 @pytest.mark.parametrize("text", ["5 m³ mean±sd £5", "¿Qué año?", "Það er nýtt í dag", "così è", "cœur Sørensen põe"])
 def test_western_text_needs_no_option(node, text):
     created = create(node.client, f"id,text\n1,{text}\n".encode("cp1252"), prompt="{text}")

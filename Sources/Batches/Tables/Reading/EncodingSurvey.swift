@@ -25,7 +25,6 @@ struct EncodingSurvey {
     /// A Western text may have an odd spelling among this many bytes outside ASCII.
     private static let highBytesPerOddSpelling = 25
     private static let maxHalfWordBytes = 10
-    private static let exampleWords = 3
 
     mutating func consume(_ bytes: [UInt8]) {
         for (index, byte) in bytes.enumerated() {
@@ -124,7 +123,8 @@ struct EncodingSurvey {
         if validSequences * Self.invalidPerValidSequence > invalidSequences {
             throw TableError(
                 "invalid_encoding",
-                "line \(firstInvalidLine) is not UTF-8, but other parts of the file are: save it as CSV in UTF-8")
+                "line \(firstInvalidLine) is not UTF-8, but other parts of the file are: save it as CSV in UTF-8, "
+                    + "or name its encoding")
         }
         if mustBeUTF8 {
             throw TableError("invalid_encoding", "line \(firstInvalidLine) is not UTF-8: choose another encoding")
@@ -148,11 +148,14 @@ struct EncodingSurvey {
         let latin: [TextEncoding] = [.windows1252, .windows1250, .windows1254]
         let unclear = all.filter { word in Set(latin.map { text(word, in: $0) }).count > 1 }
         guard isForeign || !unclear.isEmpty else { return nil }
-        let example = Array((unclear.isEmpty ? all : unclear).prefix(Self.exampleWords).joined(separator: [32]))
         var readings: Set<String> = []
         let encodings = (isForeign ? TextEncoding.allCases : latin + [.latin2, .windows1257]).filter {
             $0.highCharacters != nil && readings.insert(text(Array(all.joined()), in: $0)).inserted
         }
+        // The example has as many words as it takes to tell all choices apart.
+        func readingCount(_ bytes: [UInt8]) -> Int { Set(encodings.map { text(bytes, in: $0) }).count }
+        var example = (unclear + all).first ?? []
+        for word in unclear + all where readingCount(example + word) > readingCount(example) { example += [32] + word }
         return ReadingQuestion(
             field: "encoding",
             text: "The file is not in UTF-8 (see line \(firstInvalidLine)). In which encoding are its words right? "
