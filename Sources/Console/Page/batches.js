@@ -33,7 +33,7 @@ export const batches = {
                 { title: "Tokens", isNumber: true, cell: tokens },
                 { title: "Runs at", isWide: true, cell: batch => batch.mesh?.sites?.length ? sites(batch) : DASH },
                 { title: "Created", cell: batch => relativeTime(new Date(batch.created_at * 1000).toISOString()) },
-            ], data, { key: batch => batch.id, empty: "There are no batches." }),
+            ], data, { key: batch => batch.id, isStacked: true, empty: "There are no batches." }),
         ],
     ],
 };

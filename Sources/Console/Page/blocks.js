@@ -56,6 +56,6 @@ export const blocks = {
                 text: `It was set by ${block.by}: ${block.reason}`,
                 perform: async () => void await call(`/mesh/blocks/${encodeURIComponent(block.id)}`, { method: "DELETE" }),
             }) },
-        ], data.blocks, { key: block => block.id, empty: "Nothing is blocked." }),
+        ], data.blocks, { key: block => block.id, isStacked: true, empty: "Nothing is blocked." }),
     ],
 };

@@ -83,14 +83,14 @@ export const federation = {
             { title: "Accepts joins and renewals", cell: member => member.issues ? "yes" : "no" },
             { title: "Trust bundle serial", isNumber: true, cell: member => count(member.bundle) },
             { title: "", cell: member => data.self.issuer && member.site !== data.self.site && actionButton("Revoke", revoke(member)) },
-        ], data.members, { key: member => `${member.site}/${member.node}` })),
+        ], data.members, { key: member => `${member.site}/${member.node}`, isStacked: true })),
         data.open && section("Open invitations", table("Open invitations", [
             { title: "Site", cell: row => row.site },
             { title: "Nodes that may still join", isNumber: true, cell: row => count(row.nodes - row.used) },
             { title: "Invited by", cell: row => row.createdBy },
             { title: "Valid until", cell: row => relativeTime(row.expiresAt) },
             { title: "", cell: row => actionButton("Withdraw", withdraw(row)) },
-        ], data.open, { key: row => row.id, empty: "None." })),
+        ], data.open, { key: row => row.id, isStacked: true, empty: "None." })),
         section("Admitted sites", table("Admitted sites", [
             { title: "Site", cell: row => row.site },
             { title: "May vouch for users of", isWide: true, cell: row => domainList(row.domains) },

@@ -41,7 +41,7 @@ function draw() {
     const isCrowded = siteCount > (isNarrow ? MAX_DESCRIBED_SITES : MAX_NAMED_SITES);
     const isListed = siteCount <= MAX_SITES_WITH_MODEL_LIST && !isNarrow;
     const height = Math.round(isNarrow
-        ? width * (siteCount < 4 ? 0.7 : 1.05) : Math.min(Math.max(width * (siteCount < 4 ? 0.39 : 0.56), 300), 600));
+        ? width * (siteCount < 4 ? 0.45 : 1.05) : Math.min(Math.max(width * (siteCount < 4 ? 0.39 : 0.56), 300), 600));
     const margins = isCrowded ? { side: isNarrow ? 30 : 56, end: 30 } : { side: isNarrow ? 58 : 100, end: isListed ? 84 : 60 };
     const positions = layout(mesh, width, height, margins);
     const localSite = mesh.sites.find(site => isLocalSite(mesh, site));

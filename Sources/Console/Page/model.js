@@ -87,7 +87,7 @@ const variants = places => table("Sites that offer the model", [
     { title: "Data type", cell: place => fact(place.dtype) },
     { title: "Engine", cell: place => `${fact(place.engine)} ${place.engineVersion?.value ?? ""}` },
     { title: "Access", cell: place => place.highAssurance ? "users logged in at that site" : place.policy },
-], places, { key: place => `${place.site}/${place.node}` });
+], places, { key: place => `${place.site}/${place.node}`, isStacked: true });
 
 const tokenShare = field => ({ totals }) => totals.promptTokens ? `${Math.round(100 * totals[field] / totals.promptTokens)} %` : DASH;
 const meanWait = field => ({ totals }) => totals.streams ? duration(totals[field] / totals.streams) : DASH;
@@ -100,7 +100,7 @@ const estimates = places => table("Estimates and outcomes since this node starte
     { title: "Expected wait", isNumber: true, cell: meanWait("expectedWaitSeconds") },
     { title: "Real wait", isNumber: true, cell: meanWait("realWaitSeconds") },
     { title: "Mean error", isNumber: true, cell: meanWait("waitErrorSeconds") },
-], places, { key: place => `${place.site}/${place.node}` });
+], places, { key: place => `${place.site}/${place.node}`, isStacked: true });
 
 export const model = {
     title: "Model",

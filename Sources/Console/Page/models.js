@@ -41,7 +41,7 @@ export const modelTable = (mesh, entries) => table("Models and the sites that ha
     { title: "State", cell: ([, places]) => state(bestState(places)) },
     { title: "Slots busy", cell: ([, places]) => slotUsage(load(places)) },
     { title: "Sites", isWide: true, cell: ([, places]) => siteList(places) },
-], entries, { key: ([id]) => id, empty: "No site offers a model." });
+], entries, { key: ([id]) => id, isStacked: true, empty: "No site offers a model." });
 
 export const models = {
     title: "Models",

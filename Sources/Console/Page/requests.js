@@ -60,7 +60,7 @@ const finder = () => h("form", {
         const requestId = new FormData(event.currentTarget).get("id").trim();
         location.hash = requestLink({ requestId });
     },
-}, field("Request id, as its user sees it", "id", { required: true }), h("button", {}, "Find"));
+}, field("Request id", "id", { required: true }), h("button", {}, "Find"));
 
 export const requests = {
     title: "Requests",

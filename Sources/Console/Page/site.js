@@ -23,7 +23,7 @@ const nodeTable = (mesh, site) => table("Nodes of the site", [
     { title: "Certificate expires", cell: node => relativeTime(node.certificateExpires) },
     { title: "Connection", cell: node => node.via ? `via ${node.via.join(", ") || "no node at present"}` : node.mesh ?? DASH },
     { title: "API", cell: node => node.api ?? DASH },
-], site.nodes, { key: node => node.node });
+], site.nodes, { key: node => node.node, isStacked: true });
 
 const rounded = number => number && Math.round(number);
 
@@ -42,7 +42,7 @@ function modelTable(site, loads, catalog) {
         { title: "Access",
             cell: model => catalogEntry(model.id).highAssurance ? "users logged in at that site" : catalogEntry(model.id).policy ?? DASH },
         { title: "Backend", cell: model => model.backend },
-    ], site.models, { key: model => model.id, empty: "This site offers no models." });
+    ], site.models, { key: model => model.id, isStacked: true, empty: "This site offers no models." });
 }
 
 /** Models that run only at this site and would be lost with it. */

@@ -52,7 +52,7 @@ export function siteTable(mesh, sites) {
         { title: "Requests sent, last minute", isNumber: true, cell: site => count(sent.get(site.site) ?? 0) },
         { title: "Version", cell: versions },
         { title: "Certificate expires", cell: site => relativeTime(earliestExpiry(site)) },
-    ], sites, { key: site => site.site, empty: "No matching sites." });
+    ], sites, { key: site => site.site, isStacked: true, empty: "No matching sites." });
 }
 
 const linkedTable = nodes => table("Nodes of linked federations that serve models here", [

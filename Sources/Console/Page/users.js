@@ -80,6 +80,6 @@ export const users = {
         h("h1", { tabindex: -1 }, "Users"),
         h("p", { class: "lead" }, "People who get into this node without an identity provider."),
         data && h("p", { class: "buttons" }, actionButton("Add a person", add())),
-        data && table("The people who were added", COLUMNS, data, { key: pathOf, empty: "Nobody was added." }),
+        data && table("The people who were added", COLUMNS, data, { key: pathOf, isStacked: true, empty: "Nobody was added." }),
     ],
 };
