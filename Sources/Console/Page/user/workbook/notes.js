@@ -20,9 +20,11 @@ export function sheetNotes({ sheets, sheet: index = -1, activity }, readSheet) {
     const sheet = sheets?.[index];
     if (!sheet?.survey) return null;
     const { survey: { hiddenRows, hiddenColumns, merged }, keepsHidden } = sheet;
-    /** @type {(text: string, keeps: boolean) => Node | false} */
-    const choice = (text, keeps) => keeps !== keepsHidden && h("button", {
-        type: "button", disabled: Boolean(activity),
+    // Both buttons stay in place, so that a double click cannot make the other choice.
+    /** @type {(text: string, keeps: boolean) => Node} */
+    const choice = (text, keeps) => h("button", {
+        type: "button", disabled: Boolean(activity), class: keeps === keepsHidden && "strong",
+        "aria-pressed": String(keeps === keepsHidden),
         onclick() {
             sheet.keepsHidden = keeps;
             readSheet(index);
@@ -30,10 +32,11 @@ export function sheetNotes({ sheets, sheet: index = -1, activity }, readSheet) {
     }, text);
     const effect = keepsHidden ? "Hidden rows go to the model too." : "Hidden rows stay on this computer, and are not in the result.";
     return h("div", { "data-key": "sheet notes" },
-        hiddenRows.length > 0 && h("div", { class: keepsHidden === undefined ? "notice" : "muted", role: "status" },
+        hiddenRows.length > 0 && h("div", { class: "notice", role: "status" },
             `This sheet hides ${plural(hiddenRows.length, "row")} (number ${listOf(hiddenRows, row => row + 1)}). `,
-            keepsHidden === undefined ? "Should hidden rows go to the model?" : effect,
-            h("p", { class: "buttons" }, choice("Leave hidden rows out", false), choice("Include hidden rows", true))),
+            "Should hidden rows go to the model?",
+            h("p", { class: "buttons" }, choice("Leave hidden rows out", false), choice("Include hidden rows", true)),
+            keepsHidden !== undefined && effect),
         hiddenColumns.length > 0 && h("p", { class: "muted" },
             `The table includes ${plural(hiddenColumns.length, "hidden column")} (${listOf(hiddenColumns, columnName)}). `
             + "The model gets only the columns that the prompt names."),
