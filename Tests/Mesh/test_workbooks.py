@@ -54,7 +54,8 @@ def test_texts_stay_texts_and_numbers_stay_numbers(user, tmp_path):
     header = '<row><c t="str"><f>"=A"&amp;2</f><v>=A2</v></c><c t="str"><v>text</v></c></row>'
     path = workbook(tmp_path / "ids.xlsx", header + "".join(row(value, "@x") for value in values))
     user.drop(path)
-    assert come_back(user, path, "{text}") == [["=A2", "text", "answer", "error"], *([one, "@x", "@x"] for one in values)]
+    rows = [[value, "@x", "@x"] for value in values]
+    assert come_back(user, path, "{text}") == [["=A2", "text", "answer", "error"], *rows]
 
 
 def test_units_reach_the_model_and_come_back_as_formats(user, tmp_path):
@@ -99,7 +100,8 @@ def test_hidden_rows_are_sent_only_by_choice(user, node, tmp_path):
 
 
 def test_rare_archives(user, tmp_path):
-    usual = workbook(tmp_path / "usual.xlsx", row("text") + '<!-- <row> --><row><c t="str"><v><![CDATA[<ł>]]></v></c></row>')
+    sheet = row("text") + '<!-- <row> --><row><c t="str"><v><![CDATA[<ł>]]></v></c></row>'
+    usual = workbook(tmp_path / "usual.xlsx", sheet)
     with zipfile.ZipFile(usual) as source, zipfile.ZipFile(tmp_path / "rare.xlsx", "w") as rare:
         link = f"<Relationship Type='{LINKS}/officeDocument' Target='book/workbook.xml'/>"
         rare.writestr("_rels\\.rels", f"<Relationships>{link}</Relationships>")
