@@ -24,9 +24,8 @@ Sleep and memory,We review 40 studies of sleep and memory.
 A drug for migraine,212 patients were randomly given the drug or a placebo.
 Night shifts,We followed 5000 nurses for ten years.
 `;
-const EXAMPLE_QUESTION = {
-    prompt: "Is this a randomized trial? {abstract}", choices: ["yes", "no", "unclear"], columns: [], parameters: {},
-};
+/** Without choices, because some models lack structured output. */
+const EXAMPLE_QUESTION = { prompt: "Name the kind of study in a few words: {abstract}", choices: [], columns: [], parameters: {} };
 
 /** The download in progress or its error: `{ path, percent, problem }`. */
 let fetched = {};
