@@ -15,6 +15,8 @@ const MAX_SITES_WITH_MODEL_LIST = 6;
 const MAX_MODEL_MARKERS = 6;
 const FLIGHT_MILLISECONDS = 900;
 const MAX_FLIGHTS = 40;
+/** How far out on a broken link its cross is: beyond the labels of the center. */
+const CROSS_SHARE = 0.7;
 
 /** The container for the map. */
 export const map = () => h("div", { class: "map", "data-own": "map" });
@@ -41,9 +43,9 @@ function draw() {
     const isCrowded = siteCount > (isNarrow ? MAX_DESCRIBED_SITES : MAX_NAMED_SITES);
     const isListed = siteCount <= MAX_SITES_WITH_MODEL_LIST && !isNarrow;
     const height = Math.round(isNarrow
-        ? width * (siteCount < 4 ? 0.45 : 1.05) : Math.min(Math.max(width * (siteCount < 4 ? 0.39 : 0.56), 300), 600));
+        ? width * (siteCount < 4 ? 0.45 : 1.05) : Math.min(Math.max(width * (siteCount < 4 ? 0.39 : 0.66), 300), 600));
     const margins = isCrowded ? { side: isNarrow ? 30 : 56, end: 30 } : { side: isNarrow ? 58 : 100, end: isListed ? 84 : 60 };
-    const positions = layout(mesh, width, height, margins);
+    const positions = layout(mesh, width, height, margins, isCrowded);
     const localSite = mesh.sites.find(site => isLocalSite(mesh, site));
     spots = new Map(positions.sites.map(entry => [entry.site.site, entry]));
     spots.set(mesh.self.site, positions.center);
@@ -78,12 +80,12 @@ export function recentRequestsBySite() {
 
 function wire(center, { site, link, x, y }, sent) {
     const isDown = link.state === "down";
-    const middle = { x: (center.x + x) / 2, y: (center.y + y) / 2 };
+    const cross = { x: center.x + (x - center.x) * CROSS_SHARE, y: center.y + (y - center.y) * CROSS_SHARE };
     return s("g", {
         class: `wire ${isDown ? "down" : ""} ${link.isOutbound ? "outbound" : ""}`, "data-key": `/wire/${site.site}`, "aria-hidden": "true",
     },
         s("line", { x1: center.x, y1: center.y, x2: x, y2: y, "stroke-width": 1 + Math.min(Math.log2(1 + sent), 6) * 0.7 }),
-        isDown && s("path", { d: `M${middle.x - 5} ${middle.y - 5}l10 10m0-10-10 10` }));
+        isDown && s("path", { d: `M${cross.x - 5} ${cross.y - 5}l10 10m0-10-10 10` }));
 }
 
 /** One site: a ring that fills with its load, its state as a shape, its name, and its models. */
