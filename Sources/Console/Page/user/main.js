@@ -16,7 +16,7 @@ import { contact, welcome } from "./welcome.js";
 
 const PAGES = { "": models, model, chat, tables: batches, batches, keys, usage };
 const MENU = ["", "chat", "tables", "keys", "usage"];
-/** The menu's entry for a page that has none. Tables was at `#/batches` until 0.3.0. */
+/** The menu's entry for a page that has none. Bookmarks may name Tables as `#/batches`. */
 const MENU_KEYS = { model: "", batches: "tables" };
 
 function loginWarning() {
