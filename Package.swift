@@ -20,7 +20,7 @@ let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
 /// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `Benchmarks/budgets`
-/// shows a gain (docs/performance.md, "Release builds").
+/// shows a gain (docs/assess/performance.md, "Release builds").
 let unchecked: [SwiftSetting] =
     isBuiltForTests ? [] : [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 

@@ -85,7 +85,7 @@ package struct NodeHealth: Codable, Sendable, Equatable {
 extension DialBack {
     /// What to do about a node that others cannot reach.
     package static let advice =
-        "give the network team the output of meshnode doctor --firewall, or name carriers (docs/network.md)"
+        "give the network team the output of meshnode doctor --firewall, or name carriers (docs/serve/network.md)"
 }
 
 extension Decision.Place {

@@ -197,7 +197,7 @@ extension AccessCapability {
         needs.nowSeconds = now
         let routes = meshState.view.routes.values
         guard !routes.isEmpty, !routes.contains(where: { api.mayUse($0, needs, caller) }) else { return [] }
-        return ["the access rules let \(user.name) use no model: add the name to their users (docs/access.md)"]
+        return ["the access rules let \(user.name) use no model: add the name to their users (docs/rules/access.md)"]
     }
 
     /// Whether a rule of this node, or of any site's model, lists the name.

@@ -16,7 +16,7 @@ extension NodeConfiguration {
     }
 }
 
-/// Files that users upload, and the batches that run them: docs/batches.md.
+/// Files that users upload, and the batches that run them: docs/use/batches.md.
 package struct BatchConfiguration: Equatable, Sendable {
     /// If false, uploads are rejected.
     package var store = true
@@ -36,7 +36,7 @@ package struct BatchConfiguration: Equatable, Sendable {
 
 extension BatchConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Files that users upload, and their batches: docs/batches.md."
+    package static let comment = "Files that users upload, and their batches: docs/use/batches.md."
 
     package mutating func visit(_ table: SettingsTable) {
         let terabytes = 1_099_511_627_776

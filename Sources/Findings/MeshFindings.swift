@@ -200,7 +200,7 @@ package struct MeshFindings {
                     .warn(
                         "globus",
                         "tasks of \(node.name) wait \(short(seconds)) s until they are submitted to Globus Compute",
-                        "see docs/globus.md on its rate limit"))
+                        "see docs/serve/globus.md on its rate limit"))
             }
             return findings.map { $0.about(site: node.site, node: node.node) }
         }
@@ -223,7 +223,7 @@ package struct MeshFindings {
                     .warn(
                         "catalog",
                         "\(node.name) cannot offer \(counted(count, "model")), such as \(node.firstUnofferedModel ?? "")",
-                        "see docs/models.md on discover, adapters and the size of a catalog"))
+                        "see docs/serve/models.md on discover, adapters and the size of a catalog"))
             }
             if let count = node.modelsWithoutScheduler {
                 findings.append(

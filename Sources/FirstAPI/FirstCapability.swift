@@ -47,7 +47,8 @@ package struct FirstCapability: Capability {
     private func routeFirst(_ call: HTTPCall) async throws(APIError) {
         let exchange = call.exchange
         guard let path = FirstPath(exchange.path) else {
-            throw APIError(404, code: "unknown_route", "no route \(exchange.path.prefix(200)) here; docs/first.md lists all")
+            throw APIError(
+                404, code: "unknown_route", "no route \(exchange.path.prefix(200)) here; docs/use/first.md lists all")
         }
         let method = exchange.request.head.method
         guard method == path.method || method == .head && path.method == .get else {

@@ -31,7 +31,7 @@ extension QuotaRule {
     /// - Parameter projects: the projects defined in the same file.
     package static func visit(_ rules: inout [QuotaRule], _ table: SettingsTable, projects: [Project]) {
         let names = UniqueNames()
-        let table = table.comment("How much may be whose: docs/usage.md.")
+        let table = table.comment("How much may be whose: docs/rules/usage.md.")
         table.objects("quotas", &rules, initial: QuotaRule(name: ""), atMost: allowed) { rule, table in
             rule.visit(table)
             guard let fields = table.reading else { return }

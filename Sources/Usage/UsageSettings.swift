@@ -49,7 +49,7 @@ package struct AccountConfiguration: Equatable, Sendable {
 
 extension AccountConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "How much is kept of what was used: docs/usage.md."
+    package static let comment = "How much is kept of what was used: docs/rules/usage.md."
 
     package mutating func visit(_ table: SettingsTable) {
         table.integer("requestCount", &requestCount, in: 0...100_000_000)
@@ -79,7 +79,8 @@ package struct ReceiptConfiguration: Equatable, Sendable {
 
 extension ReceiptConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "How many receipts of routing are remembered, and kept on disk: docs/troubleshooting.md."
+    package static let comment =
+        "How many receipts of routing are remembered, and kept on disk: docs/operate/troubleshooting.md."
 
     package mutating func visit(_ table: SettingsTable) {
         table.integer("recentCount", &recentCount, in: 16...10_000)

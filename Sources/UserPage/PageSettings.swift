@@ -32,7 +32,7 @@ struct PageConfiguration: Equatable, Sendable {
 
 extension PageConfiguration: ConfigurationSection {
     static var initial: Self { Self() }
-    static let comment = "The page that users get at this node's address: docs/operators.md."
+    static let comment = "The page that users get at this node's address: docs/operate/operators.md."
 
     mutating func visit(_ table: SettingsTable) {
         table.boolean("enabled", &isEnabled)

@@ -1,4 +1,4 @@
-"""A facility that is set up as docs/globus.md says, and two more sites: `hub` has no model, `alt` has the same one."""
+"""A facility set up as docs/serve/globus.md says, and two more sites: `hub` has no model, `alt` has the same one."""
 
 import contextlib
 import ctypes

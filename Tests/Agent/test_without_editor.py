@@ -1,4 +1,4 @@
-"""From a joined node to answers at another site, by commands alone. docs/comparison.md counts them."""
+"""From a joined node to answers at another site, by commands alone. docs/assess/comparison.md counts them."""
 
 import json
 import re
@@ -47,7 +47,7 @@ class Operator:
 
 
 def documented_commands(row: str) -> int:
-    return int(re.search(rf"\| {row} \| \*\*(\d+)", (ROOT / "docs/comparison.md").read_text())[1])
+    return int(re.search(rf"\| {row} \| \*\*(\d+)", (ROOT / "docs/assess/comparison.md").read_text())[1])
 
 
 def test_shared_and_own_jobs_answer_at_another_site():

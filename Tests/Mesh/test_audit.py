@@ -186,8 +186,8 @@ def test_refused_tokens_are_written_down(tmp_path):
 
 
 def test_the_document_says_how_to_check_a_copy(tmp_path):
-    """The program in docs/audit.md, as it stands there."""
-    program = re.search(r"```python\n(.*?)```", (ROOT / "docs/audit.md").read_text(), re.DOTALL)[1]
+    """The program in docs/operate/audit.md, as it stands there."""
+    program = re.search(r"```python\n(.*?)```", (ROOT / "docs/operate/audit.md").read_text(), re.DOTALL)[1]
     node = Node(tmp_path)
     with serving(node.configuration) as (process, _):
         wait_for("ready", node.is_ready, 20)

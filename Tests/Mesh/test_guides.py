@@ -33,28 +33,29 @@ MESSAGES = "messages = [{'role': 'user', 'content': 'Hello.'}]\n"
 
 # Page, words by which to find the example, what the page has said before, and what it prints.
 EXAMPLES = [
-    ("users", "/v1/models", "", rf'"id":"{MODEL}"'),
-    ("users", "stream=True", "", ANSWER),
-    ("users", "curl -N", "", r"(data: \{.*\}\n\n)+data: \[DONE\]"),
-    ("users", "await fetch", "", ANSWER),
-    ("users", "meshnode keys create", "", r"\Amk_alpha_\S+\Z"),
-    ("batches", "meshnode batch submit", "", r"^completed: 1 of 1 lines.*\nanswers.jsonl\Z"),
-    ("tables", "meshnode batch submit", "printf 'id,Abstract\\n1,We drew lots.\\n' >papers.csv\n", r"\nanswers.csv\Z"),
-    ("requests", "Idempotency-Key", CLIENT, r"\A\Z"),
-    ("requests", "def ask", "", ANSWER),
-    ("compatibility", "client.messages.create", "", ANSWER),
-    ("batches", "client.batches.create", TOKEN, ""),  # its answers, if they are there already
-    ("compatibility", "output_text", TOKEN, r"\S"),
-    ("compatibility", "previous_response_id", CLIENT, r"\A\Z"),
-    ("requests", "Mesh-Resume", CLIENT + MESSAGES, r"\A\Z"),
-    ("first", "chat/completions", "", r'"throughput_tokens_per_second"'),
-    ("join", "curl", "", r"X-Mesh-Site: gamma"),
+    ("use/users", "/v1/models", "", rf'"id":"{MODEL}"'),
+    ("use/users", "stream=True", "", ANSWER),
+    ("use/users", "curl -N", "", r"(data: \{.*\}\n\n)+data: \[DONE\]"),
+    ("use/users", "await fetch", "", ANSWER),
+    ("use/users", "meshnode keys create", "", r"\Amk_alpha_\S+\Z"),
+    ("use/batches", "meshnode batch submit", "", r"^completed: 1 of 1 lines.*\nanswers.jsonl\Z"),
+    ("use/tables", "meshnode batch submit", "printf 'id,Abstract\\n1,We drew lots.\\n' >papers.csv\n", r"\nanswers.csv\Z"),
+    ("use/requests", "Idempotency-Key", CLIENT, r"\A\Z"),
+    ("use/requests", "def ask", "", ANSWER),
+    ("reference/compatibility", "client.messages.create", "", ANSWER),
+    ("use/batches", "client.batches.create", TOKEN, ""),  # its answers, if they are there already
+    ("reference/compatibility", "output_text", TOKEN, r"\S"),
+    ("reference/compatibility", "previous_response_id", CLIENT, r"\A\Z"),
+    ("use/requests", "Mesh-Resume", CLIENT + MESSAGES, r"\A\Z"),
+    ("use/first", "chat/completions", "", r'"throughput_tokens_per_second"'),
+    ("serve/join", "curl", "", r"X-Mesh-Site: gamma"),
     ("monitoring", "/metrics", "", r"^meshnode_"),
     ("monitoring", "/mesh/events", "", r"^event: node$"),
-    ("data", "curl", "", r'"allowed":true'),
-    ("usage", "curl", "", r"x-ratelimit-limit-tokens: 1200"),
+    ("rules/data", "curl", "", r'"allowed":true'),
+    ("rules/usage", "curl", "", r"x-ratelimit-limit-tokens: 1200"),
 ]
-USER_PAGES = {f"docs/{name}.md" for name in ("users", "requests", "batches", "tables", "compatibility")}
+USER_PAGES = {f"docs/{name}.md"
+              for name in ("use/users", "use/requests", "use/batches", "use/tables", "reference/compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
     "MESHNODE_KEY=YOUR-TOKEN": "run before all others",
@@ -83,12 +84,12 @@ class Reader(User):
         token = self.log_in()
         self.own |= {"YOUR-TOKEN": token, "YOUR TOKEN": token}
         self.environment["TOKEN"] = token
-        exported = PAGES["docs/users.md"].example("YOUR-TOKEN").text
+        exported = PAGES["docs/use/users.md"].example("YOUR-TOKEN").text
         self.environment["MESHNODE_KEY"] = self.type("sh", exported + 'echo "$MESHNODE_KEY"')
 
     def log_in(self) -> str:
         """By the page's own commands; gives the token."""
-        text = self.filled_in(PAGES["docs/users.md"].example("meshnode login").text + 'echo "$MESHNODE_KEY"')
+        text = self.filled_in(PAGES["docs/use/users.md"].example("meshnode login").text + 'echo "$MESHNODE_KEY"')
         process = subprocess.Popen(["sh", "-euc", text], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                    text=True, env=self.environment)
         code = httpx.get(page_of(process), headers={"Accept": "application/json"}).json()["code"]
@@ -120,7 +121,7 @@ def reader(tmp_path_factory: pytest.TempPathFactory):
             (folder / "home").mkdir()
             reader = Reader(mesh, folder / "home")
             for name in ("requests", "questions"):
-                (reader.home / f"{name}.jsonl").write_text(PAGES["docs/batches.md"].example('"custom_id"').text)
+                (reader.home / f"{name}.jsonl").write_text(PAGES["docs/use/batches.md"].example('"custom_id"').text)
             yield reader
     chat.close()
 
@@ -160,21 +161,21 @@ def test_no_page_puts_a_key_into_openais_variable():
 SERVER = 'backend: { kind: "openai", url: "http://127.0.0.1:8000/v1" },'
 # Page, words by which to find the example, and what is around it in a configuration.
 SETTINGS = [
-    ("models", "VLLM_API_KEY", "EXAMPLE"),
-    ("models", "framework:", 'models: [{ id: "m", EXAMPLE }]'),
-    ("models", "version: 2", 'models: [{ id: "m", EXAMPLE }]'),
-    ("models", "coder:", "EXAMPLE"),
-    ("models", "defaults:", "EXAMPLE"),
-    ("tasks", "endpoints:", "EXAMPLE"),
-    ("models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
-    ("models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
-    ("models", "discover:", "models: [EXAMPLE]"),
-    ("clients", "endUsers", "EXAMPLE"),
-    ("models", "retires", "models: [EXAMPLE]"),
-    ("jobs", '"slurm"', "models: [EXAMPLE]"),
-    ("jobs", '"pbs"', "models: [EXAMPLE]"),
-    ("jobs", "schedule:", 'models: [{ id: "m", backend: { kind: "job", scheduler: "none" }, EXAMPLE }]'),
-    ("routing", "pinned", "EXAMPLE"),
+    ("serve/models", "VLLM_API_KEY", "EXAMPLE"),
+    ("serve/models", "framework:", 'models: [{ id: "m", EXAMPLE }]'),
+    ("serve/models", "version: 2", 'models: [{ id: "m", EXAMPLE }]'),
+    ("serve/models", "coder:", "EXAMPLE"),
+    ("serve/models", "defaults:", "EXAMPLE"),
+    ("use/tasks", "endpoints:", "EXAMPLE"),
+    ("serve/models", "idleSeconds", f'models: [{{ id: "m", {SERVER} EXAMPLE }}]'),
+    ("serve/models", "tokenCommand", 'models: [{ id: "m", EXAMPLE }]'),
+    ("serve/models", "discover:", "models: [EXAMPLE]"),
+    ("use/clients", "endUsers", "EXAMPLE"),
+    ("serve/models", "retires", "models: [EXAMPLE]"),
+    ("serve/jobs", '"slurm"', "models: [EXAMPLE]"),
+    ("serve/jobs", '"pbs"', "models: [EXAMPLE]"),
+    ("serve/jobs", "schedule:", 'models: [{ id: "m", backend: { kind: "job", scheduler: "none" }, EXAMPLE }]'),
+    ("rules/routing", "pinned", "EXAMPLE"),
 ]
 
 

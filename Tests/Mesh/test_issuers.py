@@ -174,7 +174,7 @@ def test_mistakes_in_the_configuration(tmp_path: pathlib.Path, stub: Stub, chang
 
 
 def test_the_manuals_configurations(tmp_path: pathlib.Path, stub: Stub):
-    examples = re.findall(r"```json5\n(\{ name: .*?)```", (ROOT / "docs/openid.md").read_text(), re.DOTALL)
+    examples = re.findall(r"```json5\n(\{ name: .*?)```", (ROOT / "docs/rules/openid.md").read_text(), re.DOTALL)
     assert len(examples) == 7
     for name in re.findall(r'secretFile: "(.*?)"', "".join(examples)):
         write_secret(tmp_path / name)

@@ -37,7 +37,7 @@ def events(response: httpx.Response) -> list[str]:
 
 @pytest.fixture(scope="module")
 def carried(tmp_path_factory):
-    """The topology of docs/network.md with models that answer at once; not to be harmed."""
+    """The topology of docs/serve/network.md with models that answer at once; not to be harmed."""
     folder = tmp_path_factory.mktemp("outbound")
     text, count = re.subn(r"timeToFirstTokenSeconds: \S+, tokensPerSecond: \d+",
                           "timeToFirstTokenSeconds: 0.01, tokensPerSecond: 500",

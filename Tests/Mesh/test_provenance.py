@@ -77,7 +77,7 @@ def test_a_record_proves_which_model_answered(mesh: Mesh, tmp_path: pathlib.Path
 
 def test_the_digest_is_computed_as_documented(mesh: Mesh, tmp_path: pathlib.Path):
     """By the lines of Python in the documentation, of a request that has all that they leave out."""
-    _, _, rest = (ROOT / "docs/provenance.md").read_text().partition("```python\n")
+    _, _, rest = (ROOT / "docs/use/provenance.md").read_text().partition("```python\n")
     program = rest.partition("```")[0]
     body = {name: "x" for name in re.search('"""(.*?)"""', program, re.DOTALL)[1].split()}
     body |= {"model": "stub-chat", "messages": [{"role": "user", "content": "Hello."}], "stream": False, "tools": [],

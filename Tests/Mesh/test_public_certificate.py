@@ -1,4 +1,4 @@
-"""The two ways of docs/lab.md to a public certificate. A root of the tests stands for a public one."""
+"""The two ways of docs/serve/lab.md to a public certificate. A root of the tests stands for a public one."""
 
 import json
 import re
@@ -15,7 +15,7 @@ from testkit.processes import wait_for
 from testkit.rigs.lab import PORT, SECONDS, Lab, bearer, question, stand_in_ollama
 
 NAME = "llm.example.org"
-PAGE = PAGES["docs/lab.md"]
+PAGE = PAGES["docs/serve/lab.md"]
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 
 

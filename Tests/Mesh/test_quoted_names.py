@@ -15,7 +15,8 @@ from testkit.rigs.harness import ROOT
 
 GENERATED = [f"docs/reference/{name}.md" for name in ("api", "commands", "fields", "metrics")]
 #: These pages also describe the tests, benchmarks and scripts.
-DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs/performance.md", "docs/install.md")
+DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs/assess/performance.md",
+                   "docs/serve/install.md")
 #: Other programs' commands, and what test_guides.py checks.
 NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemctl|meshnode) "
                          r"|(docs|deploy|scripts|topology|Benchmarks|Sources|Tests)/")
@@ -23,32 +24,33 @@ NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemc
 FOREIGN = {
     "Benchmarks/README.md": ["pwrite", "vllm_register_function…py"],
     "CONTRIBUTING.md": ["COMMIT/meshnode-x86_64", "Type+Aspect.swift", "actionlint", "fatalError"],
-    "docs/clients.md": ["--model_args", "--tokenizer", "ENABLE_FORWARD_USER_INFO_HEADERS=true", "local-completions"],
-    "docs/compatibility.md": ["adaptive", "between_tools", "browser_state", "budget_tokens", "citations",
+    "docs/use/clients.md": ["--model_args", "--tokenizer", "ENABLE_FORWARD_USER_INFO_HEADERS=true",
+                            "local-completions"],
+    "docs/reference/compatibility.md": ["adaptive", "between_tools", "browser_state", "budget_tokens", "citations",
                               "code_execution_…", "experimental", "file_id", "file_search", "mcp",
                               "redacted_thinking", "task_budget", "web_search", "web_search_…"],
-    "docs/data.md": ["--disable-log-requests", "--enable-log-requests", "PROMPT_STORAGE_DIR", "X-Amzn-Oidc-Data",
+    "docs/rules/data.md": ["--disable-log-requests", "--enable-log-requests", "PROMPT_STORAGE_DIR", "X-Amzn-Oidc-Data",
                      "X-Auth-Request-Email", "X-Forwarded-User", "X-Real-IP"],
-    "docs/errors.md": ["RateLimitError"],
-    "docs/tables.md": ["answer_2"],
-    "docs/federation.md": ["libengine-pkcs11-openssl", "ossl_store(7)"],
-    "docs/fips.md": ["fips.so"],
-    "docs/first.md": ["--base-url https://NODE/resource_server/", "GET /v1/batches/{id}/result", "alcf-ai",
+    "docs/reference/errors.md": ["RateLimitError"],
+    "docs/use/tables.md": ["answer_2"],
+    "docs/operate/federation.md": ["libengine-pkcs11-openssl", "ossl_store(7)"],
+    "docs/operate/fips.md": ["fips.so"],
+    "docs/use/first.md": ["--base-url https://NODE/resource_server/", "GET /v1/batches/{id}/result", "alcf-ai",
                       "alcf-ai agent configure", "alcf-proxy", "inference_base_url", "minerva"],
-    "docs/usage.md": ["--enable-prompt-tokens-details"],
-    "docs/routing.md": ["--enable-prompt-tokens-details"],
-    "docs/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
-    "docs/globus.md": ["URL KEY_VARIABLE, URL"],
+    "docs/rules/usage.md": ["--enable-prompt-tokens-details"],
+    "docs/rules/routing.md": ["--enable-prompt-tokens-details"],
+    "docs/rules/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
+    "docs/serve/globus.md": ["URL KEY_VARIABLE, URL"],
     "docs/internals/trust.md": ["certificate_revoked"],
-    "docs/jobs.md": ["HF_TOKEN", "conda activate", "job_history_enable"],
-    "docs/models.md": ["HF_TOKEN", "My-Model", "SLURM_JWT", "small:q8_0", "small@q8_0"],
-    "docs/servers.md": ["--auto-truncate false", "--enable-metrics", "OLLAMA_CONTEXT_LENGTH"],
+    "docs/serve/jobs.md": ["HF_TOKEN", "conda activate", "job_history_enable"],
+    "docs/serve/models.md": ["HF_TOKEN", "My-Model", "SLURM_JWT", "small:q8_0", "small@q8_0"],
+    "docs/serve/servers.md": ["--auto-truncate false", "--enable-metrics", "OLLAMA_CONTEXT_LENGTH"],
     "docs/monitoring.md": ["node S/N is suspect"],
     "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
-    "docs/requests.md": ["APIConnectionError"],
-    "docs/security.md": ["--allowed-media-domains", "X-Data-Parallel-Rank", "image_embeds", "media_io_kwargs",
+    "docs/use/requests.md": ["APIConnectionError"],
+    "docs/assess/security.md": ["--allowed-media-domains", "X-Data-Parallel-Rank", "image_embeds", "media_io_kwargs",
                          "nftables"],
-    "docs/shared-jobs.md": ["OLLAMA_NUM_PARALLEL", "a100.json", "qwen-8b#3"],
+    "docs/serve/shared-jobs.md": ["OLLAMA_NUM_PARALLEL", "a100.json", "qwen-8b#3"],
 }
 
 WORD = re.compile(r"(?<![\w-])(?:--)?[A-Za-z_][\w-]*")
@@ -178,7 +180,7 @@ def test_every_exception_is_still_quoted():
     ("FairLine", "FairQueue"),
 ])
 def test_a_wrong_name_is_noticed(wrong: str, right: str):
-    page = PAGES["docs/operators.md"]
+    page = PAGES["docs/operate/operators.md"]
     assert [text for _, text, _ in faults_of(page, f"`{wrong}`, `{right}`")] == [wrong]
 
 

@@ -18,7 +18,7 @@ def test_the_package_from_installation_to_purge(machine: Machine):
     assert "0 loaded units" in run("systemctl", "--failed", "--no-legend", fails=True) or not run("systemctl", "--failed", "--no-legend")
     assert "check" in run("meshnode", "--help")
 
-    # As docs/install.md has it; here the node founds a federation, since there is none to join. It finds the server that answers.
+    # As docs/serve/install.md has it; here the node founds a federation, since there is none to join. It finds the server that answers.
     shell(f"systemd-run --unit=server --quiet meshnode emulate inference --port 8000 --model {MODEL}")
     said = shell("runuser -u meshnode -- env MESHNODE_PASSPHRASE=for-this-test-alone meshnode federation create lab "
                  "--site home --directory /var/lib/meshnode/lab --node-directory /etc/meshnode 2>&1")

@@ -75,7 +75,7 @@ def test_install_builds_the_release_and_installs_it_again(checkout: Checkout, tm
         output = checkout.run("make", "install", f"PREFIX={prefix.format(home=tmp_path)}", HOME=str(tmp_path))
     installed = tmp_path / "my programs"
     assert os.access(installed / "bin/meshnode", os.X_OK)
-    assert (installed / "share/doc/meshnode/users.md").is_file()
+    assert (installed / "share/doc/meshnode/use/users.md").is_file()
     assert f'export PATH="{installed}/bin:$PATH"' in output
     assert all("--static-swift-stdlib" in build for build in checkout.builds())
 

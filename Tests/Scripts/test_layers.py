@@ -1,4 +1,4 @@
-"""The rules of docs/architecture.md that the compiler does not check."""
+"""The rules of docs/internals/architecture.md that the compiler does not check."""
 
 import pathlib
 import re
@@ -21,7 +21,7 @@ def find(pattern, folder):
 
 def documented_rows():
     """The row of each folder of Routing in the manual's table, counted from the top."""
-    table = (ROOT / "docs/architecture.md").read_text().split("| Folders | Contents |\n")[1].split("\n\n")[0]
+    table = (ROOT / "docs/internals/architecture.md").read_text().split("| Folders | Contents |\n")[1].split("\n\n")[0]
     return {folder: row for row, line in enumerate(table.splitlines())
             for folder in re.findall(r"`(\w+)`", line.split("|")[1])}
 

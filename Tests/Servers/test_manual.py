@@ -34,19 +34,19 @@ SHELL_START = 'meshnode() { "$PROGRAM" "$@" --node "$NODE_URL"; }\n'
 COMPLETION = r'"finish_reason": ?"(stop|length)"'
 #: Page, words by which to find the example, lines that show its result, and what they print.
 EXAMPLES = [
-    ("docs/users.md", "curl -N", "", r"data: \[DONE\]"),
-    ("docs/users.md", "stream=True", "", r"\w"),
-    ("docs/users.md", "await fetch", "", r"\w"),
-    ("docs/first.md", "chat/completions", "", COMPLETION),
-    ("docs/join.md", "curl", "", COMPLETION),
-    ("docs/usage.md", "curl", "", COMPLETION),
-    ("docs/compatibility.md", "client.messages.create", "", r"\w"),
-    ("docs/compatibility.md", "output_text", "", r"\w"),
-    ("docs/compatibility.md", "previous_response_id", "print(first.store)", "True"),
-    ("docs/requests.md", "Idempotency-Key", "print(answer.to_json())", COMPLETION),
-    ("docs/requests.md", "Mesh-Resume", "for chunk in stream: print(chunk.to_json())", COMPLETION),
-    ("docs/requests.md", "def ask", "", r"\w"),
-    ("docs/batches.md", "meshnode batch submit", "cat answers.jsonl", COMPLETION),
+    ("docs/use/users.md", "curl -N", "", r"data: \[DONE\]"),
+    ("docs/use/users.md", "stream=True", "", r"\w"),
+    ("docs/use/users.md", "await fetch", "", r"\w"),
+    ("docs/use/first.md", "chat/completions", "", COMPLETION),
+    ("docs/serve/join.md", "curl", "", COMPLETION),
+    ("docs/rules/usage.md", "curl", "", COMPLETION),
+    ("docs/reference/compatibility.md", "client.messages.create", "", r"\w"),
+    ("docs/reference/compatibility.md", "output_text", "", r"\w"),
+    ("docs/reference/compatibility.md", "previous_response_id", "print(first.store)", "True"),
+    ("docs/use/requests.md", "Idempotency-Key", "print(answer.to_json())", COMPLETION),
+    ("docs/use/requests.md", "Mesh-Resume", "for chunk in stream: print(chunk.to_json())", COMPLETION),
+    ("docs/use/requests.md", "def ask", "", r"\w"),
+    ("docs/use/batches.md", "meshnode batch submit", "cat answers.jsonl", COMPLETION),
 ]
 
 
@@ -81,7 +81,7 @@ def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: s
     command = {
         "python": [sys.executable, "-c", PYTHON_START + text], "js": ["node", "--input-type=module", "-e", text],
     }.get(example.language, ["sh", "-euc", SHELL_START + text])
-    (home / "requests.jsonl").write_text(PAGES["docs/batches.md"].example('"custom_id"').text)
+    (home / "requests.jsonl").write_text(PAGES["docs/use/batches.md"].example('"custom_id"').text)
     environment = {"HOME": str(home), "PATH": os.environ["PATH"], "NODE_URL": url, "PROGRAM": str(PROGRAM.resolve()),
                    **dict.fromkeys(["TOKEN", "MESHNODE_KEY", "MESHNODE_TOKEN"], token)}
     ended = subprocess.run(command, cwd=home, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,

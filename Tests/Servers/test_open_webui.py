@@ -110,7 +110,7 @@ def test_the_python_client_shows_what_to_use(lab, call):
 
 
 def test_the_manuals_change_to_a_script(lab):
-    [change] = re.findall(r"```diff\n(.*?)```", (ROOT / "docs/lab.md").read_text(), re.DOTALL)
+    [change] = re.findall(r"```diff\n(.*?)```", (ROOT / "docs/serve/lab.md").read_text(), re.DOTALL)
     assert URL in change
     lines = [line[1:] for line in change.splitlines() if not line.startswith("-")]
     code = "\n".join([f"messages = {question('')['messages']}", *lines, "assert text"])

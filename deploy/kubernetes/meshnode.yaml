@@ -1,7 +1,7 @@
 # One node of a site. First create a secret with the invitation, which is used once.
 #   kubectl create secret generic meshnode-invitation --from-file=token=INVITATION
 #   kubectl apply -f meshnode.yaml
-# Change what is marked CHANGE. docs/install.md explains it.
+# Change what is marked CHANGE. docs/serve/install.md explains it.
 apiVersion: v1
 kind: ConfigMap
 metadata:

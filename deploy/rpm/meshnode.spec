@@ -16,7 +16,7 @@ Requires(pre): /usr/sbin/useradd
 Each site of a federation runs a node beside its inference servers. Nodes tell each other which models they offer and how loaded they are;
 any node takes any request in the form of OpenAI's API and sends it to the best site.
 
-After the installation the node is set up by one command; see install.md in %{_datadir}/doc/meshnode.
+After the installation the node is set up by one command; see serve/install.md in %{_datadir}/doc/meshnode.
 
 %install
 cp -R %{stage}/. %{buildroot}/

@@ -10,7 +10,7 @@ package struct EndUserConfiguration: Equatable, Sendable {
 
     static func visit(_ entries: inout [EndUserConfiguration], _ table: SettingsTable) {
         let keys = UniqueNames()
-        table.comment("Keys that may name end users: docs/clients.md.")
+        table.comment("Keys that may name end users: docs/use/clients.md.")
             .objects("endUsers", &entries, initial: Self(key: "", secretFile: ""), atMost: 64) { entry, table in
                 table.text("key", &entry.key) {
                     $0.string(

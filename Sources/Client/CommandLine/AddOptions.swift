@@ -27,7 +27,7 @@ package enum AddOptions {
 
     static let specification = CommandSpecification(
         name: .add, summary: "offer a service's models, or run a model as jobs",
-        discussion: "Writes an entry into the node's file, checks it, and reloads the node. See docs/add.md.",
+        discussion: "Writes an entry into the node's file, checks it, and reloads the node. See docs/serve/add.md.",
         positionals: [source], options: common + ServiceOptions.all + JobOptions.all)
 
     static let removal = CommandSpecification(

@@ -117,7 +117,7 @@ extension CommandSpecification {
             discussion:
                 "Finds Ollama, vLLM or llama.cpp, except on a login node; add offers other models. "
                 + "The first time, it founds a federation of one in ~/.local/state/meshnode, where "
-                + "your other commands find it. Nobody gets in before users add. See docs/lab.md.",
+                + "your other commands find it. Nobody gets in before users add. See docs/serve/lab.md.",
             options: [
                 .server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .localDirectory, .systemd,
             ]),
@@ -169,13 +169,14 @@ extension CommandSpecification {
         CommandSpecification(
             name: .receipts, summary: "show where requests went, and why",
             discussion:
-                "Lists recent and stored receipts; with ID, shows one in detail. See docs/troubleshooting.md. \(needsViewer)",
+                "Lists recent and stored receipts; with ID, shows one in detail. See docs/operate/troubleshooting.md. \(needsViewer)",
             positionals: [receipt], lastIsOptional: true,
             options: [.receiptLimit, .receiptModel, .receiptSite, .receiptReason, .receiptOutcome, .receiptSince, .replay]
                 + clientOptions),
         CommandSpecification(
             name: .usage, summary: "show usage by user, model and site",
-            discussion: "Based on one node's records; see docs/usage.md. Every user may ask with --own. \(needsViewer)",
+            discussion:
+                "Based on one node's records; see docs/rules/usage.md. Every user may ask with --own. \(needsViewer)",
             options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + clientOptions),
         CommandSpecification(
             name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsViewer,
@@ -186,15 +187,15 @@ extension CommandSpecification {
             options: [.usageSince, .usageUntil, .csv] + clientOptions),
         CommandSpecification(
             name: .usageDisputes, summary: "list requests on which a node and a peer disagree",
-            discussion: "docs/usage.md explains the causes. \(needsViewer)", options: [.limit] + clientOptions),
+            discussion: "docs/rules/usage.md explains the causes. \(needsViewer)", options: [.limit] + clientOptions),
         CommandSpecification(
             name: .usageStatements, summary: "list the usage statements that a node's peers have signed",
             discussion: needsViewer, options: [.limit] + clientOptions),
         CommandSpecification(
             name: .batchSubmit, summary: "submit a table or a file of requests, to run wherever there is capacity",
             discussion:
-                "With --model, the file is a table in CSV, or a text with one prompt a line; see docs/tables.md. Otherwise it has one "
-                + "request per line, in OpenAI's batch format; see docs/batches.md. \(needsLogin)",
+                "With --model, the file is a table, such as CSV or RIS, or a list of prompts; see docs/use/tables.md. Otherwise it has one "
+                + "request per line, in OpenAI's batch format; see docs/use/batches.md. \(needsLogin)",
             positionals: [batchInput],
             options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
                 + clientOptions),
@@ -239,7 +240,7 @@ extension CommandSpecification {
             name: .provenance, summary: "print the signed record of your request",
             discussion:
                 "It shows which site answered and what it claimed to run. Save it to a file; verify checks it offline. "
-                + "See docs/provenance.md. \(needsLogin)",
+                + "See docs/use/provenance.md. \(needsLogin)",
             positionals: [requestID], options: [.node, .tokenFile]),
         CommandSpecification(
             name: .verify, summary: "check the record of a request, offline",
@@ -288,7 +289,7 @@ extension CommandSpecification {
             name: .setup, summary: "configure a coding agent or another client for a model",
             discussion:
                 "Preserves the client's existing settings and saves a backup of them. The key is stored in "
-                + "~/.config/meshnode/clients.env. docs/clients.md says what each client needs. \(needsLogin)",
+                + "~/.config/meshnode/clients.env. docs/use/clients.md says what each client needs. \(needsLogin)",
             positionals: [client], options: [.clientModel, .embeddingModel, .show, .node, .tokenFile]),
         CommandSpecification(
             name: .keysCreate, summary: "create an API key, for tools that need a fixed key",
@@ -306,7 +307,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .usersAdd, summary: "add a person, without an identity provider",
             discussion:
-                "Prints a link that works once, and gives that browser a lasting login to the users' page. See docs/lab.md. "
+                "Prints a link that works once, and gives that browser a lasting login to the users' page. See docs/serve/lab.md. "
                 + needsOperator,
             positionals: [userName], options: [.withKey, .linkLifetime] + clientOptions),
         CommandSpecification(
@@ -323,7 +324,7 @@ extension CommandSpecification {
             name: .federationCreate, summary: "create a federation: its root, issuer and trust bundle",
             discussion:
                 "With --site it also sets up the first node, which admits the others. The root key is encrypted with the "
-                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or entered at a prompt. See docs/federation.md.",
+                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or entered at a prompt. See docs/operate/federation.md.",
             positionals: [federationName],
             options: [
                 .foundingDirectory, .validDays, .passphraseFile, .keyURI, .caCertificate, .caKey, .requestOut,
@@ -390,7 +391,8 @@ extension CommandSpecification {
             positionals: [model], options: clientOptions),
         CommandSpecification(
             name: .jobs, summary: "list the scheduler jobs of a node's models",
-            discussion: "Shows why each job runs or has ended; see docs/jobs.md. \(needsViewer)", options: clientOptions),
+            discussion: "Shows why each job runs or has ended; see docs/serve/jobs.md. \(needsViewer)",
+            options: clientOptions),
         CommandSpecification(
             name: .jobsLog, summary: "show the end of a job's log", discussion: needsOperator, positionals: [job],
             options: clientOptions),
@@ -404,7 +406,8 @@ extension CommandSpecification {
             positionals: [model], options: [.attachScript] + clientOptions),
         CommandSpecification(
             name: .purge, summary: "delete a user's receipts, records and keys from a node",
-            discussion: "Affects one node. The audit log is kept and records the purge; see docs/data.md. \(needsOperator)",
+            discussion:
+                "Affects one node. The audit log is kept and records the purge; see docs/rules/data.md. \(needsOperator)",
             options: [.purgedUser] + clientOptions),
         CommandSpecification(
             name: .logLevel, summary: "show or set a running node's log level",
@@ -414,7 +417,7 @@ extension CommandSpecification {
             name: .backup, summary: "back up a node's state while it runs",
             discussion:
                 "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
-                + "node. That of meshnode share has its whole folder, with the root key. docs/backup.md lists the contents.",
+                + "node. That of meshnode share has its whole folder, with the root key. docs/operate/backup.md lists the contents.",
             positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
         CommandSpecification(
             name: .restore, summary: "replace a node's state with a backup",
@@ -448,7 +451,7 @@ extension CommandSpecification {
             name: .federationRollover, summary: "replace the federation's root with a new one",
             discussion:
                 "start: trust both roots; switch: issue certificates under the new one; finish: drop the old root. Each is "
-                + "refused until every live node has completed the previous one. See docs/federation.md. Needs the role operator.",
+                + "refused until every live node has completed the previous one. See docs/operate/federation.md. Needs the role operator.",
             positionals: [rolloverPhase],
             options: [.directory, .passphraseFile, .keyURI, .nextKeyURI, .waitSeconds] + clientOptions),
         CommandSpecification(

@@ -71,7 +71,7 @@ package enum WhyCommand {
             text +=
                 "request \(Quoting.cut(response.requestId, scalars: 100)): the reason for its route is no longer available. "
             text +=
-                "Its entry node keeps receipts for a while, longer after a problem (docs/troubleshooting.md)\n"
+                "Its entry node keeps receipts for a while, longer after a problem (docs/operate/troubleshooting.md)\n"
         }
         var table = Table([
             "BOOKS OF", "IT CAME TO", "RAN AT", "TOKENS IN", "OUT", "FIRST TOKEN", "TOOK", "OUTCOME", "STATUS",

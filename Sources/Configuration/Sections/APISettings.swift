@@ -163,7 +163,7 @@ package struct ResponseConfiguration: Equatable, Sendable {
 
 extension ResponseConfiguration: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Responses that users ask to be kept: docs/compatibility.md."
+    package static let comment = "Responses that users ask to be kept: docs/reference/compatibility.md."
 
     package mutating func visit(_ table: SettingsTable) {
         table.boolean("store", &store)
@@ -186,7 +186,7 @@ package struct ClusterNames: Equatable, Sendable {
 
 extension ClusterNames: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "What users of FIRST call sites: docs/first.md."
+    package static let comment = "What users of FIRST call sites: docs/use/first.md."
 
     package mutating func visit(_ table: SettingsTable) {
         let names = table.keys(sites.keys.sorted(), atMost: 64, "names") { name in

@@ -14,7 +14,7 @@ package struct ModelGroups: Equatable, Sendable {
 
 extension ModelGroups: ConfigurationSection {
     package static var initial: Self { Self() }
-    package static let comment = "Names that fall back from one model to the next: docs/models.md."
+    package static let comment = "Names that fall back from one model to the next: docs/serve/models.md."
 
     package mutating func visit(_ table: SettingsTable) {
         let names = table.keys(members.keys.sorted(), atMost: Self.maxGroups, "groups") { name in

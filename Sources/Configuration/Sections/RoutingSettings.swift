@@ -8,7 +8,7 @@ package struct RoutingSettings: ConfigurationSection, Sendable, Equatable {
     package var headers = HeaderForwarding()
 
     package static var initial: Self { Self() }
-    package static let comment = "How sites are chosen: docs/routing.md."
+    package static let comment = "How sites are chosen: docs/rules/routing.md."
 
     package mutating func visit(_ table: SettingsTable) {
         policies.defaultRule.visit(table)

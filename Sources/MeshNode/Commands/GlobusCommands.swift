@@ -132,7 +132,8 @@ private enum GlobusCommand {
     static func lacks(_ settings: String, _ invocation: Invocation) -> CommandFailure {
         CommandFailure(
             exitCode: 2,
-            message: "\(invocation.text(.config) ?? "") has no \(settings): see meshnode globus setup in docs/globus.md")
+            message:
+                "\(invocation.text(.config) ?? "") has no \(settings): see meshnode globus setup in docs/serve/globus.md")
     }
 
     static func site(

@@ -100,7 +100,8 @@ struct NodeFile {
     private func renderUsers(_ out: inout ConfigurationWriter) {
         out.line()
         out.comment("Who may call this node's API. The operator's token is in operator.token: keep it secret.")
-        out.comment("For this site's users: meshnode users add, or docs/access.md. Users of other sites need nothing here.")
+        out.comment(
+            "For this site's users: meshnode users add, or docs/rules/access.md. Users of other sites need nothing here.")
         out.list("tokens", [operatorDigest]) { out, digest in
             out.field("name", .text("operator"))
             out.field("role", .text("operator"))
@@ -111,7 +112,7 @@ struct NodeFile {
     private func renderGlobus(_ out: inout ConfigurationWriter) {
         guard let client = detected.globusClient else { return }
         out.line()
-        out.comment("Credentials for Globus were found in the environment (docs/globus.md):")
+        out.comment("Credentials for Globus were found in the environment (docs/serve/globus.md):")
         out.comment("globusCompute: { clientId: \"\(client.id)\", secretEnvironment: \"\(client.secretVariable)\" },")
     }
 
@@ -119,10 +120,10 @@ struct NodeFile {
         out.line()
         out.comment(
             "What this site offers to the federation. policy: \"local\" keeps a model for requests that came to this node;")
-        out.comment("access: { … } says who may use it (docs/access.md); slots bounds how many requests run at once.")
-        out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (docs/add.md).")
+        out.comment("access: { … } says who may use it (docs/rules/access.md); slots bounds how many requests run at once.")
+        out.comment("meshnode add writes an entry for a service, or for a model that runs as jobs (docs/serve/add.md).")
         if isShared {
-            out.comment("discover is a pattern for the models that the server lists, now or later (docs/models.md).")
+            out.comment("discover is a pattern for the models that the server lists, now or later (docs/serve/models.md).")
         }
         for server in detected.servers where server.models == nil && !isShared {
             out.comment("\(server.url): \(server.problem ?? "its models are not known"). It is offered like this:")

@@ -1,7 +1,7 @@
 import Gossip
 import Selection
 
-/// One quota rule of a site's configuration (docs/usage.md).
+/// One quota rule of a site's configuration (docs/rules/usage.md).
 public struct QuotaRule: Sendable, Hashable {
     /// The dimension by which usage is counted separately.
     public enum Each: String, Sendable, CaseIterable { case user, key, project, model, site, peer }

@@ -1,7 +1,7 @@
 import Glibc
 
 extension InferenceBody {
-    /// Body members that are not generation parameters: they hold the prompt, identify the user or control delivery. `docs/provenance.md` lists
+    /// Body members that are not generation parameters: they hold the prompt, identify the user or control delivery. `docs/use/provenance.md` lists
     /// them for anyone who recomputes a record's digest.
     public static let nonParameterKeys = Set(nonParameterNames.map { "\($0)" })
 

@@ -5,7 +5,7 @@ import Testing
 
 @Test func theManualSaysWhichServersWereRunAndWhichOnlyRead() throws {
     let root = #filePath.split(separator: "/Tests/Unit/").dropLast().joined(separator: "/Tests/Unit/")
-    let rows = try String(contentsOfFile: root + "/docs/servers.md", encoding: .utf8).split(separator: "\n")
+    let rows = try String(contentsOfFile: root + "/docs/serve/servers.md", encoding: .utf8).split(separator: "\n")
     for profile in ServerKinds.all where !(profile is SimulatedServer) {
         let name = try #require(profile.name)
         let words =

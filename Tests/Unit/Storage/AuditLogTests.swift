@@ -76,7 +76,7 @@ private func alter(_ folder: Folder, _ sql: String, file: String = AuditFile.nam
 }
 
 @Test func hashMatchesTheDocumentation() {
-    // Computed by an independent program: see docs/audit.md.
+    // Computed by an independent program: see docs/operate/audit.md.
     let genesis = AuditChain.genesis(federation: "tests", site: "alpha", node: "a1")
     #expect(genesis.hex == "7f4c7c801990491091c19e911ca4849a8b7324736ea081f40a4d6275619ac677")
     var event = AuditEvent(.block, actor: "ops", subject: "user bob", detail: "left", at: 1_700_000_000_123)

@@ -1,4 +1,4 @@
-"""What a node does with each field of the requests of OpenAI's SDK. docs/compatibility.md tells users the same."""
+"""What a node does with each field of the requests of OpenAI's SDK, as docs/reference/compatibility.md says."""
 
 from testkit.contracts.judgements import (
     Elsewhere,

@@ -1,4 +1,4 @@
-"""A lab's first months, as docs/lab.md tells them. Tests/Servers has them with a real server."""
+"""A lab's first months, as docs/serve/lab.md tells them. Tests/Servers has them with a real server."""
 
 import json
 import pathlib

@@ -75,7 +75,7 @@ struct LeaveCommand {
         guard !invocation.flag(.leaveMembers) else { return Output.note("warning: \(warning)") }
         throw CommandFailure(
             exitCode: 1,
-            message: "\(warning). Nothing has changed. Make another node an authority first (docs/federation.md), "
+            message: "\(warning). Nothing has changed. Make another node an authority first (docs/operate/federation.md), "
                 + "end their membership with meshnode federation revoke, or leave all the same with --force")
     }
 

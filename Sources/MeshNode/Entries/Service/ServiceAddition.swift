@@ -230,7 +230,7 @@ struct ServiceAddition {
         result.notes.append(audience.summary)
         if case .gateway? = services.first?.kind {
             result.notes.append(
-                "when the token expires, run this again with a new one, or set tokenCommand (docs/models.md)")
+                "when the token expires, run this again with a new one, or set tokenCommand (docs/serve/models.md)")
         }
         result.notes += CommonNames(offered, groups: node.modelGroups.members).proposals(for: added, options: configOption)
         // Lists seldom say what a model is for.

@@ -106,6 +106,6 @@ struct ServiceClient: Sendable {
             return "check the address and the network"
         }
         return
-            "check the address. A node does not read \(variable): if it needs that proxy, set proxy in its file (docs/network.md)"
+            "check the address. A node does not read \(variable): if it needs that proxy, set proxy in its file (docs/serve/network.md)"
     }
 }

@@ -65,7 +65,7 @@ struct ModelFacts {
             return "has GGUF files: serve one with llama.cpp or Ollama and add that server's URL, or add the original model"
         }
         if files.sizes["adapter_config.json"] != nil {
-            return "is a LoRA adapter: add its base model, and see LoRA adapters in docs/models.md"
+            return "is a LoRA adapter: add its base model, and see LoRA adapters in docs/serve/models.md"
         }
         if files.sizes["snapshots"] != nil { return "is a cache: name one of the folders in its snapshots" }
         if files.sizes["config.json"] == nil { return "has no config.json: name a model in the format of Transformers" }

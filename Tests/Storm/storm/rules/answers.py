@@ -1,4 +1,4 @@
-"""What a client may see. The guarantees are those of docs/requests.md and docs/routing.md."""
+"""What a client may see. The guarantees are those of docs/use/requests.md and docs/rules/routing.md."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DEADLINE_GRACE_SECONDS = 3
 AMPLE_DEADLINE_SECONDS = 30
 #: How long after the end of a fault a site may still be avoided or refuse requests.
 SETTLE_SECONDS = 20
-#: A model behind Globus counts as failed for this long after its tasks have found no server (docs/globus.md).
+#: A model behind Globus counts as failed for this long after its tasks have found no server (docs/serve/globus.md).
 GLOBUS_PAUSE_SECONDS = 30
 GLOBUS_MODELS = {offer.model for offer in OFFERS if offer.backend == "globusCompute"}
 #: From this share of the time on, the machine is so busy that nodes may rightly give up on each other.

@@ -1,4 +1,4 @@
-"""The guarantees of docs/batches.md."""
+"""The guarantees of docs/use/batches.md."""
 
 from __future__ import annotations
 
