@@ -3,13 +3,17 @@
 import json
 import pathlib
 import re
+import subprocess
+import sys
+import urllib.error
+import urllib.request
 from collections.abc import Iterator
 
 import pytest
 
 from testkit.certificates import Authority
 from testkit.manual.pages import PAGES
-from testkit.rigs.harness import Mesh, run
+from testkit.rigs.harness import ROOT, Mesh, run
 from testkit.rigs.nodes import write_configuration
 
 COMMANDS_PAGE = PAGES["docs/reference/commands.md"].text
@@ -75,13 +79,81 @@ def test_a_command_needs_the_role_that_its_help_names(mesh: Mesh, command: str, 
         assert "role" not in complaint(mesh, command, "viewer")
 
 
-# Gossip's settings
+# Routes
 
-def test_the_reference_lists_only_gossip_fields_that_it_explains():
-    explained = PAGES["docs/reference/configuration.md"].text.partition("\n## `gossip`")[2]
-    listed = re.findall(r"^\| `gossip\.(\w+)`", PAGES["docs/reference/fields.md"].text, re.MULTILINE)
-    assert listed
-    assert not [name for name in listed if f"`{name}`" not in explained]
+API_PAGE = PAGES["docs/reference/api.md"].text
+
+
+def generate(script: str, document: object, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([sys.executable, ROOT / "scripts" / script, *arguments], input=json.dumps(document),
+                          capture_output=True, text=True, timeout=60)
+
+
+@pytest.fixture
+def openapi(mesh: Mesh) -> dict:
+    with urllib.request.urlopen(f"{mesh.node('alpha').api}/openapi.json", timeout=30) as response:
+        return json.load(response)
+
+
+def test_every_route_can_be_found_by_its_path(openapi: dict):
+    routes = {(method.upper(), path) for path, item in openapi["paths"].items() for method in item}
+    assert set(re.findall(r"`([A-Z]+) (/[^\s`]*)`", API_PAGE)) == routes
+
+
+def test_a_new_route_without_a_role_is_not_called_public(openapi: dict):
+    openapi["paths"]["/new"] = {"get": {**openapi["paths"]["/healthz"]["get"], "operationId": "new"}}
+    made = generate("api-docs", openapi, "/dev/stdin")
+    assert made.returncode == 1 and "GET /new has no role" in made.stderr
+
+
+@pytest.mark.parametrize(("prefix", "path"), [
+    ("/resource_server/", "v1/models"), ("/federated/v1/", "models"), ("/deployments/", "alpha~m/v1/models")])
+def test_firsts_routes_need_a_role_as_the_page_says(mesh: Mesh, prefix: str, path: str):
+    assert "Role: user." in API_PAGE.partition(f"### `GET {prefix}{{path}}`")[2].partition("##")[0]
+    with pytest.raises(urllib.error.HTTPError, match="401"):
+        urllib.request.urlopen(mesh.node("alpha").api + prefix + path, timeout=30)
+
+
+# Settings
+
+@pytest.fixture
+def fields() -> dict[str, dict]:
+    return {field["field"]: field for field in json.loads(run("check", "--fields", "--json").stdout)}
+
+
+def generator_errors(fields: dict[str, dict]) -> str:
+    made = generate("configuration-docs", list(fields.values()))
+    assert (made.returncode, made.stdout) == (1, "")
+    return made.stderr
+
+
+def test_the_reference_of_settings_is_up_to_date(fields: dict[str, dict]):
+    """If not: `meshnode check --fields --json | scripts/configuration-docs >docs/reference/configuration.md`."""
+    made = generate("configuration-docs", list(fields.values()))
+    assert made.returncode == 0, made.stderr
+    assert made.stdout == PAGES["docs/reference/configuration.md"].text
+
+
+@pytest.mark.parametrize("like", ["loops", "models[].backend.endpointConfig"])
+def test_a_field_without_a_meaning_is_named(fields: dict[str, dict], like: str):
+    fields["limits.new"] = {**fields[like], "field": "limits.new"}
+    assert "the field limits.new has no meaning" in generator_errors(fields)
+
+
+@pytest.mark.parametrize("name", ["limits.connections", "quotas[].domains"])
+def test_a_meaning_without_a_field_is_named(fields: dict[str, dict], name: str):
+    del fields[name]
+    assert f"the program has no field {name}:" in generator_errors(fields)
+
+
+def test_fields_that_share_a_row_must_agree(fields: dict[str, dict]):
+    fields["sharedJobs[].orphanSeconds"]["default"] = "30"
+    assert "sharedJobs[].orphanSeconds differs from models[].backend.orphanSeconds" in generator_errors(fields)
+
+
+def test_defaults_and_ranges_come_from_the_program(fields: dict[str, dict]):
+    fields["limits.bodyBytes"].update(default="3145728", allowed="an integer from 1000 to 7516192768")
+    assert "| 3 MiB | 1000 to 7 GiB |" in generate("configuration-docs", list(fields.values())).stdout
 
 
 @pytest.mark.parametrize(("value", "status", "message"), [(20, 0, ""), (0, 2, "gossip.evidenceBits: found 0")])
