@@ -2,7 +2,6 @@
 
 import functools
 import itertools
-import json
 import pathlib
 import re
 import shlex
@@ -28,7 +27,6 @@ MODEL = "smollm2-135m-instruct"
 ANSWER = "1 messages, the last: Name the capital of France."
 CLIENT = ("import os\nfrom openai import OpenAI\n"
           "client = OpenAI(base_url='https://inference.example.org/v1', api_key=os.environ['MESHNODE_KEY'])\n")
-TOKEN = "import os\nTOKEN = os.environ['TOKEN']\n"
 MESSAGES = "messages = [{'role': 'user', 'content': 'Hello.'}]\n"
 
 # Page, words by which to find the example, what the page has said before, and what it prints.
@@ -43,8 +41,8 @@ EXAMPLES = [
     ("use/requests", "Idempotency-Key", CLIENT, r"\A\Z"),
     ("use/requests", "def ask", "", ANSWER),
     ("reference/compatibility", "client.messages.create", "", ANSWER),
-    ("use/batches", "client.batches.create", TOKEN, ""),  # its answers, if they are there already
-    ("reference/compatibility", "output_text", TOKEN, r"\S"),
+    ("use/batches", "client.batches.create", "", ""),  # its answers, if they are there already
+    ("reference/compatibility", "output_text", "", r"\S"),
     ("reference/compatibility", "previous_response_id", CLIENT, r"\A\Z"),
     ("use/requests", "Mesh-Resume", CLIENT + MESSAGES, r"\A\Z"),
     ("use/first", "chat/completions", "", r'"throughput_tokens_per_second"'),
@@ -58,7 +56,7 @@ USER_PAGES = {f"docs/{name}.md"
               for name in ("use/users", "use/requests", "use/batches", "use/tables", "reference/compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
-    "MESHNODE_KEY=YOUR-TOKEN": "run before all others",
+    "MESHNODE_KEY=YOUR-API-KEY": "run before all others",
     "127.0.0.1:PORT": "against the demo: test_demo.py",
     "/eagle/batches": "on a cluster's own file system: test_first_batches.py",
 }
@@ -82,10 +80,12 @@ class Reader(User):
             "$MESHNODE_TOKEN": mesh.tokens["viewer"],
         }
         token = self.log_in()
-        self.own |= {"YOUR-TOKEN": token, "YOUR TOKEN": token}
+        self.own["YOUR-API-KEY"] = token
         self.environment["TOKEN"] = token
-        exported = PAGES["docs/use/users.md"].example("YOUR-TOKEN").text
+        exported = PAGES["docs/use/users.md"].example("YOUR-API-KEY").text
         self.environment["MESHNODE_KEY"] = self.type("sh", exported + 'echo "$MESHNODE_KEY"')
+        self.environment["MESHNODE_FAR_KEY"] = self.type(
+            "sh", 'MESHNODE_TOKEN="$TOKEN" meshnode keys create far --node https://far.example.org')
 
     def log_in(self) -> str:
         """By the page's own commands; gives the token."""
@@ -120,8 +120,7 @@ def reader(tmp_path_factory: pytest.TempPathFactory):
         with Mesh(topology, folder) as mesh:
             (folder / "home").mkdir()
             reader = Reader(mesh, folder / "home")
-            for name in ("requests", "questions"):
-                (reader.home / f"{name}.jsonl").write_text(PAGES["docs/use/batches.md"].example('"custom_id"').text)
+            (reader.home / "requests.jsonl").write_text(PAGES["docs/use/batches.md"].example('"custom_id"').text)
             yield reader
     chat.close()
 
@@ -137,9 +136,11 @@ def test_examples(reader: Reader, name: str, marker: str, before: str, printed: 
 
 
 def test_every_example_is_run():
-    """Those for users, and each call of a node by curl."""
+    """Those for users, and each call of a node by curl. test_tutorials.py runs those of the tutorials."""
     left = []
     for page in PAGES.values():
+        if page.name.startswith("docs/start/"):
+            continue
         markers = [*NOT_RUN, *(marker for name, marker, _, _ in EXAMPLES if page.name == f"docs/{name}.md")]
         for example in page.examples:
             is_for_users = page.name in USER_PAGES and example.language in ("sh", "python", "js")
@@ -250,18 +251,6 @@ def test_files_that_are_named_are_there():
     faults = [f"{piece.place}: there is no {path}" for page in PAGES.values() for piece in page.typed
               for path in named.findall(piece.text) if not (ROOT / path).exists()]
     assert not faults, "\n".join(faults)
-
-
-def test_every_field_of_the_configuration_is_told():
-    """If not: `meshnode check --fields --json | scripts/configuration-docs >docs/reference/fields.md`."""
-    told = run("check", "--fields", "--json")
-    assert told.returncode == 0, told.stderr
-    made = subprocess.run([ROOT / "scripts/configuration-docs"], input=told.stdout, capture_output=True, text=True, check=True)
-    assert (ROOT / "docs/reference/fields.md").read_text() == made.stdout
-    # What the fields are for stands beside the examples.
-    described = (ROOT / "docs/reference/configuration.md").read_text()
-    parts = {field["field"].partition(".")[0].removesuffix("[]") for field in json.loads(told.stdout)}
-    assert not [part for part in parts if f"`{part}" not in described]
 
 
 @pytest.mark.parametrize(("script", "page"), [("command-docs", "commands"), ("metrics-docs", "metrics")])

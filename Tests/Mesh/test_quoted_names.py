@@ -4,6 +4,7 @@ test_guides.py checks commands, links, and paths from the top of the repository.
 """
 
 import functools
+import json
 import pathlib
 import re
 
@@ -11,46 +12,51 @@ import pytest
 
 from testkit.manual.pages import CODE, PAGES, Page
 from testkit.manual.source_text import VALUE, SourceText
-from testkit.rigs.harness import ROOT
+from testkit.rigs.harness import ROOT, run
 
-GENERATED = [f"docs/reference/{name}.md" for name in ("api", "commands", "fields", "metrics")]
+GENERATED = [f"docs/reference/{name}.md" for name in ("api", "commands", "metrics")]
 #: These pages also describe the tests, benchmarks and scripts.
-DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs/assess/performance.md",
-                   "docs/serve/install.md")
+DEVELOPER_PAGES = ("CONTRIBUTING.md", "README.md", "Benchmarks/README.md", "docs/serve/install.md",
+                   "docs/assess/performance.md", "docs/assess/request-cost.md", "docs/assess/routing-results.md",
+                   "docs/assess/throughput.md")
 #: Other programs' commands, and what test_guides.py checks.
 NOT_CHECKED = re.compile(r"(apt|curl|kubectl|make|openssl|perf|pip|swift|systemctl|meshnode) "
                          r"|(docs|deploy|scripts|topology|Benchmarks|Sources|Tests)/")
 #: Quotations that belong to other programs or to an example, and that the sources therefore lack.
 FOREIGN = {
-    "Benchmarks/README.md": ["pwrite", "vllm_register_function…py"],
+    "Benchmarks/README.md": ["vllm_register_function…py"],
     "CONTRIBUTING.md": ["COMMIT/meshnode-x86_64", "Type+Aspect.swift", "actionlint", "fatalError"],
     "docs/use/clients.md": ["--model_args", "--tokenizer", "ENABLE_FORWARD_USER_INFO_HEADERS=true",
                             "local-completions"],
     "docs/reference/compatibility.md": ["adaptive", "between_tools", "browser_state", "budget_tokens", "citations",
                               "code_execution_…", "experimental", "file_id", "file_search", "mcp",
                               "redacted_thinking", "task_budget", "web_search", "web_search_…"],
-    "docs/rules/data.md": ["--disable-log-requests", "--enable-log-requests", "PROMPT_STORAGE_DIR", "X-Amzn-Oidc-Data",
-                     "X-Auth-Request-Email", "X-Forwarded-User", "X-Real-IP"],
+    "docs/rules/data.md": ["--disable-log-requests", "--enable-log-requests", "PROMPT_STORAGE_DIR"],
+    "docs/reference/files.md": ["X-Amzn-Oidc-Data", "X-Auth-Request-Email", "X-Forwarded-User", "X-Real-IP"],
     "docs/reference/errors.md": ["RateLimitError"],
-    "docs/use/tables.md": ["answer_2"],
-    "docs/operate/federation.md": ["libengine-pkcs11-openssl", "ossl_store(7)"],
+    "docs/operate/roots.md": ["libengine-pkcs11-openssl", "ossl_store(7)"],
     "docs/operate/fips.md": ["fips.so"],
-    "docs/use/first.md": ["--base-url https://NODE/resource_server/", "GET /v1/batches/{id}/result", "alcf-ai",
+    "docs/use/first.md": ["--base-url https://NODE/resource_server/", "alcf-ai",
                       "alcf-ai agent configure", "alcf-proxy", "inference_base_url", "minerva"],
     "docs/rules/usage.md": ["--enable-prompt-tokens-details"],
     "docs/rules/routing.md": ["--enable-prompt-tokens-details"],
     "docs/rules/openid.md": ["redirectURIs", "requestedAccessTokenVersion: 2", "upn"],
-    "docs/serve/globus.md": ["URL KEY_VARIABLE, URL"],
+    "docs/serve/globus-tasks.md": ["URL KEY_VARIABLE, URL"],
     "docs/internals/trust.md": ["certificate_revoked"],
     "docs/serve/jobs.md": ["HF_TOKEN", "conda activate", "job_history_enable"],
-    "docs/serve/models.md": ["HF_TOKEN", "My-Model", "SLURM_JWT", "small:q8_0", "small@q8_0"],
+    "docs/serve/models.md": ["HF_TOKEN", "SLURM_JWT"],
     "docs/serve/servers.md": ["--auto-truncate false", "--enable-metrics", "OLLAMA_CONTEXT_LENGTH"],
-    "docs/monitoring.md": ["node S/N is suspect"],
+    "docs/reference/logs.md": ["node S/N is suspect"],
     "docs/reference/configuration.md": ["API_KEY=value", "Remote-…", "X-Amzn-Oidc-…", "X-Auth-…", "realm_access.roles"],
     "docs/use/requests.md": ["APIConnectionError"],
-    "docs/assess/security.md": ["--allowed-media-domains", "X-Data-Parallel-Rank", "image_embeds", "media_io_kwargs",
-                         "nftables"],
+    "docs/reference/server-fields.md": ["--allowed-media-domains", "X-Data-Parallel-Rank", "image_embeds",
+                                        "media_io_kwargs"],
+    "docs/operate/hardening.md": ["nftables"],
     "docs/serve/shared-jobs.md": ["OLLAMA_NUM_PARALLEL", "a100.json", "qwen-8b#3"],
+    "docs/start/cluster.md": ["ai4s", "hf download Qwen/Qwen3-8B"],
+    "docs/start/federation.md": ["north", "science", "south"],
+    "docs/start/first-request.md": ["ask.py"],
+    "docs/start/globus.md": ["login1", "north"],
 }
 
 WORD = re.compile(r"(?<![\w-])(?:--)?[A-Za-z_][\w-]*")
@@ -68,6 +74,11 @@ def repository_paths() -> list[pathlib.Path]:
 def reference(name: str, pattern: str = r"^\| `([^`]+)`") -> list:
     """What a generated page lists; by default the first column of its tables. Other tests keep these pages current."""
     return re.findall(pattern, PAGES[f"docs/reference/{name}.md"].text, re.MULTILINE)
+
+
+@functools.cache
+def field_names() -> list[str]:
+    return [field["field"] for field in json.loads(run("check", "--fields", "--json").stdout)]
 
 
 class Vocabulary:
@@ -99,7 +110,7 @@ class Vocabulary:
 
     def has_route(self, method: str | None, path: str) -> bool:
         pattern = re.sub(rf"{PLACEHOLDER}|\{{\w+\}}", ".+", path)
-        routes = reference("api", r"^### `(\w+) (\S+)`")
+        routes = reference("api", r"`([A-Z]+) (/[^\s`]*)`")
         if methods := {verb for verb, route in routes if re.fullmatch(pattern, route)}:
             return method is None or method in methods
         # Routes of the mesh port, and those that a node calls.
@@ -107,7 +118,7 @@ class Vocabulary:
 
     def has_field(self, name: str) -> bool:
         """A field or a section, with or without the sections above it and the `[]` of lists."""
-        return (any(f".{name}.".replace("[]", "") in f".{field}.".replace("[]", "") for field in reference("fields"))
+        return (any(f".{name}.".replace("[]", "") in f".{field}.".replace("[]", "") for field in field_names())
                 or bool(re.search(rf"\b{re.escape(name)}\b", self.literals)))
 
     def has_metric(self, name: str) -> bool:
@@ -130,7 +141,7 @@ def fault_of(text: str, known: Vocabulary) -> str | None:
     if re.fullmatch(r"[\w+/]+\.(swift|py|c|js)|[A-Z]\w*[a-z]\w*(/[A-Z]\w*[a-z]\w*)+", text):
         return None if any(str(path).endswith(f"/{text}") for path in repository_paths()) else "no such file"
     if (field := re.fullmatch(r"((\w+)(?:\[\]|\.\w+)*\.\w+)(: .*)?", text)) and not known.has_field(field[1]):
-        if field[2] in reference("fields", r"^## `(\w+)"):
+        if field[2] in {re.split(r"\W", name)[0] for name in field_names()}:
             return "no such field"
     is_prose = re.fullmatch(r"[\w' ,;:/…-]+", text) and "--" not in text
     if is_prose and re.search(r"(?<![\w-])[a-z]+ [a-z]+\b|^[A-Z]{3,} [A-Z ]+$", text):

@@ -77,13 +77,13 @@ def run_example(sites: Mesh, home: pathlib.Path, page: str, marker: str, then: s
     url, token = sites.node("argonne").api, sites.tokens["user"]
     text = "\n".join([*(line for _, line in example.typed), then])
     text = re.sub(ADDRESSES, url, text).replace("[…]", MESSAGES)
-    text = re.sub(r"(?<=Bearer )TOKEN|YOUR TOKEN", token, text)
+    text = re.sub(r"(?<=Bearer )TOKEN", token, text)
     command = {
         "python": [sys.executable, "-c", PYTHON_START + text], "js": ["node", "--input-type=module", "-e", text],
     }.get(example.language, ["sh", "-euc", SHELL_START + text])
     (home / "requests.jsonl").write_text(PAGES["docs/use/batches.md"].example('"custom_id"').text)
     environment = {"HOME": str(home), "PATH": os.environ["PATH"], "NODE_URL": url, "PROGRAM": str(PROGRAM.resolve()),
-                   **dict.fromkeys(["TOKEN", "MESHNODE_KEY", "MESHNODE_TOKEN"], token)}
+                   **dict.fromkeys(["TOKEN", "MESHNODE_KEY", "MESHNODE_FAR_KEY", "MESHNODE_TOKEN"], token)}
     ended = subprocess.run(command, cwd=home, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                            timeout=SECONDS)
     assert ended.returncode == 0, ended.stderr

@@ -1,4 +1,4 @@
-"""Where labelled data may go, by the rules of docs/rules/data.md. It does no I/O."""
+"""Where labelled data may go, by the rules of docs/reference/labels.md. It does no I/O."""
 
 from __future__ import annotations
 

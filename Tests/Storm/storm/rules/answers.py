@@ -1,4 +1,4 @@
-"""What a client may see. The guarantees are those of docs/use/requests.md and docs/rules/routing.md."""
+"""What a client may see. The guarantees are those of docs/reference/requests.md and docs/internals/failover.md."""
 
 from __future__ import annotations
 

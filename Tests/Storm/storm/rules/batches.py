@@ -1,4 +1,4 @@
-"""The guarantees of docs/use/batches.md."""
+"""The guarantees of docs/reference/batches.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Data keeps its labels and its sites, whichever way it takes (docs/rules/data.md). No fault is an excuse."""
+"""Data keeps its labels and its sites, whichever way it takes (docs/reference/labels.md). No fault is an excuse."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The guarantees of docs/rules/data.md, and those for quotas and accounts in docs/internals/consistency.md."""
+"""The guarantees of docs/reference/labels.md, and those for quotas and accounts in docs/internals/consistency.md."""
 
 from __future__ import annotations
 
