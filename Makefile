@@ -1,5 +1,5 @@
 # Names for the commands people look for here. Each is one script or one command; none needs make.
-.PHONY: demo install uninstall test simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
+.PHONY: demo install uninstall test docs simulate real-llm real-llm-stop bench bench-globus fuzz format lint clean
 .PHONY: deb rpm tarball wheel packages check-floor check-packages
 
 demo:
@@ -14,6 +14,9 @@ uninstall:
 
 test:
 	scripts/test
+
+docs:
+	scripts/docs
 
 simulate:
 	scripts/simulate

@@ -234,12 +234,13 @@ export PYTHONPATH="$root/Tests${PYTHONPATH:+:$PYTHONPATH}"
 
 # The tests' Python, with the packages that they need.
 venv=$root/.build-venv
-prepare_python() {
-    requirements=Tests/testkit/requirements.txt
-    cmp -s "$requirements" "$venv/installed" && return 0
-    python3 -m venv --clear "$venv" &&
-        "$venv/bin/python" -m pip install -q --disable-pip-version-check --no-input --no-compile -r "$requirements" >&2 &&
-        cp "$requirements" "$venv/installed"
+prepare_python() { prepare_environment "$venv" Tests/testkit/requirements.txt; }
+
+prepare_environment() { # directory requirements
+    cmp -s "$2" "$1/installed" && return 0
+    python3 -m venv --clear "$1" &&
+        "$1/bin/python" -m pip install -q --disable-pip-version-check --no-input --no-compile -r "$2" >&2 &&
+        cp "$2" "$1/installed"
 }
 
 # The router that benchmarks run beside MeshNode.

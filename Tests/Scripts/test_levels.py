@@ -14,7 +14,7 @@ case $call in *"${FAIL:-nothing}"*) echo "FAILED test_x.py::test_y" && exit 1 ;;
 """
 CHECKS = ["check-clients", "check-globus", "check-openid", "check-pbs", "check-slurm", "check-tarball",
           "check-vllm"]
-SCRIPTS = [*CHECKS, "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate", "storm"]
+SCRIPTS = [*CHECKS, "docs", "fips-provider", "fuzz", "lint", "real-llm", "released-program", "simulate", "storm"]
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
 
 @pytest.mark.parametrize(("level", "expected"), [
     ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long", "check-globus -m not long",
-               "simulate --program", "storm --seed",
+               "simulate --program", "storm --seed", "docs \n",
                "check-vllm \n", "check-clients \n", "check-openid \n", "check-tarball \n"]),
     ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
                 "check-pbs", "check-vllm --all", "--all --long"])])
