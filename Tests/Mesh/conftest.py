@@ -37,7 +37,7 @@ SLOW_FILES = [f"test_{name}.py" for name in """
     owners_first simulate returning quoted_names joining batches user_page table_page snippets guides share join_in_use
     console ordinary_use setup observability distance globus_commands gossip_hosts globus_jobs rotation connect_network
     globus findings state revocation start_commands bad_days clients first_batches terminal trust proxy service
-    provenance blocks variants vouching browser_calls""".split()]
+    provenance blocks variants vouching browser_calls tutorials""".split()]
 
 
 @pytest.hookimpl(tryfirst=True)
