@@ -59,7 +59,8 @@ extension FirstCapability {
     private func routeFederated(_ call: HTTPCall) async throws(APIError) {
         guard let path = FederatedPath(call.exchange.path) else {
             throw APIError(
-                404, code: "unknown_route", "no route \(call.exchange.path.prefix(200)) here; docs/use/first.md lists all")
+                404, code: "unknown_route",
+                "no route \(call.exchange.path.prefix(200)) here; docs/reference/first.md lists all")
         }
         guard (call.exchange.request.head.method == .post) == (path.route != nil) else {
             throw APIError(

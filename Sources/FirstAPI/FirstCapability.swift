@@ -48,7 +48,7 @@ package struct FirstCapability: Capability {
         let exchange = call.exchange
         guard let path = FirstPath(exchange.path) else {
             throw APIError(
-                404, code: "unknown_route", "no route \(exchange.path.prefix(200)) here; docs/use/first.md lists all")
+                404, code: "unknown_route", "no route \(exchange.path.prefix(200)) here; docs/reference/first.md lists all")
         }
         let method = exchange.request.head.method
         guard method == path.method || method == .head && path.method == .get else {

@@ -3,7 +3,7 @@ import Glibc
 import Storage
 import Trust
 
-/// The directory in which a node stores what must survive a restart. docs/operate/backup.md lists its contents.
+/// The directory in which a node stores what must survive a restart. docs/reference/files.md lists its contents.
 package enum StateDirectory {
     package static let lockName = "lock"
     /// How long to wait for the lock, because a node that was asked to stop may still be shutting down.

@@ -108,7 +108,7 @@ extension CommandSpecification {
             discussion: """
                 Runs real gossip on a virtual network, or real routing or scaling at virtual sites, in virtual time; the same \
                 seed gives identical output. Exit 1 if an expectation fails: the last line names it, the step \
-                and the seed. docs/internals/simulation.md explains the files.
+                and the seed. docs/reference/simulation-files.md explains the files.
                 """,
             positionals: [scenario], lastRepeats: true,
             options: [.simulationSeed, .simulationSeeds, .recordedRequests, .json, .trace]),
@@ -451,7 +451,7 @@ extension CommandSpecification {
             name: .federationRollover, summary: "replace the federation's root with a new one",
             discussion:
                 "start: trust both roots; switch: issue certificates under the new one; finish: drop the old root. Each is "
-                + "refused until every live node has completed the previous one. See docs/operate/federation.md. Needs the role operator.",
+                + "refused until every live node has completed the previous one. See docs/operate/roots.md. Needs the role operator.",
             positionals: [rolloverPhase],
             options: [.directory, .passphraseFile, .keyURI, .nextKeyURI, .waitSeconds] + clientOptions),
         CommandSpecification(

@@ -1,7 +1,7 @@
 import Gossip
 
 /// A federation, what happens to it and what is expected of it: what `meshnode simulate` runs.
-/// docs/internals/simulation.md is its reference.
+/// docs/reference/simulation-files.md is its reference.
 public struct Scenario: Equatable, Sendable {
     public var name: String
     public var description: String

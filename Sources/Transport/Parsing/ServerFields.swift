@@ -1,6 +1,6 @@
 /// The request fields and headers with which a client of vLLM, SGLang, llama.cpp or Ollama could get around a node's rules.
 ///
-/// They apply whatever the server is, because a node does not always know that. `docs/assess/security.md` has the same table.
+/// They apply whatever the server is, because a node does not always know that. `docs/reference/server-fields.md` has the same table.
 public enum ServerFields {
     enum Rule: Equatable {
         /// The server does not get the field. Its answer is the same without it.
