@@ -20,7 +20,8 @@ package struct JoinFolder {
     package var issuerKeyFile: String { "\(path)/\(identityPrefix)issuer.key" }
 
     package init(_ argument: String) {
-        var path = argument.hasPrefix("/") ? argument : Self.workingDirectory + "/" + argument
+        let relativePath = argument.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
+        var path = argument.hasPrefix("/") ? argument : Self.workingDirectory + "/" + relativePath
         while path.count > 1, path.hasSuffix("/") { path.removeLast() }
         self.path = path
     }
