@@ -9,13 +9,19 @@ package struct QuotaSettings: CapabilitySettings {
     package init() {}
 
     package mutating func visit(_ table: SettingsTable, node: NodeConfiguration) {
-        QuotaRule.visit(&quotas, table, projects: node.projects)
+        QuotaRule.visit(&quotas, table.comment("Limits on use: docs/rules/usage.md."), projects: node.projects)
     }
 
     package mutating func reload(from next: Self) { quotas = next.quotas }
 
     package var policies: [PolicyText] {
-        quotas.isEmpty ? [] : [PolicyText("quotas") { $0.settings(of: quotas) { QuotaRule.visit(&$0, $1, projects: []) } }]
+        guard !quotas.isEmpty else { return [] }
+        // Stored digests include this comment. With another, an upgrade would be audited as a change of the quotas.
+        let digestedComment = "How much may be whose: docs/usage.md."
+        let policy = PolicyText("quotas") {
+            $0.settings(of: quotas) { QuotaRule.visit(&$0, $1.comment(digestedComment), projects: []) }
+        }
+        return [policy]
     }
 }
 
@@ -31,7 +37,6 @@ extension QuotaRule {
     /// - Parameter projects: the projects defined in the same file.
     package static func visit(_ rules: inout [QuotaRule], _ table: SettingsTable, projects: [Project]) {
         let names = UniqueNames()
-        let table = table.comment("How much may be whose: docs/rules/usage.md.")
         table.objects("quotas", &rules, initial: QuotaRule(name: ""), atMost: allowed) { rule, table in
             rule.visit(table)
             guard let fields = table.reading else { return }
