@@ -50,7 +50,7 @@ extension RoutingPolicies.Rule {
     fileprivate mutating func visit(_ table: SettingsTable) {
         table.choice("policy", &policy)
         table.list("sites", &sites, atMost: 64, unique: true) {
-            $0.string(length: 1...190, allowed: "a site such as site-a, or FEDERATION:SITE for a linked one")
+            $0.string(length: 1...190, allowed: "a site such as site-a, or of a linked federation FEDERATION:SITE")
         }
         guard let fields = table.reading else { return }
         if policy == .pinned, sites.isEmpty {
