@@ -51,6 +51,7 @@ def server():
 def clock(tmp_path, monkeypatch):
     """It shows noon of next month's 10th."""
     monkeypatch.setattr(Authority, "issue", functools.partialmethod(Authority.issue, ends_in=200 * DAY))
+    monkeypatch.setattr(Federation, "certificate_life", 200 * DAY)
     today = datetime.datetime.now(datetime.UTC)
     start = (today.replace(day=1) + 32 * DAY).replace(day=10, hour=12)
     ahead = int(start.timestamp() - time.time())
