@@ -22,7 +22,7 @@ export const later = (seconds) => now() + seconds;
 @pytest.fixture
 def project(checkout: Checkout) -> Checkout:
     """Has the console's files, which are exempt, and no Python or shell file but the linter."""
-    for script in (checkout.root / "scripts").iterdir():
+    for script in (checkout.root / "scripts").rglob("*"):
         if script.is_file() and script.name not in ("lint", "lint-exempt.txt", "lib.sh"):
             script.unlink()
     shutil.copytree(ROOT / "Sources/Console/Page", checkout.root / "Sources/Console/Page")
