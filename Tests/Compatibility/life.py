@@ -225,12 +225,21 @@ class Walk:
             assert lab.ask(key=key).status_code == 401
         if site.is_upgraded:
             wait_for(f"{site} has no false finding", lambda: self.check_findings(site), SECONDS)
+        for other in self.linked(site):
+            if other.offers_model and not other.is_upgraded:
+                self.load_model(other, site)
         for other in [site, *self.fellows(site), *self.linked(site)]:
             if other is site or other.offers_model:
                 lab.use_model_of(other.lab)
                 site.answers += 1
         rows = lab.request("/v1/usage?by=model").json()["rows"]
         assert sum(row["requests"] for row in rows) == site.answers
+
+    def load_model(self, owner: Site, guest: Site) -> None:
+        """The release loads no model for a linked site, so one of its own users does."""
+        owner.lab.use_model_of(owner.lab)
+        owner.answers += 1
+        wait_for(f"{guest} sees the model run", lambda: owner.lab.model in guest.lab.offers(("running",)), SECONDS)
 
     def check_findings(self, site: Site) -> bool:
         findings = site.lab.findings()

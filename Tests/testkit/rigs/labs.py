@@ -94,11 +94,11 @@ class SharingLab(Machine):
     def findings(self) -> list[str]:
         return [finding["what"] for finding in json.loads(self.run("status", "--json"))["findings"]]
 
-    def offers(self) -> set[str]:
+    def offers(self, states: tuple[str, ...] = ("running", "stopped")) -> set[str]:
         return {
             model["id"]
             for model in self.read("/mesh/catalog")["models"]
-            if any(place["state"] in ("running", "stopped") for place in model["sites"])
+            if any(place["state"] in states for place in model["sites"])
         }
 
     def await_offer(self, other: "SharingLab") -> None:
