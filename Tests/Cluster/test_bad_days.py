@@ -8,13 +8,12 @@ import subprocess
 import pytest
 
 from testkit.processes import wait_for
-from testkit.rigs import nodes
 from testkit.rigs.harness import PROGRAM, run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Sites, Traffic, model
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 KEPT = {"min": 1}
-LAST_RELEASE = "f4750146"
+RELEASES_WITH_JOBS = ["f4750146", "28bc51b4"]
 
 
 def entry_for(cluster, *arguments, options=(), **settings):
@@ -181,20 +180,20 @@ def test_a_limit_of_one_job_is_reported_and_the_successor_follows_the_end(cluste
 
 
 @pytest.mark.long
-def test_a_job_of_the_last_release_serves_across_an_upgrade(cluster, tmp_path, monkeypatch):
+@pytest.mark.parametrize("release", RELEASES_WITH_JOBS)
+def test_a_job_of_a_release_serves_across_an_upgrade(cluster, tmp_path, release):
     script = pathlib.Path(__file__).resolve().parents[2] / "scripts/released-program"
-    released = subprocess.run([script, LAST_RELEASE], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
-    monkeypatch.setattr(nodes, "PROGRAM", pathlib.Path(released))
-    with Sites(tmp_path, [entry_for(cluster, servers=KEPT)], cluster.login_environment) as sites:
+    released = subprocess.run([script, release], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    with Sites(tmp_path, [entry_for(cluster, servers=KEPT)], cluster.login_environment, program=released) as sites:
         [job] = sites.gpu.await_jobs("serving")
-        assert "problems" not in sites.gpu.plan()
+        assert pathlib.Path(f"/proc/{sites.gpu.process.pid}/exe").samefile(released)
         sites.entry.await_state("running")
         with Traffic(sites.entry).clients(2) as traffic:
             wait_for("it answers", traffic.served.total, SECONDS)
             sites.gpu.process.send_signal(signal.SIGTERM)
             sites.gpu.process.wait(SECONDS)
             sites.gpu.kill()
-            monkeypatch.setattr(nodes, "PROGRAM", PROGRAM)
+            sites.gpu.program = PROGRAM
             sites.gpu.start()
             sites.gpu.await_jobs("serving")
             served = traffic.served.total()
