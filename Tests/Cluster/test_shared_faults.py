@@ -1,4 +1,7 @@
-"""A faulty GPU, and an administrator's hold, in shared jobs on real Slurm."""
+"""A faulty GPU, an administrator's hold, and steps that outlive their server, in shared jobs on real Slurm."""
+
+import os
+import signal
 
 import pytest
 
@@ -50,3 +53,22 @@ def test_no_job_goes_around_one_that_is_requeued_and_held(slurm, tmp_path):
         slurm.run("scontrol", "update", f"JobId={job}", "StartTime=now")
         wait_for("it serves again", lambda: not refusal(sites.gpu, "m"), 3 * SECONDS)
         assert slurm.queue() == {job: "RUNNING"} and {start["job"] for start in sites.starts()} == {job}
+
+
+def test_a_step_ends_before_its_gpus_are_given_again(slurm, tmp_path):
+    # Without the mark, only Slurm knows which processes are the server's.
+    wrapper = tmp_path / "wrapper"
+    wrapper.write_text(f'env -u MESHNODE_SERVER_MARK srun --overlap "$@" &\necho $! >{tmp_path}/pid\nwait\n')
+    direct = tenant(tmp_path, "direct", 2, habits=("--deaf", "--worker"))
+    direct["backend"]["command"][:0] = ["srun", "--overlap"]
+    wrapped = tenant(tmp_path, "wrapped", 2, habits=("--deaf",))
+    wrapped["backend"]["command"][:0] = ["sh", str(wrapper)]
+    with SharedSites(tmp_path, [direct, wrapped, tenant(tmp_path, "plain", 2)], slurm.environment, scheduler="slurm",
+                     options=slurm.gpu_options, setup="srun --overlap --job-name=helper sleep 3600 &") as sites:
+        for name in ("direct", "wrapped", "plain", "wrapped"):
+            sites.answer(name)
+            assert set(sites.running()) == {name}
+        os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
+        sites.answer("plain")
+        assert set(sites.running()) == {"plain"} and len(sites.shared()["jobs"]) == 1
+        assert sorted(slurm.run("squeue", "-h", "-s", "-o", "%j").split()) == ["batch", "helper"]

@@ -1,8 +1,5 @@
 """Shared jobs on real Slurm and on real OpenPBS."""
 
-import os
-import signal
-
 import pytest
 
 from testkit.processes import wait_for
@@ -44,25 +41,3 @@ def test_six_real_models_take_turns_over_a_walltime(cluster, tmp_path, record_pr
         answers, failures = take_turns(sites, until=lambda: sites.shared()["jobs"][0]["state"] == "ended")
         record_property("six models: answers and loads", f"{answers}, {len(sites.starts())}")
         assert failures == [] and len({start["job"] for start in sites.starts()}) > 1
-
-
-@pytest.mark.long
-def test_a_step_ends_before_its_gpus_are_given_again(cluster, tmp_path):
-    if cluster.name != "slurm":
-        pytest.skip("only Slurm has steps")
-    # Without the mark, only Slurm knows which processes are the server's.
-    wrapper = tmp_path / "wrapper"
-    wrapper.write_text(f'env -u MESHNODE_SERVER_MARK srun --overlap "$@" &\necho $! >{tmp_path}/pid\nwait\n')
-    direct = tenant(tmp_path, "direct", 2, habits=("--deaf", "--worker"))
-    direct["backend"]["command"][:0] = ["srun", "--overlap"]
-    wrapped = tenant(tmp_path, "wrapped", 2, habits=("--deaf",))
-    wrapped["backend"]["command"][:0] = ["sh", str(wrapper)]
-    with SharedSites(tmp_path, [direct, wrapped, tenant(tmp_path, "plain", 2)], cluster.environment, scheduler="slurm",
-                     options=cluster.gpu_options, setup="srun --overlap --job-name=helper sleep 3600 &") as sites:
-        for name in ("direct", "wrapped", "plain", "wrapped"):
-            sites.answer(name)
-            assert set(sites.running()) == {name}
-        os.kill(int((tmp_path / "pid").read_text()), signal.SIGKILL)
-        sites.answer("plain")
-        assert set(sites.running()) == {"plain"} and len(sites.shared()["jobs"]) == 1
-        assert sorted(cluster.run("squeue", "-h", "-s", "-o", "%j").split()) == ["batch", "helper"]
