@@ -63,6 +63,11 @@ package struct CommandLineParser: Sendable {
                     description: "\(word): unknown command \(Quoting.excerpt(other)); allowed: \(list(subcommands))")
             }
         }
+        let longer = CommandSpecification.all.map(\.name).filter { $0.words.last == word }.map(\.rawValue)
+        guard longer.isEmpty else {
+            let choices = longer.joined(separator: " or ")
+            throw UsageError(description: "unknown command \(Quoting.excerpt(word)); did you mean \(choices)?")
+        }
         let known = names + Set(CommandSpecification.all.map(\.name.words[0])).subtracting(names).sorted()
         var suggestion = Suggestions.question(word, among: known, quote: "")
         if suggestion.isEmpty { suggestion = "; allowed: \(list(names))" }

@@ -93,6 +93,8 @@ private func invocation(_ line: String) throws -> Invocation {
             ),
             ("upp", "unknown command \"upp\"; did you mean up?"),
             ("stauts", "unknown command \"stauts\"; did you mean status?"),
+            ("join -", "unknown command \"join\"; did you mean federation join?"),
+            ("revoke", "unknown command \"revoke\"; did you mean keys revoke or federation revoke?"),
             ("zzzzzz", "unknown command \"zzzzzz\"; allowed: demo, up, simulate, share"),
             ("--json", "found \"--json\"; allowed before"),
             ("up", "up: TOPOLOGY is missing: a topology file, such as topology/demo.json5"),
