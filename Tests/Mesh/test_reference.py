@@ -108,7 +108,8 @@ def test_a_new_route_without_a_role_is_not_called_public(openapi: dict):
 
 @pytest.mark.parametrize(("prefix", "path"), [
     ("/resource_server/", "v1/models"), ("/federated/v1/", "models"), ("/deployments/", "alpha~m/v1/models")])
-def test_firsts_routes_need_a_role_as_the_page_says(mesh: Mesh, prefix: str, path: str):
+def test_firsts_routes_need_a_role_as_the_page_says(mesh: Mesh, openapi: dict, prefix: str, path: str):
+    assert {"bearer": []} in openapi["paths"][prefix + "{path}"]["post"]["security"]
     assert "Role: user." in API_PAGE.partition(f"### `GET {prefix}{{path}}`")[2].partition("##")[0]
     with pytest.raises(urllib.error.HTTPError, match="401"):
         urllib.request.urlopen(mesh.node("alpha").api + prefix + path, timeout=30)

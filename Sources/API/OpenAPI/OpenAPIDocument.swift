@@ -60,7 +60,8 @@ enum OpenAPIDocument {
         if let text = description.text { operation.field("description", text) }
         operation.field("tags", [description.group.rawValue])
         operation.array("security") { list in
-            guard route.role != nil else { return }
+            // FIRST's routes have no role, because their handlers check the token and answer in FIRST's format.
+            guard route.role != nil || description.group == .first else { return }
             for scheme in ["bearer", "apiKey"] { list.object { $0.field(scheme, []) } }
         }
         operation.field("x-role", route.role?.name)
