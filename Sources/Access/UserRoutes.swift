@@ -18,15 +18,16 @@ extension AccessCapability {
         registry.route(
             "users", .post, "/mesh/users", role: .operate, handler: addUser,
             .init(
-                .operators, "Add a person", text: "The response has a link that works once or, with `key`, an API key.",
+                .operators, "Add a person",
+                text: "The response has a login link that works once or, with `key`, an API key.",
                 body: .init(
                     schema: .object([("name", .line(LocalUser.maxNameBytes))] + Schema.wayIn), example: #"{"name":"alice"}"#),
                 response: .invitation, status: 201))
         registry.route(
             "userLink", .post, "/mesh/users/{name}/link", role: .operate, handler: linkUser,
             .init(
-                .operators, "Make another link or key for a person",
-                text: "A new link replaces an unused one. `logOut` ends the logins of the person's browsers.",
+                .operators, "Make another login link or API key for a person",
+                text: "A new login link replaces an unused one. `logOut` ends the logins of the person's browsers.",
                 body: .init(schema: .object(Schema.wayIn + [("logOut", .optional(.boolean))]), example: "{}"),
                 response: .invitation, status: 201))
         registry.route(

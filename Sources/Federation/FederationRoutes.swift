@@ -14,7 +14,7 @@ extension FederationCapability {
         registry.route(
             "federationStatements", .post, "/mesh/federation/statements", role: .operate, handler: submitStatements,
             .init(
-                .federation, "Submit statements signed by the federation's operator",
+                .federation, "Submit statements signed by the federation's founder",
                 body: .init(type: "text/plain", schema: .text), response: ["taken": .integer, "known": .integer]))
         registry.route(
             "federationRevoke", .post, "/mesh/federation/revoke", role: .operate, handler: revokeMember,

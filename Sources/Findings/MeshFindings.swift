@@ -62,7 +62,7 @@ package struct MeshFindings {
         guard let own = health.nodes.first, let reason = own.revoked else { return nodes + forgottenNodes + links }
         let finding = Finding.fail(
             "node", "\(own.name) is no longer a member, and serves only its own models: \(reason)",
-            "ask the federation's operator, or go on alone: meshnode federation leave")
+            "ask the federation's founder, or go on alone: meshnode federation leave")
         return [finding.about(site: own.site, node: own.node)]
     }
 

@@ -62,7 +62,7 @@ package struct UserPageCapability: Capability {
         registry.route(
             "pageLink", .post, "/page/link", role: nil, handler: logInWithLink,
             .init(
-                .page, "Exchange the secret of a link from `users add` for the page's token",
+                .page, "Exchange the secret of a login link from `users add` for the page's token",
                 text: "It works once. The token lasts for a year, or until its user logs out or is removed.",
                 body: .init(schema: ["secret": .text], example: #"{"secret":"SECRET"}"#), response: .pageSession, status: 201
             ))

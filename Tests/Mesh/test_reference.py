@@ -32,7 +32,9 @@ def test_the_reference_has_all_of_each_help_text():
     missing = []
     for command, section in SECTIONS.items():
         summary = re.search(rf"^\| \[{command}\].*", COMMANDS_PAGE, re.MULTILINE)[0]
-        page = plain(summary + section + common)
+        referred = [row for other, names in re.findall(r"^As for \[(.*?)\](.*)", section, re.MULTILINE)
+                    for row in SECTIONS[other].splitlines() if row.startswith("| `") and row.split()[1] in names]
+        page = plain("\n".join([summary, section, common, *referred]))
         labels = rf"^(meshnode {command}: |Usage: meshnode |Arguments:|Options:|  --help .*|Commands:\n(?: .*\n)+)"
         text = re.sub(labels, "", run("help", *command.split()).stdout, flags=re.MULTILINE)
         # Paragraphs, and rows with their continuation lines.

@@ -26,13 +26,14 @@ struct CallbackRoutes: Sendable {
             "functionAnswer", .post, "/resource_server/api/meshnode/answer/{task}", role: nil,
             handler: receiveFunctionResponse,
             .init(
-                .callbacks, "Receive a task's response", text: "In the frames of MeshNode's own functions.",
+                .callbacks, "Receive a Globus task's response", text: "In the frames of MeshNode's own functions.",
                 body: .init(type: "application/octet-stream", schema: .text), response: .anything))
     }
 
     private func addMetrics(to page: inout MetricsPage) {
         page.counter(
-            "meshnode_callbacks_unknown_total", "Callbacks for unknown tasks.", counters.unknown.load(ordering: .relaxed))
+            "meshnode_callbacks_unknown_total", "Callbacks for unknown Globus tasks.",
+            counters.unknown.load(ordering: .relaxed))
         page.counter(
             "meshnode_callbacks_refused_total", "Callbacks with a wrong secret.", counters.refused.load(ordering: .relaxed))
     }

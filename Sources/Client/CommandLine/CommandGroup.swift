@@ -80,7 +80,7 @@ struct CommandGroup {
         CommandGroup(
             title: "Look at the mesh",
             rows: [
-                Row([.status, .top, .peers], "problems, load and links now"),
+                Row([.status, .top, .peers], "problems, load and connections now"),
                 Row([.events, .history], "what has changed"),
                 Row([.route, .why, .receipts], "where requests go, and why"),
                 Row([.usage, .usageReport, .usageSites, .usageDisputes, .usageStatements], "who used how much"),

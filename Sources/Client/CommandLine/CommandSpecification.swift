@@ -28,7 +28,7 @@ extension CommandSpecification {
     package static let topology = PositionalSpecification(
         name: "TOPOLOGY", summary: "a topology file, such as topology/demo.json5")
     package static let scenario = PositionalSpecification(
-        name: "SCENARIO", summary: "a scenario such as topology/scenarios/ghost.json5, or a study of topology/routing")
+        name: "SCENARIO", summary: "a scenario or a study, such as topology/scenarios/ghost.json5")
     package static let model = PositionalSpecification(
         name: "MODEL", summary: "a model's id or alias, as the models command lists it")
     static let receipt = PositionalSpecification(
@@ -89,9 +89,8 @@ extension CommandSpecification {
         name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
 
     private static let clientOptions: [OptionSpecification] = [.node, .tokenFile, .json, .wide]
-    private static let needsViewer = "Needs the role viewer: use meshnode login, MESHNODE_TOKEN or a token file."
+    private static let needsViewer = "Needs the role viewer."
     private static let needsOperator = "Needs the role operator."
-    private static let needsLogin = "Acts as the logged-in user; MESHNODE_TOKEN or a token file also works."
 
     /// All commands. `CommandGroup` arranges them for help.
     package static let all: [CommandSpecification] = [
@@ -124,7 +123,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .hostname, summary: "give a shared node another host name or address",
             discussion:
-                "New links use it. It gets a root of its own, which those who use it must trust; the earlier names keep working.",
+                "New login links use this name. Clients must trust a new root certificate for it. Earlier names keep working.",
             positionals: [hostName], options: [.config]),
         AddOptions.specification, AddOptions.removal,
         CommandSpecification(
@@ -156,7 +155,7 @@ extension CommandSpecification {
             discussion: "Covers the last week, as seen by one node. \(needsViewer)",
             options: [.historySite, .historyModel] + clientOptions),
         CommandSpecification(
-            name: .models, summary: "list the models and where they are", discussion: needsLogin, options: clientOptions),
+            name: .models, summary: "list the models and where they are", options: clientOptions),
         CommandSpecification(
             name: .route, summary: "show where a request for a model would go, and why", discussion: needsViewer,
             positionals: [model], options: [.routedUser, .routedTokens, .explain] + clientOptions),
@@ -195,7 +194,7 @@ extension CommandSpecification {
             name: .batchSubmit, summary: "submit a table or a file of requests, to run wherever there is capacity",
             discussion:
                 "With --model, the file is a table, such as CSV or RIS, or a list of prompts; see docs/use/tables.md. Otherwise it has one "
-                + "request per line, in OpenAI's batch format; see docs/use/batches.md. \(needsLogin)",
+                + "request per line, in OpenAI's batch format; see docs/use/batches.md.",
             positionals: [batchInput],
             options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
                 + clientOptions),
@@ -240,7 +239,7 @@ extension CommandSpecification {
             name: .provenance, summary: "print the signed record of your request",
             discussion:
                 "It shows which site answered and what it claimed to run. Save it to a file; verify checks it offline. "
-                + "See docs/use/provenance.md. \(needsLogin)",
+                + "See docs/use/provenance.md.",
             positionals: [requestID], options: [.node, .tokenFile]),
         CommandSpecification(
             name: .verify, summary: "check the record of a request, offline",
@@ -250,7 +249,7 @@ extension CommandSpecification {
             positionals: [recordFile],
             options: [.rootFile, .requestBody, .json]),
         CommandSpecification(
-            name: .peers, summary: "list the other nodes and the links to them", discussion: needsViewer,
+            name: .peers, summary: "list the other nodes and the connections to them", discussion: needsViewer,
             options: clientOptions),
         CommandSpecification(
             name: .check, summary: "validate a configuration, topology, scenario or study",
@@ -280,7 +279,7 @@ extension CommandSpecification {
         CommandSpecification(
             name: .connect, summary: "one local address for your tools, through the nearest node",
             discussion:
-                "Uses your login and fails over between nodes. While it runs, setup configures clients for it. \(needsLogin)",
+                "Uses your login and fails over between nodes. While it runs, setup configures clients for it.",
             options: [.node, .tokenFile, .readyFile, .background]),
         CommandSpecification(
             name: .connectStatus, summary: "show the proxy's node, login and recent requests", options: [.json, .wide]),
@@ -289,30 +288,30 @@ extension CommandSpecification {
             name: .setup, summary: "configure a coding agent or another client for a model",
             discussion:
                 "Preserves the client's existing settings and saves a backup of them. The key is stored in "
-                + "~/.config/meshnode/clients.env. docs/use/clients.md says what each client needs. \(needsLogin)",
+                + "~/.config/meshnode/clients.env. docs/use/clients.md says what each client needs.",
             positionals: [client], options: [.clientModel, .embeddingModel, .show, .node, .tokenFile]),
         CommandSpecification(
             name: .keysCreate, summary: "create an API key, for tools that need a fixed key",
-            discussion: "The key is printed only once. \(needsLogin)", positionals: [keyName],
+            discussion: "The key is printed only once.", positionals: [keyName],
             options: [.days, .keyModel, .project, .tokensPerDay, .network] + clientOptions),
         CommandSpecification(
-            name: .keysList, summary: "list your API keys", discussion: needsLogin, options: [.all] + clientOptions),
+            name: .keysList, summary: "list your API keys", options: [.all] + clientOptions),
         CommandSpecification(
             name: .keysExtend, summary: "give an API key a new lifetime",
-            discussion: "Its holder changes nothing. \(needsOperator)", positionals: [keyID],
+            discussion: "The key itself stays the same. \(needsOperator)", positionals: [keyID],
             options: [.days] + clientOptions),
         CommandSpecification(
-            name: .keysRevoke, summary: "revoke an API key immediately", discussion: needsLogin, positionals: [keyID],
+            name: .keysRevoke, summary: "revoke an API key immediately", positionals: [keyID],
             options: [.node, .tokenFile]),
         CommandSpecification(
             name: .usersAdd, summary: "add a person, without an identity provider",
             discussion:
-                "Prints a link that works once, and gives that browser a lasting login to the users' page. See docs/serve/lab.md. "
+                "Prints a login link for the users' page. It works once, and logs that browser in for a year. See docs/serve/lab.md. "
                 + needsOperator,
             positionals: [userName], options: [.withKey, .linkLifetime] + clientOptions),
         CommandSpecification(
-            name: .usersLink, summary: "make another link or key for a person",
-            discussion: "A new link replaces an unused one. \(needsOperator)", positionals: [userName],
+            name: .usersLink, summary: "make another login link or API key for a person",
+            discussion: "A new login link replaces an unused one. \(needsOperator)", positionals: [userName],
             options: [.withKey, .linkLifetime, .logOut] + clientOptions),
         CommandSpecification(
             name: .usersList, summary: "list the people who were added", discussion: needsOperator, options: clientOptions),
@@ -417,7 +416,7 @@ extension CommandSpecification {
             name: .backup, summary: "back up a node's state while it runs",
             discussion:
                 "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
-                + "node. That of meshnode share has its whole folder, with the root key. docs/operate/backup.md lists the contents.",
+                + "node. For meshnode share, the backup also has the root key. docs/operate/backup.md lists the contents.",
             positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
         CommandSpecification(
             name: .restore, summary: "replace a node's state with a backup",

@@ -9,12 +9,12 @@ package enum GlobusSetupOptions {
         name: "--secret-file", value: .text, placeholder: "FILE", summary: "its secret", isRequired: true)
     package static let computeClientID = OptionSpecification(
         name: "--compute-client-id", value: .uuid, placeholder: "UUID",
-        summary: "the service account that owns endpoints and tasks (default: the same client)")
+        summary: "the service account that owns the endpoints (default: the same client)")
     package static let computeSecretFile = OptionSpecification(
         name: "--compute-secret-file", value: .text, placeholder: "FILE", summary: "the service account's secret")
     package static let style = OptionSpecification(
         name: "--style", value: .choice(["job", "task"]), placeholder: "STYLE",
-        summary: "job: Globus only starts and stops servers; task (default): each request is a task")
+        summary: "job: Globus only starts and stops servers; task (default): each request is a Globus task")
     package static let serverOptions = OptionSpecification(
         name: "--server-options", value: .text, placeholder: "TEXT",
         summary: "further options of vLLM; for tools, such as --enable-auto-tool-choice --tool-call-parser llama3_json",

@@ -278,7 +278,7 @@ extension OptionSpecification {
         name: "--old-workers", value: .flag, summary: "for endpoints older than version 3.3.0")
     package static let taskTimeout = OptionSpecification(
         name: "--timeout-seconds", value: .number(1...86400), placeholder: "SECONDS",
-        summary: "time limit per task, including its node's startup", fallback: "300")
+        summary: "time limit per Globus task, including its job's start", fallback: "300")
 
     // MARK: Options of `emulate inference`
 

@@ -46,7 +46,7 @@ const add = () => ({
  * @returns {Dialog}
  */
 const link = user => ({
-    title: `Let ${user.name} in again`, action: "Create", text: "A new link replaces an unused one.", fields: [wayIn()],
+    title: `Let ${user.name} in again`, action: "Create", text: "A new login link replaces an unused one.", fields: [wayIn()],
     perform: ({ way }) => letIn(`${pathOf(user)}/link`, { key: way === "key" }),
 });
 

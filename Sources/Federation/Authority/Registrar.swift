@@ -364,14 +364,14 @@ enum JoinRefusal: Error, Sendable, Equatable {
     var message: String {
         switch self {
         case .unknownInvite:
-            "unknown invitation: ask the federation's operator for a new one"
+            "unknown invitation: ask the federation's founder for a new one"
         case .expiredInvite(let at):
-            "this invitation expired at \(Timestamp.text(seconds: at)): ask the federation's operator for a new one"
+            "this invitation expired at \(Timestamp.text(seconds: at)): ask the federation's founder for a new one"
         case .usedInvite(let nodes):
             "this invitation was already used\(nodes == 1 ? "" : ", by all \(nodes) nodes that it is for"): if that was not you, "
-                + "tell the federation's operator; else ask for a new one"
+                + "tell the federation's founder; else ask for a new one"
         case .revokedSite(let site):
-            "the site \(site), or a node of it, was revoked after this invitation was created: ask the federation's operator for a new one"
+            "the site \(site), or a node of it, was revoked after this invitation was created: ask the federation's founder for a new one"
         case .nameTaken(let site, let node):
             "another node has the name \(site)/\(node): choose another with --node, or have the operator revoke that one first"
         case .addressTaken(let name):
@@ -380,7 +380,7 @@ enum JoinRefusal: Error, Sendable, Equatable {
         case .notAnAuthority(let others):
             "this node signs no certificates"
                 + (others.isEmpty
-                    ? ", and knows of no node that does: ask the federation's operator"
+                    ? ", and knows of no node that does: ask the federation's founder"
                     : "; these do: \(others.joined(separator: ", ")): ask the operator for an invitation from one of them")
         case .failed(let reason): "the invitation is valid, but the certificate could not be issued: \(reason); try again"
         }

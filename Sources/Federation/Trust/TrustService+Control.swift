@@ -175,7 +175,7 @@ extension TrustService {
             "meshnode_certificate_expires_timestamp_seconds", "Expiry of this node's certificate, seconds since 1970.",
             trust.current.certificate.notAfter)
         page.gauge("meshnode_trust_bundle_serial", "Serial of the active trust bundle.", ledger.bundle.serial)
-        page.gauge("meshnode_trust_statements", "Stored statements from the federation's operator.", ledger.held.count)
+        page.gauge("meshnode_trust_statements", "Stored statements from the federation's founder.", ledger.held.count)
         page.gauge("meshnode_revoked", "1 if this node was revoked.", ownRevocation == nil ? 0 : 1)
         page.counter("meshnode_certificate_renewals_total", "Renewals of this node's certificate.", renewal.renewals)
         page.gauge(

@@ -191,7 +191,7 @@ package actor TrustService {
         if let ownCheck, ownCheck.ledger == digest, now < ownCheck.dueAt { return }
         ownCheck = (digest, now + Self.ownCheckNanoseconds)
         guard let refusal = ownRevocation else { return }
-        log.error("THIS NODE WAS REVOKED: all other nodes reject it; contact the federation's operator. \(refusal)")
+        log.error("THIS NODE WAS REVOKED: all other nodes reject it; contact the federation's founder. \(refusal)")
     }
 }
 

@@ -143,10 +143,10 @@ public struct VouchingRefusal: Error, Sendable, Hashable, CustomStringConvertibl
     public var description: String {
         switch reason {
         case .notAdmitted:
-            "site \(site) has no admission to vouch for its users; ask the federation's operator to admit it"
+            "site \(site) has no admission to vouch for its users; ask the federation's founder to admit it"
         case .domain(let domain):
             "site \(site) may not vouch for users of \(domain): that domain is not in its admission; "
-                + "the federation's operator can admit it, or use a node of a site that may"
+                + "the federation's founder can admit it, or use a node of a site that may"
         case .narrowed(let domain):
             "this site does not let site \(site) vouch for users of \(domain) (see its access.vouching); "
                 + "use a node of this site or of a site that may vouch for them"

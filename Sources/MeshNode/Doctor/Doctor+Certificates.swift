@@ -35,7 +35,7 @@ extension Doctor {
             ])
             return nil
         } else if let refusal = trust.localCertificateError {
-            add([.fail("certificate", "\(files.certificateFile): \(refusal)", "ask the federation's operator")])
+            add([.fail("certificate", "\(files.certificateFile): \(refusal)", "ask the federation's founder")])
         } else {
             add([Self.checkAge(of: trust.current.certificate, now: PeerGate.now, files.certificateFile)])
         }
@@ -64,7 +64,7 @@ extension Doctor {
         let summary = "\(path): \(root.subject), until \(Timestamp.text(seconds: root.notAfter))"
         if root.notAfter <= now { return .fail("authority", summary, "remove it, and ask the federation for its new roots") }
         if root.notAfter - now < authorityWarningDays * 86_400 {
-            return .warn("authority", summary, "ask the federation's operator for the rollover of the root")
+            return .warn("authority", summary, "ask the federation's founder for the rollover of the root")
         }
         return .ok("authority", summary)
     }

@@ -215,7 +215,7 @@ struct JoinCheck {
             throw JoinFailure(
                 "\(token.address) returned a certificate for \(response.site)/\(response.node) instead of \(response.site)/\(node): if an "
                     + "earlier join in this directory used that name, run this again with --node \(response.node); otherwise ask the "
-                    + "federation's operator for a new invitation")
+                    + "federation's founder for a new invitation")
         }
         return response
     }

@@ -25,7 +25,7 @@ struct NodeFile {
     /// Renders JSON5. Relative paths are resolved against the file's folder.
     func render() -> String {
         var out = ConfigurationWriter()
-        let origin = "The node \(node) of the site \(site) in the federation \(federation), as join has set it up."
+        let origin = "The node \(node) of the site \(site) in the federation \(federation)."
         out.comment(isShared ? "The node of meshnode share. After a change, run meshnode reload." : origin)
         out.comment("meshnode check validates this file; docs/reference/configuration.md explains every field.")
         out.object(nil) { out in

@@ -12,7 +12,7 @@ extension OperationsCapability {
     func registerTopology(in registry: inout Registry) {
         registry.route(
             "topology", .get, "/mesh/topology", role: .viewer, handler: showTopology,
-            .init(.mesh, "Sites, nodes, models and links, as this node sees them", response: .topology))
+            .init(.mesh, "Sites, nodes, models and connections, as this node sees them", response: .topology))
     }
 
     private func showTopology(_ call: HTTPCall) async { await call.json(topology(now: call.worker.loop.now)) }

@@ -125,10 +125,11 @@ package enum UsersCommand {
 }
 
 extension OptionSpecification {
-    static let withKey = OptionSpecification(name: "--key", value: .flag, summary: "print an API key instead of a link")
+    static let withKey = OptionSpecification(
+        name: "--key", value: .flag, summary: "print an API key instead of a login link")
     static let linkLifetime = OptionSpecification(
         name: "--expires", value: .duration, placeholder: "TIME",
-        summary: "how long it is valid (default: 7d for a link, the maximum for a key)")
+        summary: "how long it is valid (default: 7d for a login link, the maximum for a key)")
     static let logOut = OptionSpecification(
         name: "--log-out", value: .flag, summary: "also end the logins of the person's browsers")
 }

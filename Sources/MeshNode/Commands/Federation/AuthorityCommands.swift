@@ -48,7 +48,7 @@ enum CreateCommand {
                 + Timestamp.text(seconds: authority.root.notAfter))
         if invocation.text(.keyURI) == nil, invocation.text(.caCertificate) == nil {
             Output.note(
-                "move root.key off this machine: it is needed only to replace the root or the issuer")
+                "move root.key off this machine: daily work does not need it")
         }
     }
 
