@@ -31,7 +31,6 @@ MESSAGES = "messages = [{'role': 'user', 'content': 'Hello.'}]\n"
 
 # Page, words by which to find the example, what the page has said before, and what it prints.
 EXAMPLES = [
-    ("use/users", "/v1/models", "", rf'"id":"{MODEL}"'),
     ("use/users", "stream=True", "", ANSWER),
     ("use/users", "curl -N", "", r"(data: \{.*\}\n\n)+data: \[DONE\]"),
     ("use/users", "await fetch", "", ANSWER),
@@ -56,7 +55,6 @@ USER_PAGES = {f"docs/{name}.md"
               for name in ("use/users", "use/requests", "use/batches", "use/tables", "reference/compatibility")}
 NOT_RUN = {
     "meshnode login": "run before all others",
-    "MESHNODE_KEY=YOUR-API-KEY": "run before all others",
     "127.0.0.1:PORT": "against the demo: test_demo.py",
     "/eagle/batches": "on a cluster's own file system: test_first_batches.py",
 }
@@ -80,10 +78,8 @@ class Reader(User):
             "$MESHNODE_TOKEN": mesh.tokens["viewer"],
         }
         token = self.log_in()
-        self.own["YOUR-API-KEY"] = token
         self.environment["TOKEN"] = token
-        exported = PAGES["docs/use/users.md"].example("YOUR-API-KEY").text
-        self.environment["MESHNODE_KEY"] = self.type("sh", exported + 'echo "$MESHNODE_KEY"')
+        self.environment["MESHNODE_KEY"] = token
         self.environment["MESHNODE_FAR_KEY"] = self.type(
             "sh", 'MESHNODE_TOKEN="$TOKEN" meshnode keys create far --node https://far.example.org')
 

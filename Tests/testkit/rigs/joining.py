@@ -19,7 +19,7 @@ COMMAND_SECONDS = 40
 
 @dataclasses.dataclass
 class Token:
-    """An invitation's token as docs/internals/protocol.md describes it."""
+    """An invitation's token as InviteToken.swift encodes it."""
 
     pin: bytes
     secret: bytes
