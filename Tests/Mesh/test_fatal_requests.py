@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import threading
+import time
 
 import pytest
 from test_attachment import running, write_script
@@ -70,6 +71,20 @@ def test_it_ends_two_servers_however_often_it_is_sent(tmp_path, servers, way, fi
                 "crashes servers" in line and 'user="user' in line for node in nodes for line in node.log.splitlines()),
                 SECONDS)
         assert not any(FATAL in node.log for node in sites.nodes)
+
+
+def test_the_entry_node_waits_for_a_site_that_retries_after_a_crash(tmp_path):
+    first_byte_seconds = 8
+
+    # Each run ends in time, but two runs together take too long.
+    def crash_late(handler):
+        time.sleep(first_byte_seconds / 2)
+        crash_before_the_first_token(handler)
+
+    with FixedSites(tmp_path, 2, 2, timeouts={"firstByteSeconds": first_byte_seconds}) as sites:
+        sites.script(dying(crash_late))
+        assert REFUSED in sites.entry.ask(FATAL, stream=True).text
+        assert deaths(sites) == 2
 
 
 @pytest.mark.parametrize("path", DIALECTS)

@@ -261,7 +261,7 @@ final class ForwardedRequest {
         do throws(TransportError) {
             let status = try await connection.readHead(
                 stopAtContinue: true, deadline: stream.now &+ Self.continueNanoseconds)
-            if status != 100 { return status }
+            if status >= 200 { return status }
         } catch { if error.code != .timedOut || stream.hasFailed { throw error } }
         (wasSent, hasBegunUpload) = (true, true)
         var isTaken = true

@@ -20,6 +20,8 @@ final class CrashTracker: Sendable {
     private static let maxRetryDelay: UInt64 = 500_000_000
     /// How long a job has to explain the death of its server, in nanoseconds.
     private static let jobReportTimeout: UInt64 = 1_000_000_000
+    /// The longest time from finding a server dead to the request's retry or failure, in nanoseconds.
+    static let maxReviewNanoseconds = jobReportTimeout + maxRetryDelay
 
     // MARK: Remembering
 
@@ -104,6 +106,8 @@ final class CrashTracker: Sendable {
         _ = await server.isUp(for: model, asking: request.cancellation)
         guard server.isDown(for: model) else { return false }
         if request.attempt.hasTimedOut { return true }
+        // An entry node that gave up now would take the request to another site, and never learn of this crash.
+        if request.inFlight.peer != nil { (request.sink as? HTTPExchange)?.sendEarlyHints() }
         // This comes before the wait, during which a suspect's turn may end.
         let now = request.loop.now
         let accused = server.suspects.withLock { $0.accused(ofCrashAfter: sentAt, now: now) }

@@ -67,6 +67,17 @@ struct FirstByteTimer: Sendable {
         return silence > timeout && (silence - timeout > generationTime(of: request) || !isAlive(request))
     }
 
+    /// The deadline after a node has reported that its server died under the request. The node's next server gets the whole timeout again.
+    @inline(never)
+    func deadlineAfterCrash(_ wait: FirstByteWait, of request: InferenceRequest) -> UInt64 {
+        let isAtPeer = request.attempt.model == nil
+        guard isAtPeer, request.attempt.reportedCrashes < request.history.attemptsLeft else { return wait.deadline }
+        request.attempt.reportedCrashes += 1
+        let delay = request.loop.now - wait.startedAt + CrashTracker.maxReviewNanoseconds
+        let deadline = min(wait.readingDeadline, request.deadline)
+        return deadline + min(delay, request.deadline - deadline)
+    }
+
     /// The next deadline of a wait that has timed out.
     ///
     /// - Throws: `error` if the wait ends.

@@ -283,7 +283,11 @@ final class Forwarder: Sendable {
         while true {
             do throws(TransportError) {
                 let status = try await connection.readHead(stopAtContinue: true, deadline: deadline)
-                guard status == 100 else { return status }
+                guard status < 200 else { return status }
+                guard status == 100 else {
+                    deadline = max(deadline, timer.deadlineAfterCrash(wait, of: request))
+                    continue
+                }
                 // A node says so once a request has its slot.
                 request.earlyHead?.didGetSlot()
                 if stopAtContinue { return status }

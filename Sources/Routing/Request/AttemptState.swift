@@ -66,6 +66,8 @@ struct AttemptState {
     var transfer: CachedTransfer?
     /// Whether the node has answered that its server is down.
     var isServerDown = false
+    /// How often the node has reported a crash ahead of its response.
+    var reportedCrashes: UInt8 = 0
 
     // MARK: At a model of this node
 

@@ -148,7 +148,7 @@ public final class HTTPClientConnection {
     ///
     /// - Parameters:
     ///   - toHead: the request was HEAD, so the response has no body.
-    ///   - stopAtContinue: also return on `100 Continue`.
+    ///   - stopAtContinue: also return on `100 Continue` and `103 Early Hints`.
     ///   - switching: also return on `101`, because an upgrade was requested.
     ///   - interimTimeout: each interim response resets the deadline to this many nanoseconds from now.
     ///   - interim: called for each interim response.
@@ -223,7 +223,7 @@ public final class HTTPClientConnection {
         head.reset()
         // An interim response does not count as the first byte of the response.
         sawFirstByte = !stream.input.isEmpty
-        return status == 101 || (status == 100 && stopAtContinue) ? status : nil
+        return status == 101 || (stopAtContinue && (status == 100 || status == 103)) ? status : nil
     }
 
     private func parse() throws(TransportError) -> Bool {

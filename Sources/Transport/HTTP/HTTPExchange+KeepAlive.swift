@@ -84,6 +84,12 @@ extension HTTPExchange {
         try await stream.flush()
     }
 
+    /// Sends `103` (RFC 8297) if that needs no waiting, and the response has not begun.
+    public func sendEarlyHints() {
+        guard !isHeadCommitted, stream.isOpen, !stream.isWriting, stream.isSocketWritable else { return }
+        if !stream.sendNow("HTTP/1.1 103 Early Hints\r\n\r\n") { stream.fail(.connectionLost) }
+    }
+
     /// Sends one interim response now.
     public func sendInterim() async throws(TransportError) {
         precondition(responseState == .none, "an interim response must precede the final response")
