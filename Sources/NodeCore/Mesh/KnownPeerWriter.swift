@@ -23,6 +23,8 @@ package final class KnownPeerWriter {
     /// Interval between checks that find nothing to write. A check reads all nodes, so a large mesh gets a second for each ten.
     private static let checkIntervalSeconds: UInt64 = 5
     private static let nodesCheckedPerSecond = 10
+    /// Up to this size, a new peer is saved at once.
+    private static let smallMeshNodes = 10
     /// An unchanged node is written again once its saved last-contact time is this old.
     private static let resaveAfterSeconds: Int64 = 3600
 
@@ -73,13 +75,12 @@ package final class KnownPeerWriter {
     /// Writes the changes if a write is due. Never blocks.
     package func save(_ view: RoutingView, me: NodeID, nowSeconds: UInt64) {
         // A clock that was set back must not delay the write.
-        guard view !== lastView, nowSeconds >= nextSaveAt || nextSaveAt > nowSeconds + Self.saveIntervalSeconds else {
-            return
-        }
+        let isDue = nowSeconds >= nextSaveAt || nextSaveAt > nowSeconds + Self.saveIntervalSeconds
+        let now = Int64(nowSeconds)
+        guard view !== lastView, isDue || hasUrgentPeer(view.mesh, me, now) else { return }
         lastView = view
         let interval = max(Self.checkIntervalSeconds, UInt64(view.mesh.nodes.count / Self.nodesCheckedPerSecond))
         nextSaveAt = nowSeconds + min(interval, Self.saveIntervalSeconds)
-        let now = Int64(nowSeconds)
         let changed = takeChanges(view.mesh, me, now) { old, new in
             old.address != new.address || old.generation != new.generation || old.state != new.state
                 || new.lastContactAt - old.lastContactAt >= Self.resaveAfterSeconds
@@ -88,6 +89,15 @@ package final class KnownPeerWriter {
         nextSaveAt = nowSeconds + Self.saveIntervalSeconds
         let writer = writer
         Task { await writer.write(changed, now) }
+    }
+
+    /// Whether a small mesh has a new peer. After a crash, that peer may be the only one that a node without seeds can reach.
+    private func hasUrgentPeer(_ mesh: MeshView, _ me: NodeID, _ now: Int64) -> Bool {
+        guard mesh.nodes.count <= Self.smallMeshNodes else { return false }
+        return mesh.nodes.contains { node in
+            guard node.id != me, saved[node.id]?.generation != node.generation else { return false }
+            return row(node, mesh.at, now) != nil
+        }
     }
 
     /// Writes everything that is known, and returns when it is on disk.
