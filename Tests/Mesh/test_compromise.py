@@ -63,7 +63,7 @@ def test_what_its_own_domain_gives(taken: Taken):
 def test_users_of_foreign_domains(taken: Taken, model: str):
     answer = taken.claim(model, BOB)
     assert outcome(answer) == NOT_VOUCHED
-    assert "uchicago.edu" in answer.text and "alpha" in answer.text and "operator" in answer.text
+    assert "uchicago.edu" in answer.text and "alpha" in answer.text and "founder" in answer.text
 
 
 @pytest.mark.parametrize("model, changes, expected", [

@@ -24,7 +24,7 @@ def test_a_user_of_another_domain_is_served_at_home_alone(bound: Mesh):
     assert chat(bound, ALICE, "home").status_code == 200
     refused = chat(bound, ALICE, "open")
     assert refused.status_code == 403 and error(refused)["code"] == "identity_not_vouched"
-    assert "anl.gov" in error(refused)["message"] and "operator" in error(refused)["message"]
+    assert "anl.gov" in error(refused)["message"] and "founder" in error(refused)["message"]
     # At beta's own node nobody has to vouch.
     assert chat(bound, ALICE, "open", "beta").status_code == 200
     listed = httpx.get(f"{bound.node('alpha').api}/v1/models", headers=bearer("alice@anl.gov")).json()["data"]
