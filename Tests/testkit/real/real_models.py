@@ -9,7 +9,7 @@ from collections.abc import Callable
 from testkit.processes import wait_for
 from testkit.rigs.harness import ROOT
 from testkit.rigs.job_sites import Node
-from testkit.rigs.shared_sites import PATIENT, SharedSites
+from testkit.rigs.shared_sites import SharedSites
 from testkit.standalone import gpu_stand_in
 
 LLAMA_SERVER = ROOT / ".build-vllm/llama-cpp/bin/llama-server"
@@ -36,8 +36,7 @@ def take_turns(sites: SharedSites, until: Callable[[], object]) -> tuple[int, li
     def keep_asking(node: Node, name: str) -> list[str]:
         texts = []
         while not is_over.is_set():
-            # Before the first loads are measured, the last turn can be expected later than a request waits by default.
-            texts.append(node.ask(name=name, headers=PATIENT, stream=True).text)
+            texts.append(node.ask(name=name, stream=True).text)
             is_over.wait(0.5)
         return texts
 
