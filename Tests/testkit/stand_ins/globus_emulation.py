@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import shutil
 import subprocess
 from collections.abc import Iterator
 
@@ -37,11 +38,14 @@ class Emulation:
 @contextlib.contextmanager
 def emulation(folder: pathlib.Path, **changes: object) -> Iterator[Emulation]:
     """One client and one endpoint, unless `changes` says otherwise."""
-    configuration = {
+    configuration: dict = {
         "clients": [{"id": CLIENT, "secret": SECRET, "kind": "confidential"}], "users": [],
         "endpoints": [{"id": ENDPOINT, "name": "tests", "workers": 2}],
         "pollLatencySeconds": 0.1, **changes,
     }
+    # Started by its bare name, Python looks for its library along the endpoint's PATH, and may find another Python's.
+    python = shutil.which("python3")
+    configuration["endpoints"] = [{"python": python, **endpoint} for endpoint in configuration["endpoints"]]
     path, ready, log = folder / "globus.json", folder / "globus.ready", folder / "globus.log"
     path.write_text(json.dumps(configuration))
     with log.open("wb") as output:
