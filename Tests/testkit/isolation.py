@@ -12,6 +12,7 @@ import pathlib
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 
@@ -58,16 +59,19 @@ has_namespaces = pytest.StashKey[bool]()
 
 
 def isolated_environment(machine: Mapping[str, str], folder: pathlib.Path) -> dict[str, str]:
-    for name in ("home", "python"):
+    for name in ("home", "python", "bin"):
         (folder / name).mkdir()
     (folder / "python/sitecustomize.py").write_text(SITE_CUSTOMIZATION % sorted(HIDDEN_PROGRAMS))
+    # A version manager's `python3` is a script that takes several times as long to start as Python itself.
+    (folder / "bin/python3").symlink_to(os.path.realpath(sys.executable))
+    path = without_programs(HIDDEN_PROGRAMS, machine.get("PATH", os.defpath), folder)
     tools = {name: pathlib.Path.home() / place for name, place in TOOLS_AT_HOME.items()}
     return {
         **{name: str(place) for name, place in tools.items() if os.path.isdir(place)},
         **{name: value for name, value in machine.items()
            if any(fnmatch.fnmatchcase(name, pattern) for pattern in KEPT_VARIABLES)},
         "HOME": str(folder / "home"), "LANG": "C.UTF-8", "PYTHONPATH": str(folder / "python"),
-        "PATH": without_programs(HIDDEN_PROGRAMS, machine.get("PATH", os.defpath), folder)}
+        "PATH": f"{folder}/bin:{path}"}
 
 
 def check(result: int) -> None:
