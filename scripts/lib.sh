@@ -231,6 +231,8 @@ test_needs="python node tsc curl ip nft openssl-command softhsm2-util chromium p
 
 # Benchmarks and scripts import the package Tests/testkit. The suites get this path from their pytest.ini.
 export PYTHONPATH="$root/Tests${PYTHONPATH:+:$PYTHONPATH}"
+# Packages are installed without bytecode. With this variable, which many container images set, each process would compile them again.
+unset PYTHONDONTWRITEBYTECODE
 
 # The tests' Python, with the packages that they need.
 venv=$root/.build-venv
@@ -249,6 +251,9 @@ prepare_smg() {
     python3 -m venv --clear .build-smg && .build-smg/bin/pip install -q smg==1.13.0 >&2
 }
 
+# With huge pages for its heap, the compiler takes about a seventh less time in a virtual machine.
+swift_build() { GLIBC_TUNABLES=glibc.malloc.hugetlb=1${GLIBC_TUNABLES:+:$GLIBC_TUNABLES} swift build "$@"; }
+
 # Builds a product in .build/release as packages have it: with Swift's runtime linked in, and checked for lost hops.
 build_release() { # product [argument...]
     # Spread over the program, the functions of the request path take a fifth more time. Without gold, the build does without their order.
@@ -259,7 +264,10 @@ build_release() { # product [argument...]
     # The modules that Package.swift compiles with the faulty pass, and where it makes them write their SIL.
     sil=$root/.build/sil
     mkdir -p "$sil/Transport" "$sil/Routing" "$sil/API"
-    MESHNODE_SIL_DIRECTORY=$sil swift build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2 || return
+    (
+        export MESHNODE_SIL_DIRECTORY="$sil"
+        swift_build -c release --static-swift-stdlib -Xswiftc -gline-tables-only --product "$@" >&2
+    ) || return
     # The products of the benchmarks lack the module API. They are only measured.
     [ "$1" != meshnode ] || scripts/check-hops "$sil"/* >&2
 }
