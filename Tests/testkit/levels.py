@@ -44,7 +44,7 @@ def higher_needs() -> set[str]:
     for script in [*ROOT.glob("scripts/*"), *ROOT.glob("Benchmarks/*")]:
         if script.is_file() and script.suffix in ("", ".sh"):
             text = script.read_text().replace("\\\n", "")
-            for words in re.findall(r"^[^#\n]*\b(?:require|try_install) ([\w $-]+)", text, re.MULTILINE):
+            for words in re.findall(r"^[^#\n]*\b(?:require|try_install|install_test_needs) ([\w $-]+)", text, re.M):
                 needs |= {word for word in words.split() if not word.startswith("$")}
     return needs - first_level_needs() - ALWAYS_PRESENT
 
