@@ -8,11 +8,14 @@ import subprocess
 
 import httpx
 import openai
+import pytest
 
 from testkit.processes import wait_for
 from testkit.rigs.harness import ROOT
 from testkit.rigs.job_sites import SECONDS, Federation
 from testkit.rigs.nodes import TOKENS
+
+pytestmark = pytest.mark.long
 
 INSTALLED = ROOT / ".build-vllm"
 SERVER = [
