@@ -31,21 +31,26 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 # Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all`
-# runs them. The last file to begin decides when all workers are done, so these begin first, in this order.
+# runs them.
 SLOW_FILES = [f"test_{name}.py" for name in """
     late_starts ways_and_rules memory continue openapi outbound real_model server_habits connect patience globus_faults
     owners_first simulate returning quoted_names joining batches user_page table_page snippets guides share join_in_use
     console ordinary_use setup observability distance globus_commands gossip_hosts globus_jobs rotation connect_network
     globus findings state revocation start_commands bad_days clients first_batches terminal trust proxy service
     provenance blocks variants vouching browser_calls tutorials""".split()]
+# The last file to begin decides when all workers are done. So these begin first: the longest of the other files, and
+# then the slow ones.
+FIRST_FILES = [
+    *(f"test_{name}.py" for name in "shared_jobs leave reloads soonest_site ejection shared_faults".split()),
+    *SLOW_FILES]
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {name: place for place, name in enumerate(SLOW_FILES)}
-    items.sort(key=lambda item: places.get(item.path.name, len(SLOW_FILES)))
+    places = {name: place for place, name in enumerate(FIRST_FILES)}
+    items.sort(key=lambda item: places.get(item.path.name, len(FIRST_FILES)))
     for item in items:
-        if item.path.name in places:
+        if item.path.name in SLOW_FILES:
             item.add_marker("slow")
 
 
