@@ -68,7 +68,8 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
                "simulate --program", "storm --seed", "docs \n",
                "check-clients \n", "check-openid \n", "check-tarball \n"]),
     ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
-                "check-pbs", "check-vllm --all", "growth --program", "--all --long"])])
+                "check-slurm -k six_real_models", "check-pbs", "check-vllm --all", "growth --program",
+                "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
     project.run("scripts/test", level, OPENPBS="openpbs")
     assert [call for call in expected if call not in calls(project)] == []
