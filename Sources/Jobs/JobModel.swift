@@ -24,6 +24,8 @@ final class JobModel: Sendable {
         var endpointRecipe: RecipeSummary?
         /// What the latest listing has found wrong with that recipe.
         var recipeFault: String?
+        /// A listing that began before this time may have read an outdated recipe.
+        var recipeNeededSince = -Double.infinity
         var attachments: [String: Attachment]
         /// Nil once the model has been removed from the configuration.
         var entry: JobModelEntry?
@@ -147,7 +149,10 @@ final class JobModel: Sendable {
 
     func use(_ access: SchedulerAccess, _ state: inout State) {
         // The new configuration may expect something else of the recipe.
-        if access.endpoint != nil { state.planner.requireListing(since: JobClock.now) }
+        if access.endpoint != nil {
+            state.recipeNeededSince = JobClock.now
+            state.planner.requireListing(since: state.recipeNeededSince)
+        }
         guard access != state.access else { return }
         for job in state.planner.memory.jobs where !job.hasEnded && !job.isAtFormerScheduler {
             state.formerAccess[job.name] = state.access
@@ -216,6 +221,8 @@ final class JobModel: Sendable {
             }
             state.recipeFault = state.recipeExpectation.flatMap { listing.recipeFault(recipeName, $0) }
             state.directives += state.planner.onListing(listing.reports, beganAt: beganAt, now: JobClock.now)
+            // The planner remembers only the earliest need, which this listing has met.
+            if beganAt < state.recipeNeededSince { state.planner.requireListing(since: state.recipeNeededSince) }
             if state.recipeFault != nil { state.planner.requireListing(since: JobClock.now + Self.faultyRecipeSeconds) }
         }
         wake()

@@ -146,6 +146,19 @@ def test_a_recipe_that_does_not_fit_its_model_is_a_finding(site):
     await_problems({"command": ["vllm", "serve", "/w", "--served_model_name", "x", "org/m", "--uds={socket}"]}, "[]")
 
 
+def test_a_reload_during_a_listing_reads_the_recipe_again(site):
+    # A pipe holds the listing that reads it.
+    os.mkfifo(site.home / "pipe")
+    (site.home / "pipe").replace(site.recipe)
+    site.gpu.reload()
+    with site.recipe.open("w") as pipe:
+        site.recipe.unlink()
+        site.recipe.write_text(json.dumps({**RECIPE, "option": []}))
+        site.gpu.reload()
+        json.dump(RECIPE, pipe)
+    wait_for("the finding", lambda: 'unknown field "option"' in str(site.gpu.plan("org/m")["problems"]), SECONDS)
+
+
 def test_doctor_submits_through_the_endpoint_and_quotes_its_refusal(site):
     site.globus.fault(match={"route": "submit"}, status=422, body={"reason": "'user_runtime' is undefined"}, times=9)
     result = run("doctor", "--config", site.gpu.path, "--submit", "--json")
