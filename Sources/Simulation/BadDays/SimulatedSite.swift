@@ -100,7 +100,9 @@ struct SimulatedSite {
         let isLying = scheduler.has(.lateListing, now: now) || scheduler.has(.emptyListing, now: now)
         if now < eventfulUntil || isUnsettled || isBudgetLow || isLying { return Self.shortStepSeconds }
         let isMissed = nodes.contains { $0.planner?.memory.jobs.contains { $0.isUnlisted && !$0.hasEnded } == true }
-        if isMissed, scheduler.isHonest(now: now) { return Self.shortStepSeconds }
+        // A real node lists again within seconds of an outage's end.
+        let hasFailedListing = nodes.contains { $0.planner?.schedulerError != nil }
+        if isMissed || hasFailedListing, scheduler.isHonest(now: now) { return Self.shortStepSeconds }
         let nextFault = script.incidents.dropFirst(nextIncident).first?.begins ?? .infinity
         return min(Self.longStepSeconds, max(nextFault - now, Self.shortStepSeconds))
     }
