@@ -55,11 +55,12 @@ def test_lm_eval_gives_equal_scores(mesh: Federation, vllm: Vllm, tmp_path: path
 
 @pytest.mark.further
 def test_guidellm(mesh: Federation, tmp_path: pathlib.Path):
+    # guidellm loses its last result if one of its polls times out just as that arrives. So a poll outlasts a request.
     run_tool("guidellm", "guidellm", [
         "run", "--backend", f"kind=openai_http,target={mesh.node('a').api},api_key={mesh.tokens['user']}",
         "--profile", "kind=synchronous", "--constraint", "kind=max_requests,count=3",
         "--data", "kind=synthetic_text,prompt_tokens=16,output_tokens=4",
-        "--tokenizer", f"kind=huggingface_auto,model={TOKENIZER}"], tmp_path)
+        "--tokenizer", f"kind=huggingface_auto,model={TOKENIZER}"], tmp_path, GUIDELLM__MP_POLL_INTERVAL="5")
     [benchmark] = json.loads((tmp_path / "benchmarks.json").read_text())["benchmarks"]
     assert not benchmark["requests"]["errored"]
     assert [request["output_tokens"] for request in benchmark["requests"]["successful"]] == [4] * 3
