@@ -191,3 +191,38 @@ def test_a_probe_waits_for_users_and_is_no_use_of_the_model(tmp_path, server):
         finished.set()
         wait_for("the model is released", (tmp_path / "stopped").exists, SECONDS)
         assert answer.result().status_code == 200 and len(busy.probes) == 1
+
+
+def test_a_probe_ends_when_its_model_is_unloaded(tmp_path, server):
+    def answer_and_unload(handler, body):
+        ollama.keeps_models = False
+        answering()(handler, body)
+
+    ollama = server("ollama")
+    ollama.answer_probe = answer_and_unload
+    with lone_node(tmp_path, models=[entry(ollama)], health={"probe": False}) as node:
+        node.await_state("running")
+        assert "not probed" in node.attempt("probe", "m").stdout
+        assert len(ollama.probes) == 1
+
+
+def test_a_probe_takes_nothing_of_a_turn_while_another_model_waits(tmp_path, server):
+    ollama = server("ollama")
+    ollama.cards += [{"id": "first:latest"}, {"id": "second:latest"}]
+    second_waits = threading.Event()
+    turn_is_over = threading.Event()
+    ollama.answer_probe = lambda handler, body: second_waits.wait(SECONDS) and answering()(handler, body)
+    ollama.script = lambda handler, _: turn_is_over.wait(SECONDS) and handler.answer(200, completion())
+    backend = {"kind": "openai", "url": ollama.url, "slots": 8}
+    models = [{"id": name, "backend": backend} for name in ("first", "second")]
+    with lone_node(tmp_path, models=models) as node, ThreadPoolExecutor() as users:
+        node.await_state("stopped", "first")
+        first = users.submit(node.ask, name="first")
+        wait_for("the probe begins", lambda: ollama.probes, SECONDS)
+        second = users.submit(node.ask, name="second")
+        node.await_state("starting", "second")
+        second_waits.set()
+        node.await_state("stopped", "first")
+        questions = len(ollama.probes)
+        turn_is_over.set()
+        assert (first.result().status_code, second.result().status_code, questions) == (200, 200, 1)

@@ -124,10 +124,21 @@ final class ServerProber: Sendable {
     private func awaitRoom(for model: LocalModel, on loop: Loop) async -> Bool {
         let deadline = loop.now &+ Self.timeout
         while loop.now < deadline, mayGoOn(with: model) {
-            if hasRoom { return true }
+            if hasRoom {
+                guard await refreshLoadedModels(on: loop, deadline: deadline), mayGoOn(with: model) else { return false }
+                if hasRoom { return true }
+            }
             await Alarm(loop: loop).sleep(nanoseconds: Self.roomCheckInterval)
         }
         return false
+    }
+
+    /// Polls a server that loads models, where a question would bring back one that was unloaded since the last poll.
+    ///
+    /// - Returns: false if the poll has not ended in time.
+    private func refreshLoadedModels(on loop: Loop, deadline: UInt64) async -> Bool {
+        guard server.knowledge.profile?.loader != nil, let poll = server.checks.request() else { return true }
+        return await poll.wait(for: RequestCancellation(loop: loop), deadline: deadline) == .granted
     }
 
     private func mayGoOn(with model: LocalModel) -> Bool {
@@ -139,9 +150,10 @@ final class ServerProber: Sendable {
         return server.turns.update { room, _ in room.isOpen(name) }
     }
 
-    /// Whether nobody waits, and fewer than half of the slots are taken.
+    /// Whether nobody waits for a slot or a turn, and fewer than half of the slots are taken.
     private var hasRoom: Bool {
         !hasQueueAtServer.load(ordering: .relaxed)
+            && !server.turns.update { room, _ in room.hasWaitingModel }
             && models.lazy.map(\.gate.counts).allSatisfy { $0.waiting == 0 && 2 * $0.running < max($0.slots, 1) }
     }
 }

@@ -47,6 +47,9 @@ package struct ServerRoom: Sendable {
     /// Whether a model takes requests.
     package func isOpen(_ name: String) -> Bool { models[name]?.isLoaded == true }
 
+    /// Whether any model waits for its turn.
+    package var hasWaitingModel: Bool { !queue.isEmpty }
+
     /// A model's part of the server's slots. Idle models take nothing away from it.
     package func share(ofSlots slots: Int, for name: String) -> Int {
         let busyOthers = models.count { $0.key != name && $0.value.running > 0 }
