@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Sequence
 
 from agent_turn import PATHS, turn, with_picture
+from callgrind import REALLOC_COPIES
 from counting import FAR, NEAR, REQUESTS, TOKEN, WRITING, Client, InferenceServer, Mesh, Result, Rounds
 from proxy import MAX_KEYS, QUOTA, post
 from token_server import delta
@@ -83,7 +84,11 @@ def count_turns(mesh: Mesh, api: str, request: dict, keys: Sequence[str] = (TOKE
             mesh.client.token = next(next_key)
             mesh.client.post(PATHS[api], request)
             mesh.client.expect_answer(api)
-        rounds.works.append([work for node in mesh.profile(2) for work in node.values()])
+        works = [work for node in mesh.profile(2) for work in node.values()]
+        # Whether a buffer can grow in place depends on the holes in the heap, which differ from run to run.
+        for work in works:
+            work["instructions"].pop(REALLOC_COPIES, None)
+        rounds.works.append(works)
     result = rounds.result(TURNS)
     # How many calls it takes to read and write a large body depends on the kernel's buffers.
     del result.counts["systemCalls"]

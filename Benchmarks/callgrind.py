@@ -7,6 +7,8 @@ import re
 
 ALLOCATORS = {"malloc", "calloc", "realloc", "posix_memalign", "aligned_alloc", "memalign"}
 UNNAMED = "functions without a name in"
+# Listed like a function of its own, apart from the copies that the program asks for.
+REALLOC_COPIES = "memcpy within realloc"
 
 
 @dataclasses.dataclass
@@ -43,6 +45,10 @@ def function_name(name: str, library: str) -> str:
     return re.sub(r"'\d+$|@@.*$", "", name)
 
 
+def is_realloc_copy(caller: str, called: str) -> bool:
+    return caller in ("realloc", "_int_realloc") and called.lstrip("_").startswith(("memcpy", "memmove"))
+
+
 def read_profile(path: pathlib.Path, ignored_library: str) -> Profile:
     """Reads the profile of one thread (`--separate-threads=yes`), without what one library does itself."""
     profile = Profile()
@@ -52,12 +58,15 @@ def read_profile(path: pathlib.Path, ignored_library: str) -> Profile:
     is_cost_of_call = False
     for line in path.read_text().splitlines():
         if line and line[0] in "0123456789+-*":
+            costs = dict(zip(events, map(int, line.split()[1:])))
             if is_cost_of_call:
                 is_cost_of_call = False
+                if is_realloc_copy(function, called):
+                    profile.instructions[called] -= costs.get("Ir", 0)
+                    profile.instructions[REALLOC_COPIES] += costs.get("Ir", 0)
                 continue
             if pathlib.Path(library).name == ignored_library:
                 continue
-            costs = dict(zip(events, map(int, line.split()[1:])))
             profile.instructions[function] += costs.get("Ir", 0)
             profile.system_calls[function] += costs.get("sysCount", 0)
             continue
