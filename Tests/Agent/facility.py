@@ -38,7 +38,7 @@ MS_BIND_TREE = 0x1000 | 0x4000
 # Short times and few workers, for two cores.
 SMALLER = {
     "task": {"max_workers_per_node: 33": "max_workers_per_node: 2\n  heartbeat_period: 2\n  heartbeat_threshold: 20",
-             "parallelism: 0.3": "parallelism: 0.02", "|| sleep 60": "|| sleep 20",
+             "parallelism: 0.3": "parallelism: 0.02",
              "idle_heartbeats_soft: 0": "idle_heartbeats_soft: 0\nheartbeat_period: 5"},
     "job": {"max_workers_per_node: 4": "max_workers_per_node: 2",
             "idle_heartbeats_soft: 0": "idle_heartbeats_soft: 0\nheartbeat_period: 5"}}
