@@ -17,6 +17,8 @@ pytestmark = pytest.mark.further
 CONTEXT_TOKENS = 128
 # Few bytes for its tokens: an estimate from the size would let it pass.
 LONG_TEXT = "7" * (CONTEXT_TOKENS + 20)
+# For requests without a limit, such as a chat page's. The small model sometimes rambles for minutes.
+DEFAULT_ANSWER_TOKENS = 64
 
 
 def create_model(url: str, name: str, files: dict[str, pathlib.Path]) -> None:
@@ -25,7 +27,8 @@ def create_model(url: str, name: str, files: dict[str, pathlib.Path]) -> None:
         content = path.read_bytes()
         digests[file] = f"sha256:{hashlib.sha256(content).hexdigest()}"
         httpx.post(f"{url}/api/blobs/{digests[file]}", content=content, timeout=SECONDS).raise_for_status()
-    order = {"model": name, "files": digests, "parameters": {"num_thread": 1}, "stream": False}
+    parameters = {"num_thread": 1, "num_predict": DEFAULT_ANSWER_TOKENS}
+    order = {"model": name, "files": digests, "parameters": parameters, "stream": False}
     httpx.post(f"{url}/api/create", json=order, timeout=SECONDS).raise_for_status()
 
 
