@@ -24,6 +24,15 @@ LONG_QUESTION = QUESTION + " " * 4096
 REQUESTS_OF_EACH_USER = 4
 
 
+def distinct_weights(letter: str) -> bytes:
+    """Models with the same weights would share their place in memory.
+
+    Only the lowest byte of the last float32 differs. With a wild value, a JSON schema crashes Ollama's sampler."""
+    weights = bytearray(weights_file().read_bytes())
+    weights[-4] = ord(letter)
+    return bytes(weights)
+
+
 @contextlib.contextmanager
 def ollama(folder: pathlib.Path, room: int) -> Iterator[str]:
     address = f"127.0.0.1:{free_port()}"
@@ -32,8 +41,7 @@ def ollama(folder: pathlib.Path, room: int) -> Iterator[str]:
                    "OLLAMA_MAX_LOADED_MODELS": str(room), "OLLAMA_CONTEXT_LENGTH": "4096"}
     with running([INSTALLED / "ollama/bin/ollama", "serve"], url, folder, environment):
         for name in "ab":
-            # Models with the same weights would share their place in memory.
-            weights = weights_file().read_bytes()[:-1] + name.encode()
+            weights = distinct_weights(name)
             digest = f"sha256:{hashlib.sha256(weights).hexdigest()}"
             httpx.post(f"{url}/api/blobs/{digest}", content=weights, timeout=SECONDS).raise_for_status()
             httpx.post(f"{url}/api/create", timeout=SECONDS, json={
