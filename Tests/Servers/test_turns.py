@@ -85,6 +85,15 @@ def ollama_loads(folder: pathlib.Path) -> int:
     return (folder / "server.log").read_text().count('msg="starting runner"')
 
 
+def unload(url: str, name: str, seen_by: Node) -> None:
+    """Asks Ollama repeatedly: a probe's question that is already on its way keeps the model loaded."""
+    def try_unload() -> bool:
+        httpx.post(f"{url}/api/generate", json={"model": name, "keep_alive": 0}, timeout=SECONDS).raise_for_status()
+        return seen_by.offer(name)["state"] == "stopped"
+
+    wait_for(f"{name} is stopped", try_unload, SECONDS)
+
+
 def test_a_linked_federation_loads_models_at_ollama(tmp_path):
     with ollama(tmp_path, room=1) as url, LinkedSites(tmp_path) as sites:
         _, guest = sites.lend([{"id": name, "backend": {"kind": "openai", "url": f"{url}/v1"}} for name in "ab"])
@@ -92,8 +101,7 @@ def test_a_linked_federation_loads_models_at_ollama(tmp_path):
             guest.await_state("stopped", name)
         assert ask_as_two_users(guest.client.post, QUESTION) == {200: 2 * REQUESTS_OF_EACH_USER}
         for name in "ab":
-            httpx.post(f"{url}/api/generate", json={"model": name, "keep_alive": 0}, timeout=SECONDS).raise_for_status()
-            guest.await_state("stopped", name)
+            unload(url, name, seen_by=guest)
         answer = guest.ask(name="a")
         assert (answer.status_code, answer.headers["x-mesh-site"]) == (200, "south:lab")
 
