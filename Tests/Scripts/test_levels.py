@@ -69,7 +69,7 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
                "check-clients \n", "check-openid \n", "check-tarball \n"]),
     ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
                 "check-slurm -k six_real_models", "check-pbs -k six_real_models", "check-pbs -k not six_real_models",
-                "check-vllm --all -k six_models", "check-vllm --all -k not six_models", "growth --program",
+                "check-vllm --all -k test_turns.py", "check-vllm --all -k not test_turns.py", "growth --program",
                 "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
     project.run("scripts/test", level, OPENPBS="openpbs")
