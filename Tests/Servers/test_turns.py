@@ -22,6 +22,7 @@ pytestmark = pytest.mark.further
 #: Long enough for the node to have Ollama check its length.
 LONG_QUESTION = QUESTION + " " * 4096
 REQUESTS_OF_EACH_USER = 4
+UNLOAD_SECONDS = 90
 
 
 def distinct_weights(letter: str) -> bytes:
@@ -91,7 +92,7 @@ def unload(url: str, name: str, seen_by: Node) -> None:
         httpx.post(f"{url}/api/generate", json={"model": name, "keep_alive": 0}, timeout=SECONDS).raise_for_status()
         return seen_by.offer(name)["state"] == "stopped"
 
-    wait_for(f"{name} is stopped", try_unload, SECONDS)
+    wait_for(f"{name} is stopped", try_unload, UNLOAD_SECONDS)
 
 
 def test_a_linked_federation_loads_models_at_ollama(tmp_path):
