@@ -114,8 +114,6 @@ def test_the_manuals_change_to_a_script(lab):
     assert URL in change
     lines = [line[1:] for line in change.splitlines() if not line.startswith("-")]
     code = "\n".join([f"messages = {question('')['messages']}", *lines, "assert text"])
-    # The small model can go on for minutes.
-    code = code.replace("messages=messages", "messages=messages, max_tokens=8")
     roots = str(lab.workstation.shared / "api-root.pem")
     done = lab.laptop.execute(sys.executable, "-c", code, MESHNODE_KEY=lab.key, SSL_CERT_FILE=roots)
     assert done.returncode == 0, done.stderr
