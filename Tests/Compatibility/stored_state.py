@@ -8,7 +8,6 @@ import re
 import socket
 import sqlite3
 import subprocess
-import tarfile
 import time
 from collections.abc import Iterator
 
@@ -103,8 +102,8 @@ def unpack(release: str, folder: pathlib.Path, **addresses: str) -> tuple[pathli
 
     A server without a replacement is away.
     """
-    with tarfile.open(HERE / release / "state.tar.gz") as archive:
-        archive.extractall(folder, filter="data")
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "--no-same-owner", "-xzf", HERE / release / "state.tar.gz", "-C", folder], check=True)
     directory = folder / f"state-{release}/node"
     made = (MADE_BY_CE80511 if release == "ce80511" else {}) | json.loads((directory / "made.json").read_text())
     configuration = directory / "node.json5"
