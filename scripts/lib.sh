@@ -238,9 +238,19 @@ unset PYTHONDONTWRITEBYTECODE
 venv=$root/.build-venv
 prepare_python() { prepare_environment "$venv" Tests/testkit/requirements.txt; }
 
+# Prints the system's Python if it can stand in for python3. One that a version manager has compiled takes about a fourth more time.
+fastest_python() {
+    print_version='import ensurepip, sys; print(sys.version_info[:2])'
+    if [ "$(/usr/bin/python3 -c "$print_version" 2>/dev/null)" = "$(python3 -c "$print_version")" ]; then
+        echo /usr/bin/python3
+    else
+        echo python3
+    fi
+}
+
 prepare_environment() { # directory requirements
     cmp -s "$2" "$1/installed" && return 0
-    python3 -m venv --clear "$1" &&
+    "$(fastest_python)" -m venv --clear "$1" &&
         "$1/bin/python" -m pip install -q --disable-pip-version-check --no-input --no-compile -r "$2" >&2 &&
         cp "$2" "$1/installed"
 }
