@@ -29,6 +29,8 @@ class Browser:
             [*(prefix or []), PROGRAM,
              "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
              "--disable-extensions", "--disable-background-networking", "--disable-component-update", "--disable-sync",
+             # Even a headless window would load these two pages of its address bar, which takes seconds.
+             "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
              "--remote-debugging-port=0", f"--user-data-dir={folder}", "about:blank"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
         try:
