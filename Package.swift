@@ -19,6 +19,9 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
+/// With the value `units`, no mesh runs on this build. The unit tests spend less time on the request path than it takes to optimize it.
+let optimizedForMeshes = Context.environment["MESHNODE_BUILD_FOR_TESTS"] == "units" ? unoptimized : optimized
+
 /// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `Benchmarks/budgets`
 /// shows a gain (docs/assess/performance.md, "Release builds").
 let unchecked: [SwiftSetting] =
@@ -81,8 +84,8 @@ let package = Package(
         .target(name: "CJobFiles", path: "Sources/System/CJobFiles", cSettings: readableByValgrind),
 
         module("Base", [], optimized + unchecked),
-        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimized + unchecked),
-        module("Trust", ["Base", "COpenSSL"]),
+        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimizedForMeshes + unchecked),
+        module("Trust", ["Base", "COpenSSL"], optimizedForMeshes),
         module("Gossip"),
         module("Planning", ["Base", "Gossip"]),
         module("Selection", ["Base", "Gossip"], optimized + unchecked),
@@ -91,10 +94,10 @@ let package = Package(
         module(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
-        module("Dialects", ["Base", "Transport", "CLinux"]),
+        module("Dialects", ["Base", "Transport", "CLinux"], optimizedForMeshes),
         module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
-        module("LocalModels", ["ServerProfiles", "Planning", "Trust"], optimized + unchecked),
-        module("Routing", ["LocalModels"], optimized + unchecked),
+        module("LocalModels", ["ServerProfiles", "Planning", "Trust"], optimizedForMeshes + unchecked),
+        module("Routing", ["LocalModels"], optimizedForMeshes + unchecked),
         .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
