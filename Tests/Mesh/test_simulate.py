@@ -92,6 +92,10 @@ def test_the_script_goes_on_after_a_failure_and_names_it(tmp_path: pathlib.Path)
     for file in [*SCENARIOS.glob("*.json5"), *(ROOT / "topology/routing").glob("*.json5")]:
         assert file.name in script("--all", "--first", 9, file.relative_to(ROOT), program=program).stderr
     assert "catalog-storm.json5 --seeds 7004..7004" in result.stderr
+    failed_range = "a-third-dies.json5 --seeds 1040..1051"
+    assert failed_range not in result.stderr
+    assert failed_range in script("--all", program=program).stderr
+    assert failed_range in script("topology/routing/a-third-dies.json5", program=program).stderr
 
 
 @pytest.fixture
