@@ -7,12 +7,45 @@ from testkit.real.real_models import LLAMA_SERVER, llama_tenants, take_turns
 from testkit.rigs.job_sites import SECONDS, Traffic
 from testkit.rigs.shared_sites import SharedSites, tenant
 
+MEASURED_SECONDS = 15
 
-def seconds_charged(sites):
-    """The node-seconds of each model's servers, and of the jobs."""
+
+def read_jobs(sites):
+    """The servers of each model, and the shared jobs."""
     listing = sites.gpu.read("/mesh/jobs")
-    return {owner.get("id", "jobs"): sum(job["nodeHours"] for job in owner["jobs"]) * 3600
-            for owner in listing["models"] + listing["sharedJobs"]}
+    return {owner.get("id", "jobs"): owner["jobs"] for owner in listing["models"] + listing["sharedJobs"]}
+
+
+def states(listing):
+    return {owner: [job["state"] for job in jobs] for owner, jobs in listing.items()}
+
+
+def is_settled(listing):
+    """Whether a and b serve in the only job."""
+    current = {owner: [state for state in found if state != "ended"] for owner, found in states(listing).items()}
+    return all(current[owner] == ["serving"] for owner in ("a", "b", "jobs"))
+
+
+def node_seconds(jobs):
+    return sum(job["nodeHours"] for job in jobs) * 3600
+
+
+def measure_charges(sites):
+    """The node-seconds of each model, and of the jobs, between handovers. In a handover, a job runs without servers."""
+    before = read_jobs(sites)
+    charged = dict.fromkeys(before, 0)
+
+    def add_interval():
+        nonlocal before
+        after = read_jobs(sites)
+        if is_settled(before) and states(after) == states(before):
+            for owner in charged:
+                charged[owner] += node_seconds(after[owner]) - node_seconds(before[owner])
+        before = after
+        return charged["jobs"] > MEASURED_SECONDS
+
+    wait_for("a and b share one job", add_interval, 2 * SECONDS)
+    return charged
 
 
 def test_models_swap_and_outlast_a_walltime_and_share_its_hours(cluster, tmp_path):
@@ -22,12 +55,10 @@ def test_models_swap_and_outlast_a_walltime_and_share_its_hours(cluster, tmp_pat
         assert sites.entry.ask(name="c").status_code == 200
         with Traffic(sites.gpu, "a").clients(2) as own, Traffic(sites.gpu, "b").clients(2) as others:
             wait_for("the first job has ended", lambda: sites.shared()["jobs"][0]["state"] == "ended", 2 * SECONDS)
-            before = seconds_charged(sites)
-            after = wait_for(
-                "time passes", lambda: (now := seconds_charged(sites))["jobs"] > before["jobs"] + 15 and now, SECONDS)
+            charged = measure_charges(sites)
         assert own.failures + others.failures == []
         assert len({start["job"] for start in sites.starts("a")}) > 1
-        shares = [(after[name] - before[name]) / (after["jobs"] - before["jobs"]) for name in "abc"]
+        shares = [charged[name] / charged["jobs"] for name in "abc"]
         assert shares == pytest.approx([0.25, 0.75, 0], abs=0.1)
         first = sites.shared()["jobs"][0]
         assert first["nodeHours"] * 3600 == pytest.approx(cluster.used_seconds(first["id"]), rel=0.02)
