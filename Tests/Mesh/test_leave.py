@@ -226,6 +226,8 @@ def test_a_site_stays_until_its_last_node_has_left(labs):
     assert "nothing is wrong" in facility.run("status")
 
 
+# It starts a node for each write. Each of these steps has its own time limit.
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("has_own_federation", [True, False])
 def test_a_kill_at_any_write_leaves_a_node_that_starts(labs, tmp_path, has_own_federation):
     host, guest, _ = labs

@@ -230,6 +230,8 @@ def test_a_successor_brings_the_models_up_before_it_takes_over(tmp_path, pbs):  
         assert traffic.failures == [] and set(sites.running()) == {"used", "idle"}
 
 
+# The planner's own waits take most of the default time limit.
+@pytest.mark.timeout(6 * SECONDS)
 @pytest.mark.slow
 def test_swapping_brings_a_second_job_which_goes_when_its_model_idles(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, name, start={"idleSeconds": 5}) for name in "abc"]
