@@ -70,7 +70,7 @@ def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str])
     ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
                 "check-slurm -k six_real_models", "check-pbs -k six_real_models", "check-pbs -k not six_real_models",
                 "check-vllm --all -k test_turns.py", "check-vllm --all -k not test_turns.py", "growth --program",
-                "--all --long"])])
+                "Tests/Mesh -m long", "--all --long"])])
 def test_a_higher_level_runs_its_parts(project: Checkout, level: str, expected: list[str]):
     project.run("scripts/test", level, OPENPBS="openpbs")
     assert [call for call in expected if call not in calls(project)] == []
