@@ -44,7 +44,7 @@ def measure_charges(sites):
         before = after
         return charged["jobs"] > MEASURED_SECONDS
 
-    wait_for("a and b share one job", add_interval, 2 * SECONDS)
+    wait_for("a and b share one job", add_interval, SECONDS)
     return charged
 
 
