@@ -165,9 +165,13 @@ extension AccountStore {
         tally.siteBatches.append(siteBatch)
     }
 
+    /// An agreed row stays agreed, also beside a dispute. Otherwise a peer could revise it by contradicting it twice.
     static func set(_ state: AccountState, of row: AccountRow, _ database: borrowing Database) throws(StorageError) {
         var update = try database.statement(
-            "UPDATE accounts SET state = ?4 WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?5")
+            """
+            UPDATE accounts SET state = ?4
+            WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?5 AND state IS NOT 1
+            """)
         try bindPrimaryKey(of: row, &update)
         try update.bind(4, state.rawValue)
         try update.bind(5, Int64(row.milliseconds))

@@ -242,10 +242,29 @@ extension AccountStore {
         try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
         var less = row("x")
         less.requests = 0
+        // The first dispute must not open the record to the second report.
+        for _ in 1...2 {
+            let result = try await pair.b.reconcile([less], now: noon + 4000, disputeMilliseconds: minute)
+            #expect(result.tally == tally(disputed: 1))
+            #expect(try await found("x", in: pair.b)?.requests == 1)
+            #expect(try await pair.b.disputes(limit: 9).count == 1)
+        }
+    }
+
+    /// Both nodes report at once. The peer's report is agreed, and then the peer denies ours.
+    @Test func aDenialDoesNotReopenAnAgreement() async throws {
+        let pair = try Pair()
+        try await pair.a.save([row("x")], now: noon + 2000)
+        try await pair.b.save([row("x")], now: noon + 2000)
+        try await pair.sendReport(pair.a, "b/b1", pair.b, now: noon + 3000)
+        let denied = try await pair.b.applyReplies(
+            [row("x")], by: [ReconciliationReply(.unknown)], now: noon + 3000, disputeMilliseconds: minute)
+        #expect(denied == tally(disputed: 1))
+        var less = row("x")
+        less.requests = 0
         let result = try await pair.b.reconcile([less], now: noon + 4000, disputeMilliseconds: minute)
         #expect(result.tally == tally(disputed: 1))
         #expect(try await found("x", in: pair.b)?.requests == 1)
-        #expect(try await pair.b.disputes(limit: 9).count == 1)
     }
 
     /// A peer that keeps replying "later" is treated as denying the request. One that keeps only totals denies nothing.

@@ -133,7 +133,8 @@ extension AccountStore {
     }
 
     /// Records are lost, late, repeated, truncated or wrong at random. Stores without groups must reach the same result.
-    @Test(arguments: (0..<4).map { _ in UInt64.random(in: 0...UInt64.max) })
+    /// With the fixed seed, a lost reply repeats a report that contradicts an agreement.
+    @Test(arguments: [2_332_208_237_751_484_899] + (0..<4).map { _ in UInt64.random(in: 0...UInt64.max) })
     func groupsReconcileLikeRows(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed)
         let (grouped, single) = ([a, b], [try Node("a/a1"), try Node("b/b1")])
@@ -157,7 +158,10 @@ extension AccountStore {
                 // A duplicate may have to wait for the next round.
                 for side in [from, from, 1 - from, 1 - from] { try await pair[side].report(to: pair[1 - side], now: now) }
             }
-            for side in 0..<2 { #expect(try await grouped[side].summary == single[side].summary) }
+            for side in 0..<2 {
+                let differences = try await Array(grouped[side].summary.difference(from: single[side].summary))
+                try #require(differences.isEmpty, "round \(round), side \(side)")
+            }
         }
         #expect(try await single[0].store.number("SELECT count(*) FROM accountGroups") == 0)
     }
