@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import pathlib
+import subprocess
 import sys
 import threading
 from collections.abc import Callable
@@ -21,11 +22,22 @@ def weights_file() -> pathlib.Path:
     return next((ROOT / ".build-real-llm").rglob("*.gguf"))
 
 
+def faster_weights(folder: pathlib.Path) -> pathlib.Path:
+    """conda-forge's llama.cpp uses no AVX, and writes twice as fast with weights of eight bits as with four.
+
+    A model gives up its GPU only when its answers have ended, so slow answers add to the wait of every other model."""
+    converted = folder / "weights.gguf"
+    subprocess.run([LLAMA_SERVER.with_name("llama-quantize"), "--allow-requantize", weights_file(), converted, "Q8_0"],
+                   check=True, capture_output=True)
+    return converted
+
+
 def llama_tenants(folder: pathlib.Path) -> list[dict]:
+    weights = faster_weights(folder)
     (folder / "gpus").mkdir()
     return [{"id": name, "start": {"sites": ["*"]}, "backend": {"kind": "job", "sharedJob": "gpus", "command": [
         sys.executable, gpu_stand_in.__file__, str(folder / "gpus"), name, "{gpuShare}", "--", str(LLAMA_SERVER),
-        "--model", str(weights_file()), "--alias", name, "--host", "{socket}", "--threads", "1", "--ctx-size", "1024",
+        "--model", str(weights), "--alias", name, "--host", "{socket}", "--threads", "1", "--ctx-size", "1024",
     ]}} for name in NAMES]
 
 
