@@ -1,11 +1,12 @@
 """Six real llama.cpp models for a shared job, and twelve users of them. scripts/check-vllm --all installs them."""
 
 import concurrent.futures
+import contextlib
 import pathlib
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from testkit.processes import wait_for
 from testkit.rigs.harness import ROOT
@@ -41,25 +42,31 @@ def llama_tenants(folder: pathlib.Path) -> list[dict]:
     ]}} for name in NAMES]
 
 
-def take_turns(sites: SharedSites, until: Callable[[], object]) -> tuple[int, list[str]]:
-    """Each model has a user at each site, who streams one answer after another. Returns the answers and failures."""
+@contextlib.contextmanager
+def users_at(node: Node, texts: list[str]) -> Iterator[None]:
+    """Runs a user of each model, and adds their responses to `texts`. At its end, it waits for their last ones."""
     is_over = threading.Event()
 
-    def keep_asking(node: Node, name: str) -> list[str]:
-        texts = []
+    def keep_asking(name: str) -> None:
         while not is_over.is_set():
             texts.append(node.ask(name=name, stream=True).text)
             is_over.wait(0.5)
-        return texts
 
-    # A guest gets a turn only for a model that the site's own users ask for too.
-    users = [(node, name) for node in (sites.gpu, sites.entry) for name in NAMES]
-    with concurrent.futures.ThreadPoolExecutor(len(users)) as threads:
-        results = [threads.submit(keep_asking, node, name) for node, name in users]
+    with concurrent.futures.ThreadPoolExecutor(len(NAMES)) as threads:
+        users = [threads.submit(keep_asking, name) for name in NAMES]
         try:
-            wait_for("the turns", until, SECONDS)
+            yield
         finally:
             is_over.set()
-    texts = [text for result in results for text in result.result()]
+    for user in users:
+        user.result()
+
+
+def take_turns(sites: SharedSites, until: Callable[[], object]) -> tuple[int, list[str]]:
+    """Each model has a user at each site, who streams one answer after another. Returns the answers and failures."""
+    texts: list[str] = []
+    # A guest gets a turn only for a model that the site's own users ask for too, so the guests leave first.
+    with users_at(sites.gpu, texts), users_at(sites.entry, texts):
+        wait_for("the turns", until, SECONDS)
     failures = [text[-400:] for text in texts if not text.endswith("data: [DONE]\n\n") or '"error"' in text]
     return len(texts) - len(failures), failures
