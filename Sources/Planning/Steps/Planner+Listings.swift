@@ -91,7 +91,7 @@ extension Planner {
         }
         // While Slurm ends a job, it counts only the nodes that have yet to finish.
         let namesNodes = before.sharedJob == nil ? report.state != .ending : report.assignment != nil
-        if namesNodes || report.nodes > before.nodes {
+        if namesNodes || report.nodes >= before.nodes {
             memory.jobs[index].nodes = max(report.nodes, 1)
             memory.jobs[index].gpus = report.gpus ?? before.gpus
         }

@@ -161,6 +161,21 @@ struct PlannerTests {
         #expect((0.49...0.5).contains(cluster.planner.memory.guestHours.nodes))
     }
 
+    @Test func aJobThatIsFirstListedAsEndingHasGPUHours() throws {
+        var cluster = VirtualCluster(min: 1)
+        cluster.areListingsEmpty = true
+        cluster.run(2)
+        let entry = try #require(cluster.entries.first)
+        var report = JobReport(id: entry.id, name: entry.name, state: .ending)
+        report.gpus = 4
+        report.run = JobReport.Run(number: 1, usedSeconds: 900, secondsLeft: 0)
+        let listedAt = entry.startsAt + 900
+        _ = cluster.planner.onListing([report], beganAt: listedAt, now: listedAt)
+        let hours = cluster.planner.memory.jobs[0].hours
+        #expect(hours.nodes == 0.25)
+        #expect(hours.gpus == 1)
+    }
+
     @Test func guestsSpendTheirGPUHoursAndNoMore() {
         var cluster = VirtualCluster { $0.guestBudget.gpuHours = 2 }
         cluster.requester = .guest
