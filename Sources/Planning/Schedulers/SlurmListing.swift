@@ -55,6 +55,8 @@ package enum SlurmListing {
         let state = state(value(.state), reason: value(.reason), startsInSeconds: seconds(until: .start))
         var report = JobReport(id: String(value(.id)), name: String(value(.name)), state: state)
         report.nodes = UInt16(value(.nodes).prefix { $0 != "-" }).map(Int.init) ?? 1
+        // While a job ends, that column counts only the nodes that have yet to finish.
+        if state == .ending, let allocated = nodes(in: value(.allocated)) { report.nodes = max(report.nodes, allocated) }
         report.hosts = printable(value(.hosts).utf8)
         report.gpus =
             gpus(in: value(.allocated)) ?? gpus(in: value(.perJob)) ?? gpus(in: value(.perNode)).map { $0 * report.nodes }
@@ -105,6 +107,13 @@ package enum SlurmListing {
     private static func waitCause(_ reason: Substring) -> JobReport.WaitCause {
         guard !["Priority", "Resources", "None"].contains(reason) else { return .ordinary }
         return causes.first { reason.containsAny(of: $0.words) }?.cause ?? .ordinary
+    }
+
+    /// Reads resources such as `cpu=8,node=2`.
+    private static func nodes(in resources: Substring) -> Int? {
+        let prefix = "node="
+        let resource = resources.fields(separatedBy: ",").first { $0.hasPrefix(prefix) }
+        return resource.flatMap { UInt16($0.dropFirst(prefix.count)) }.map(Int.init)
     }
 
     /// Reads resources such as `cpu=8,gres/gpu=4,gres/gpu:a100=4`, `gres:gpu:a100:4` or `gres:gpu`.

@@ -89,7 +89,7 @@ extension Planner {
             memory.jobs[index].assignment = assignment
             memory.jobs[index].costShare = report.costShare
         }
-        // While Slurm ends a job, it counts only the nodes that have yet to finish.
+        // While Slurm ends a job, a listing may count only the nodes that have yet to finish.
         let namesNodes = before.sharedJob == nil ? report.state != .ending : report.assignment != nil
         if namesNodes || report.nodes >= before.nodes {
             memory.jobs[index].nodes = max(report.nodes, 1)

@@ -37,6 +37,13 @@ struct SlurmListingTests {
         #expect(try report("1|a|RUNNING|900|1600|1:40|2|gpu[01-02]|None|\(resources)").gpus == gpus)
     }
 
+    @Test(arguments: [("cpu=2,node=2,billing=2", 2), ("cpu=1", 1), ("node=-2", 1)])
+    func anEndingJobHasAllItsNodes(allocated: String, nodes: Int) throws {
+        let found = try report("1|a|COMPLETING|900|1000|1:40|1|gpu02|None|\(allocated)|N/A|gres:gpu:4|")
+        #expect(found.nodes == nodes)
+        #expect(found.gpus == 4 * nodes)
+    }
+
     @Test func anEmptyListingWithAnErrorIsNoListing() throws {
         #expect(throws: LaunchError("squeue: error: Invalid user: 31004")) {
             try SlurmListing.reports("1000\n! squeue: error: Invalid user: 31004\n")
