@@ -133,26 +133,7 @@ extension AccountStore {
             tally.disputed += 1
             return
         }
-        var update = try database.statement(
-            """
-            UPDATE accounts SET state = 1, requests = ?5, failures = ?6, inputTokens = ?7, outputTokens = ?8, cachedTokens = ?9,
-                isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14, at = ?15
-            WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?4
-            """)
-        try bindPrimaryKey(of: ours, &update)
-        try update.bind(4, Int64(ours.milliseconds))
-        try update.bind(5, Int64(agreement.requests))
-        try update.bind(6, Int64(agreement.failures))
-        try update.bind(7, Int64(agreement.inputTokens))
-        try update.bind(8, Int64(agreement.outputTokens))
-        try update.bind(9, Int64(agreement.cachedTokens))
-        try update.bind(10, agreement.isEstimated ? 1 : 0)
-        try update.bind(11, agreement.isContinuation ? 1 : 0)
-        try update.bind(12, agreement.outcome)
-        try update.bind(13, Int64(agreement.status))
-        try update.bind(14, agreement.project ?? "")
-        try update.bind(15, Int64(clamping: isAgreed ? ours.at : agreement.at ?? ours.at))
-        try update.run()
+        if !isAgreed { try apply(agreement, to: ours, database) }
         var settled = try database.statement("DELETE FROM disputes WHERE requestId = ?1 AND entry = ?2 AND server = ?3")
         try bindPrimaryKey(of: ours, &settled)
         try settled.run()
@@ -163,6 +144,31 @@ extension AccountStore {
         siteBatch.inputTokens = agreement.inputTokens
         siteBatch.outputTokens = agreement.outputTokens
         tally.siteBatches.append(siteBatch)
+    }
+
+    private static func apply(
+        _ agreement: AccountAgreement, to row: AccountRow, _ database: borrowing Database
+    ) throws(StorageError) {
+        var update = try database.statement(
+            """
+            UPDATE accounts SET state = 1, requests = ?5, failures = ?6, inputTokens = ?7, outputTokens = ?8, cachedTokens = ?9,
+                isEstimated = ?10, isContinuation = ?11, outcome = ?12, status = ?13, project = ?14, at = ?15
+            WHERE requestId = ?1 AND entry = ?2 AND server = ?3 AND milliseconds = ?4
+            """)
+        try bindPrimaryKey(of: row, &update)
+        try update.bind(4, Int64(row.milliseconds))
+        try update.bind(5, Int64(agreement.requests))
+        try update.bind(6, Int64(agreement.failures))
+        try update.bind(7, Int64(agreement.inputTokens))
+        try update.bind(8, Int64(agreement.outputTokens))
+        try update.bind(9, Int64(agreement.cachedTokens))
+        try update.bind(10, agreement.isEstimated ? 1 : 0)
+        try update.bind(11, agreement.isContinuation ? 1 : 0)
+        try update.bind(12, agreement.outcome)
+        try update.bind(13, Int64(agreement.status))
+        try update.bind(14, agreement.project ?? "")
+        try update.bind(15, Int64(clamping: agreement.at ?? row.at))
+        try update.run()
     }
 
     /// An agreed row stays agreed, also beside a dispute. Otherwise a peer could revise it by contradicting it twice.

@@ -251,6 +251,28 @@ extension AccountStore {
         }
     }
 
+    /// The counts stay the same, but the peer moves the request to another project and calls it a failure.
+    @Test(arguments: [true, false]) func aLaterReportChangesNoFieldOfAnAgreement(isSiteBatch: Bool) async throws {
+        let pair = try Pair()
+        let agreed = row(isSiteBatch ? "sitebatch_b_b1_1" : "x", estimated: true)
+        try await pair.a.save([agreed], now: noon + 2000)
+        try await pair.b.save([agreed], now: noon + 2000)
+        try await pair.sendReport(pair.b, "a/a1", pair.a, now: noon + 3000)
+        var revised = agreed
+        revised.project = "fusion"
+        revised.failures = 1
+        revised.outcome = "clientGone"
+        revised.status = 500
+        revised.isEstimated = false
+        for store in [pair.a, pair.b] {
+            _ = try await store.reconcile([revised], now: noon + 4000, disputeMilliseconds: minute)
+            #expect(try await store.all() == [agreed])
+            _ = try await store.applyReplies(
+                [agreed], by: [ReconciliationReply(.known, revised)], now: noon + 4000, disputeMilliseconds: minute)
+            #expect(try await store.all() == [agreed])
+        }
+    }
+
     /// Both nodes report at once. The peer's report is agreed, and then the peer denies ours.
     @Test func aDenialDoesNotReopenAnAgreement() async throws {
         let pair = try Pair()
