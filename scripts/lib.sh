@@ -80,6 +80,7 @@ have_need() {
     openpbs-build) ls /usr/bin/swig /usr/bin/libtoolize /usr/include/hwloc.h /usr/include/libical /usr/include/tk \
         /usr/include/cjson /usr/include/editline >/dev/null 2>&1 ;;
     slurm) ls /usr/bin/sbatch /usr/sbin/slurmctld /usr/sbin/slurmd /usr/sbin/munged /usr/bin/python3 >/dev/null 2>&1 ;;
+    jemalloc) /sbin/ldconfig -p | grep -qF libjemalloc.so.2 ;;
     tzdata) [ -e /usr/share/zoneinfo/America/Chicago ] ;;
     lemonldap-ng)
         have plackup && [ -d /usr/share/lemonldap-ng/portal/templates ] &&
@@ -131,6 +132,7 @@ package_name() { # need packager
     slurm:apt) echo slurmctld slurmd slurm-client munge python3 ;;
     slurm:dnf) echo slurm slurm-slurmctld slurm-slurmd munge ;;
     slurm:zypper) echo slurm slurm-node munge ;;
+    jemalloc:apt | jemalloc:zypper) echo libjemalloc2 ;;
     xz:apt) echo xz-utils ;;
     tzdata:zypper) echo timezone ;;
     pgrep:apt | pgrep:zypper) echo procps ;;

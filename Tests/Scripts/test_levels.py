@@ -56,6 +56,15 @@ def test_all_installs_what_is_missing(project: Checkout):
     assert installation.endswith(" libreoffice-calc r-cran-httr")
 
 
+def test_only_the_compiler_runs_with_jemalloc(project: Checkout):
+    record = '#!/bin/sh\necho "${0##*/} $1: ${LD_PRELOAD:-libc}" >>"$STAND_INS/allocators"\n'
+    for path in (project.stand_ins / "swift", project.root / "Benchmarks/budgets"):
+        project.write_program(path, record + path.read_text())
+    project.run("scripts/test", "--all")
+    assert set((project.stand_ins / "allocators").read_text().splitlines()) == {
+        "swift --version: libc", "swift build: libjemalloc.so.2", "swift test: libc", "budgets --program: libc"}
+
+
 @pytest.mark.parametrize("arguments", [["--all"], ["-k", "real_model"]])
 def test_the_slow_mesh_tests_can_be_run(project: Checkout, arguments: list[str]):
     project.run("scripts/test", *arguments)
