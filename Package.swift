@@ -1,4 +1,5 @@
 // swift-tools-version: 6.2
+import Foundation
 import PackageDescription
 
 let settings: [SwiftSetting] = [
@@ -44,12 +45,18 @@ func hops(of module: String) -> [SwiftSetting] {
 /// Valgrind 3.19, with which `Benchmarks/budgets` counts, cannot read Clang's default format of debug information.
 let readableByValgrind: [CSetting] = [.unsafeFlags(["-gdwarf-4"])]
 
+/// A module's folder is at the top of `Sources`, or in that of its layer (docs/internals/architecture.md).
+func folder(of module: String) -> String? {
+    let candidates = ["", "Commands/", "Capabilities/", "Core/", "Logic/", "Platform/"].map { "Sources/\($0)\(module)" }
+    return candidates.first { FileManager.default.fileExists(atPath: "\(Context.packageDirectory)/\($0)") }
+}
+
 func module(
     _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], resources: [Resource] = [],
     _ settings: [SwiftSetting] = optimized
 ) -> Target {
     .target(
-        name: name, dependencies: dependencies, exclude: exclude, resources: resources,
+        name: name, dependencies: dependencies, path: folder(of: name), exclude: exclude, resources: resources,
         swiftSettings: settings + hops(of: name))
 }
 
@@ -71,23 +78,23 @@ let package = Package(
     products: [.executable(name: "meshnode", targets: ["MeshNode"])],
     targets: [
         .systemLibrary(
-            name: "COpenSSL", path: "Sources/System/COpenSSL", pkgConfig: "openssl",
+            name: "COpenSSL", path: "Sources/Platform/CLibraries/COpenSSL", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"]), .yum(["openssl-devel"])]),
         .systemLibrary(
-            name: "CCurl", path: "Sources/System/CCurl", pkgConfig: "libcurl",
+            name: "CCurl", path: "Sources/Platform/CLibraries/CCurl", pkgConfig: "libcurl",
             providers: [.apt(["libcurl4-openssl-dev"]), .yum(["libcurl-devel"])]),
         .systemLibrary(
-            name: "CSQLite", path: "Sources/System/CSQLite", pkgConfig: "sqlite3",
+            name: "CSQLite", path: "Sources/Platform/CLibraries/CSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .yum(["sqlite-devel"])]),
-        .systemLibrary(name: "CLinux", path: "Sources/System/CLinux"),
-        .target(name: "CGlobusFiles", path: "Sources/System/CGlobusFiles", cSettings: readableByValgrind),
-        .target(name: "CJobFiles", path: "Sources/System/CJobFiles", cSettings: readableByValgrind),
+        .systemLibrary(name: "CLinux", path: "Sources/Platform/CLibraries/CLinux"),
+        .target(name: "CGlobusFiles", path: "Sources/Platform/CLibraries/CGlobusFiles", cSettings: readableByValgrind),
+        .target(name: "CJobFiles", path: "Sources/Platform/CLibraries/CJobFiles", cSettings: readableByValgrind),
 
         module("Base", [], optimized + unchecked),
         module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimizedForMeshes + unchecked),
         module("Trust", ["Base", "COpenSSL"], optimizedForMeshes),
         module("Gossip"),
-        module("Planning", ["Base", "Gossip"]),
+        module("Scaling", ["Base", "Gossip"]),
         module("Selection", ["Base", "Gossip"], optimized + unchecked),
         module("Storage", ["Base", "Trust", "CSQLite", "CLinux"], optimizedInReleases),
         module("Logins", ["Base", "Transport", "Trust", "CLinux"], optimizedInReleases),
@@ -96,22 +103,22 @@ let package = Package(
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"], optimizedForMeshes),
         module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
-        module("LocalModels", ["ServerProfiles", "Planning", "Trust"], optimizedForMeshes + unchecked),
+        module("LocalModels", ["ServerProfiles", "Scaling", "Trust"], optimizedForMeshes + unchecked),
         module("Routing", ["LocalModels"], optimizedForMeshes + unchecked),
-        .target(name: "Console", exclude: ["Page"], cSettings: readableByValgrind),
+        .target(name: "Console", path: "Sources/Core/Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
             resources: [.embedInCode("Globus/worker.py"), .embedInCode("Globus/scheduler.py")], optimizedInReleases),
-        module("Simulation", ["Planning", "Selection"]),
+        module("Simulation", ["Scaling", "Selection"]),
 
-        module("Host", ["Transport", "Storage"], optimizedInReleases),
-        module("Configuration", ["Globus", "Host", "Planning", "Selection"], optimizedInReleases),
+        module("OperatingSystem", ["Transport", "Storage"], optimizedInReleases),
+        module("Configuration", ["Globus", "OperatingSystem", "Scaling", "Selection"], optimizedInReleases),
         module("API", ["Configuration", "Routing"], optimizedInReleases + unchecked),
         module("NodeCore", ["API"], optimizedInReleases),
         module("Findings", ["API"], optimizedInReleases),
         module("ClientSetup", ["API"], optimizedInReleases),
         module("Client", ["ClientSetup", "Findings"], optimizedInReleases),
-        module("Lab", ["Client", "Emulation", "Simulation"], optimizedInReleases),
+        module("SimulationCommands", ["Client", "Emulation", "Simulation"], optimizedInReleases),
 
         capability("Access"),
         capability("Backends"),
@@ -119,7 +126,7 @@ let package = Package(
         capability("Federation"),
         capability("FirstAPI"),
         capability(
-            "Jobs", ["CJobFiles"],
+            "Schedulers", ["CJobFiles"],
             exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share"].map { "Attachment/\($0).py" }
                 + ["Launchers/jobs.py"]),
         capability("Operations", ["Findings", "Console"]),
@@ -129,8 +136,8 @@ let package = Package(
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Jobs", "Operations", "Quotas", "Usage",
-                "UserPage", "Lab",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Schedulers", "Operations", "Quotas", "Usage",
+                "UserPage", "SimulationCommands",
             ],
             swiftSettings: optimizedInReleases + keepingHops),
 
@@ -153,10 +160,12 @@ let package = Package(
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
-            "Base", "Trust", "Gossip", "Storage", "Logins", "ServerProfiles", "Routing", "Emulation", "Simulation", "Host",
+            "Base", "Trust", "Gossip", "Storage", "Logins", "ServerProfiles", "Routing", "Emulation", "Simulation",
+            "OperatingSystem",
             "API",
-            "Configuration", "NodeCore", "Planning", "Selection", "LocalModels", "Jobs", "Findings", "ClientSetup",
-            "Client", "Lab", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Usage",
+            "Configuration", "NodeCore", "Scaling", "Selection", "LocalModels", "Schedulers", "Findings", "ClientSetup",
+            "Client", "SimulationCommands", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations",
+            "Quotas", "Usage",
             "MeshNode",
         ].map { tests($0) },
     cLanguageStandard: .gnu2x

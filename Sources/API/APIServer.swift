@@ -2,8 +2,8 @@ import Base
 import Configuration
 import Dialects
 import Glibc
-import Host
 import LocalModels
+import OperatingSystem
 import ServerProfiles
 import Synchronization
 import Transport

@@ -1,8 +1,8 @@
 import Base
 import CLinux
 import Gossip
-import Host
 import LocalModels
+import OperatingSystem
 import Routing
 import Storage
 import Synchronization

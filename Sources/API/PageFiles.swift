@@ -1,5 +1,5 @@
 import Base
-import Host
+import OperatingSystem
 import Transport
 import Trust
 

@@ -3,8 +3,8 @@ import ClientSetup
 import Configuration
 import Glibc
 import Gossip
-import Host
-import Lab
+import OperatingSystem
+import SimulationCommands
 import Transport
 
 @main

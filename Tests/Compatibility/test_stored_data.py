@@ -284,7 +284,7 @@ def test_globus_functions(release: str, tmp_path: pathlib.Path):
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)["functions"]
     for name in ("inference", "batch"):
-        text = f"meshnode_{name}\n".encode() + (ROOT / f"Sources/Globus/Functions/{name}.py").read_bytes()
+        text = f"meshnode_{name}\n".encode() + (ROOT / f"Sources/Platform/Globus/Functions/{name}.py").read_bytes()
         kept = stored.get(hashlib.sha256(text).hexdigest())
         one(found, name=f"meshnode_{name}", **({"new": False, "id": kept} if kept else {"new": True}))
 

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 
-FUNCTIONS = pathlib.Path(__file__).resolve().parents[2] / "Sources/Globus/Functions"
+FUNCTIONS = pathlib.Path(__file__).resolve().parents[2] / "Sources/Platform/Globus/Functions"
 
 # All tests run with this Python, and some with every other of `pythons` besides.
 PYTHON = os.environ.get("FUNCTION_PYTHON", sys.executable)

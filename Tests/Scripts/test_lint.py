@@ -10,8 +10,8 @@ pytestmark = [
                        reason="Biome is not here: scripts/lint --prepare"),
     pytest.mark.skipif(shutil.which("tsc") is None, reason="there is no TypeScript")]
 
-OLD = "Sources/Console/Page/format.js"
-NEW = "Sources/Console/Page/new file.js"
+OLD = "Sources/Core/Console/Page/format.js"
+NEW = "Sources/Core/Console/Page/new file.js"
 GOOD = """import { now } from "./format.js";
 
 /** @param {number} seconds */
@@ -25,7 +25,7 @@ def project(checkout: Checkout) -> Checkout:
     for script in (checkout.root / "scripts").rglob("*"):
         if script.is_file() and script.name not in ("lint", "lint-exempt.txt", "lib.sh"):
             script.unlink()
-    shutil.copytree(ROOT / "Sources/Console/Page", checkout.root / "Sources/Console/Page")
+    shutil.copytree(ROOT / "Sources/Core/Console/Page", checkout.root / "Sources/Core/Console/Page")
     checkout.write("Tests/testkit/requirements.txt", "")
     checkout.write(".build-venv/installed", "")
     checkout.write_program(".build-venv/bin/mypy", "#!/bin/sh\n")

@@ -1,7 +1,7 @@
 import Base
 import CLinux
 import Gossip
-import Host
+import OperatingSystem
 import Routing
 import Selection
 import Storage

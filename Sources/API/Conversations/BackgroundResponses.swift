@@ -1,8 +1,8 @@
 import Base
 import Dialects
 import Gossip
-import Host
 import LocalModels
+import OperatingSystem
 import Routing
 import Storage
 import Transport

@@ -1,8 +1,8 @@
 import Base
 import Dialects
 import FoundationEssentials
-import Host
 import LocalModels
+import OperatingSystem
 
 extension NodeAPI {
     /// `POST /v1/responses/compact`: asks the model to summarize a conversation.

@@ -1,7 +1,7 @@
 import Base
 import Dialects
 import Gossip
-import Host
+import OperatingSystem
 import Routing
 import Selection
 import Storage

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Host
+import OperatingSystem
 import Storage
 import Transport
 

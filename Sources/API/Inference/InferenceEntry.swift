@@ -2,8 +2,8 @@ import Base
 import CLinux
 import Dialects
 import Gossip
-import Host
 import LocalModels
+import OperatingSystem
 import Routing
 import Selection
 import ServerProfiles

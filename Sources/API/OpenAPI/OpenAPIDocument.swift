@@ -1,6 +1,6 @@
 import Base
 import Dialects
-import Host
+import OperatingSystem
 import Transport
 
 /// `GET /openapi.json`: the API in OpenAPI 3.1, generated from the route table so that the two cannot diverge.

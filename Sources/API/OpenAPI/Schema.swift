@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Host
+import OperatingSystem
 import Selection
 
 /// A JSON schema, written like the value that it describes: `["site": .text, "models": [.text]]`.

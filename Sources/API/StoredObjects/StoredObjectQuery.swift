@@ -1,7 +1,7 @@
 import CLinux
 import FoundationEssentials
 import Gossip
-import Host
+import OperatingSystem
 import Trust
 
 /// A user's query about a stored object, as forwarded to the storing node. Its response, including the status, goes to the client unchanged.

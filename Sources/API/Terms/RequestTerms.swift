@@ -1,5 +1,5 @@
 import Gossip
-import Host
+import OperatingSystem
 import Routing
 import Storage
 import Transport

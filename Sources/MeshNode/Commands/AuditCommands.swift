@@ -2,7 +2,7 @@ import Base
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Storage
 import Trust
 

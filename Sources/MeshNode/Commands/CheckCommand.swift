@@ -2,9 +2,9 @@ import Backends
 import Client
 import ClientSetup
 import Configuration
-import Host
-import Lab
+import OperatingSystem
 import Simulation
+import SimulationCommands
 
 /// `meshnode check FILE`: validates a configuration, topology, scenario or study.
 enum CheckCommand {

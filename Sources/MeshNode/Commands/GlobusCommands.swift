@@ -3,8 +3,8 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
-import Jobs
+import OperatingSystem
+import Schedulers
 import Trust
 
 /// `meshnode globus register`: registers our functions with Globus Compute once and stores their ids for the node.

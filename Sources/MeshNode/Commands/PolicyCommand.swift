@@ -5,7 +5,7 @@ import Client
 import ClientSetup
 import Configuration
 import Gossip
-import Host
+import OperatingSystem
 import Selection
 
 /// `meshnode check --policy --as USER --model M`: where a user's requests may run, and why not elsewhere.

@@ -2,7 +2,7 @@ import Batches
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Storage
 
 /// `meshnode backup DIR`: backs up a node while it runs.

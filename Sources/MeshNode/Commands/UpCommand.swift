@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Glibc
 import Gossip
-import Host
+import OperatingSystem
 
 /// `meshnode up topology/NAME.json5`: runs a federation on this machine until a signal ends it.
 enum UpCommand {

@@ -5,8 +5,8 @@ import ClientSetup
 import Configuration
 import Federation
 import Findings
-import Host
 import NodeCore
+import OperatingSystem
 import Transport
 import Trust
 

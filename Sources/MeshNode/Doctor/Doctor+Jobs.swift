@@ -5,10 +5,10 @@ import ClientSetup
 import Configuration
 import Findings
 import Glibc
-import Host
-import Jobs
 import LocalModels
-import Planning
+import OperatingSystem
+import Scaling
+import Schedulers
 
 extension NodeConfiguration {
     /// Where compute nodes reach the mesh port by default; nil if its port changes with each start.

@@ -7,8 +7,8 @@ import Configuration
 import Findings
 import Glibc
 import Gossip
-import Host
 import NodeCore
+import OperatingSystem
 import Transport
 
 /// DNS checks: whether the host names in the configuration resolve on this machine.

@@ -6,8 +6,8 @@ import ClientSetup
 import Configuration
 import Findings
 import Gossip
-import Host
 import NodeCore
+import OperatingSystem
 import Routing
 import Transport
 

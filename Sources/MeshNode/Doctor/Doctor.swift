@@ -7,9 +7,9 @@ import Configuration
 import Findings
 import Glibc
 import Gossip
-import Host
 import LocalModels
 import NodeCore
+import OperatingSystem
 import Selection
 import ServerProfiles
 import Storage

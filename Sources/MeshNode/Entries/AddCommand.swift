@@ -1,7 +1,7 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// `meshnode add`: writes an entry into a node's file, and says how to use it.
 enum AddCommand {

@@ -3,7 +3,7 @@ import Base
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Trust
 
 /// Who may use the models that `add` offers.

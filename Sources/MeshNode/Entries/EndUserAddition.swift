@@ -3,7 +3,7 @@ import Base
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Trust
 
 /// The entry of `endUsers` that `meshnode setup` writes at the caller's own node.

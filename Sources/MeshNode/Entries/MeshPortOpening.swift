@@ -2,7 +2,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 
 /// Moves a mesh port from loopback to all addresses, so that compute nodes or other sites reach it.
 enum MeshPortOpening {

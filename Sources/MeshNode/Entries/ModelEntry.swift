@@ -2,7 +2,7 @@ import Backends
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// An entry of `models`, as commands write it. It has only the settings that differ from their defaults.
 struct ModelEntry {

@@ -1,10 +1,10 @@
 import Backends
+import CLinux
 import Client
 import ClientSetup
 import Configuration
-import CLinux
 import Glibc
-import Host
+import OperatingSystem
 import Trust
 
 /// A change of a node's configuration, and of files that belong to it. It takes effect as a whole or not at all.

@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 
 /// `meshnode remove`: takes a model, a service, a group or a shared job out of a node's file.
 enum RemoveCommand {

@@ -1,8 +1,8 @@
+import CLinux
 import Client
 import Configuration
-import CLinux
 import Glibc
-import Host
+import OperatingSystem
 import Storage
 import Trust
 

@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Configuration
 import Findings
-import Host
+import OperatingSystem
 
 /// The result of one step of `meshnode globus check`.
 struct CheckStep: Encodable, Equatable, Sendable {

@@ -2,7 +2,7 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
+import OperatingSystem
 
 /// What a login node needs: the files of `deploy/globus` filled in, and a model's recipe and entry.
 struct EndpointFiles {

@@ -1,7 +1,7 @@
 import CLinux
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Trust
 
 /// The folder with the recipes and templates that the endpoint's user installs. That is often not the node's user.

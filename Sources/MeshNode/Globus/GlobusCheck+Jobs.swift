@@ -5,10 +5,10 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
-import Jobs
 import NodeCore
-import Planning
+import OperatingSystem
+import Scaling
+import Schedulers
 
 /// A node's own errors about jobs reach users. These are for the operator, so they quote Globus.
 extension GlobusCheck: JobEndpointClient {

@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
+import OperatingSystem
 
 /// Checks that run tasks on the endpoints.
 extension GlobusCheck {

@@ -4,9 +4,9 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
-import Jobs
 import Logins
+import OperatingSystem
+import Schedulers
 import Transport
 
 /// Checks in turn everything that a request through Globus Compute needs: the client's token, each endpoint's state and allowed functions, a

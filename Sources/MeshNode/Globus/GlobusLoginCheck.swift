@@ -2,8 +2,8 @@ import Access
 import Backends
 import Configuration
 import Globus
-import Host
 import Logins
+import OperatingSystem
 import Transport
 
 /// Checks in turn what a login with Globus needs: the scope, the introspection of a token, and Globus Groups.

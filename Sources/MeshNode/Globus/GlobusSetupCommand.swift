@@ -5,8 +5,8 @@ import ClientSetup
 import Configuration
 import Glibc
 import Globus
-import Host
 import Logins
+import OperatingSystem
 import Trust
 
 /// `meshnode globus setup`: registers what Globus Auth's API allows, writes the endpoints' templates and the node's settings, and prints

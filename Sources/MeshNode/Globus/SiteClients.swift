@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
+import OperatingSystem
 
 /// A site's clients at Globus Auth, from the options of `globus setup` and from what the node's file has already.
 struct SiteClients {

@@ -2,7 +2,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import ServerProfiles
 import Transport
 

@@ -3,7 +3,7 @@ import Client
 import ClientSetup
 import Configuration
 import Federation
-import Host
+import OperatingSystem
 import Selection
 import Trust
 

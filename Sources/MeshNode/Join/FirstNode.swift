@@ -2,8 +2,8 @@ import Client
 import ClientSetup
 import Configuration
 import Federation
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// Sets up the first node of a federation, which admits the others.

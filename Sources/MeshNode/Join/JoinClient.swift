@@ -3,8 +3,8 @@ import Client
 import ClientSetup
 import Configuration
 import Federation
-import Host
 import NodeCore
+import OperatingSystem
 import Routing
 import Transport
 import Trust

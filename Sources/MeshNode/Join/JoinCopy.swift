@@ -1,7 +1,7 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Trust
 
 /// A node's settings from before a join and from right after it. Their difference is what `leave` takes back.

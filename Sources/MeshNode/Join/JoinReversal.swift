@@ -1,7 +1,7 @@
 import Backends
 import Client
 import Configuration
-import Host
+import OperatingSystem
 
 /// Takes back what a join has changed besides the node's names. What the operator has changed since stays.
 struct JoinReversal {

@@ -1,7 +1,7 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Trust
 
 /// The folder in which `federation join` works, and what it holds already.

@@ -2,7 +2,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 
 /// The configuration file that `join` writes. It is small and commented, serves the detected models, and explains what is missing.

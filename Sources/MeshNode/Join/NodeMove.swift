@@ -4,8 +4,8 @@ import Client
 import ClientSetup
 import Configuration
 import Federation
-import Host
 import NodeCore
+import OperatingSystem
 import Selection
 import Trust
 

@@ -1,6 +1,6 @@
 import Client
 import Configuration
-import Host
+import OperatingSystem
 import Transport
 
 /// Has a running node take up the federation that a command has written into its file, and waits for that.

@@ -4,7 +4,7 @@ import ClientSetup
 import Configuration
 import Federation
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 import Trust
 

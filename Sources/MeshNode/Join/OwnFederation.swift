@@ -1,8 +1,8 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
 import NodeCore
+import OperatingSystem
 import Storage
 import Trust
 

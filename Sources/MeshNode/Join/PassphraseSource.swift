@@ -2,7 +2,7 @@ import Base
 import Client
 import ClientSetup
 import Glibc
-import Host
+import OperatingSystem
 import Trust
 
 /// The passphrase of a key: from a file, from MESHNODE_PASSPHRASE, or asked for at the terminal.

@@ -1,7 +1,7 @@
 import API
 import Base
 import Configuration
-import Host
+import OperatingSystem
 import Transport
 
 /// Keeps the API port's certificate current. It reads files again after an ACME client or the federation has renewed them, and renews what the

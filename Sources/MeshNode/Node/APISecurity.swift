@@ -2,8 +2,8 @@ import API
 import Base
 import Configuration
 import Federation
-import Host
 import NodeCore
+import OperatingSystem
 import Transport
 import Trust
 

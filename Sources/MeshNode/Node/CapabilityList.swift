@@ -5,11 +5,11 @@ import Batches
 import Configuration
 import Federation
 import FirstAPI
-import Host
-import Jobs
 import NodeCore
+import OperatingSystem
 import Operations
 import Quotas
+import Schedulers
 import Usage
 import UserPage
 

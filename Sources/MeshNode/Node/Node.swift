@@ -8,10 +8,10 @@ import Configuration
 import Federation
 import Glibc
 import Gossip
-import Host
-import Jobs
 import LocalModels
 import NodeCore
+import OperatingSystem
+import Schedulers
 import Storage
 import Transport
 

@@ -7,8 +7,8 @@ import Configuration
 import Federation
 import FirstAPI
 import Gossip
-import Host
 import NodeCore
+import OperatingSystem
 import Quotas
 import Routing
 import Selection

@@ -2,7 +2,7 @@ import CLinux
 import Client
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 
 /// A restart by which a running node takes up a change of its federation. The process stays the same, so it needs no service manager.

@@ -2,8 +2,8 @@ import API
 import Base
 import CLinux
 import Configuration
-import Host
 import NodeCore
+import OperatingSystem
 import Routing
 import Synchronization
 import Transport

@@ -3,8 +3,8 @@ import Backends
 import Base
 import Configuration
 import Federation
-import Host
 import NodeCore
+import OperatingSystem
 import Storage
 import Transport
 import Usage

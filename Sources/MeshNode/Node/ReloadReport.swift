@@ -1,6 +1,6 @@
 import Client
 import Glibc
-import Host
+import OperatingSystem
 import Trust
 
 /// Brings the outcome of a reload to a command that has no token, and so can only send a signal.

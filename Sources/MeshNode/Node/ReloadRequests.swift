@@ -3,7 +3,7 @@ import Base
 import Client
 import ClientSetup
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 
 /// `POST /mesh/reload`: has the main thread reload the configuration as on SIGHUP, and responds with the outcome.

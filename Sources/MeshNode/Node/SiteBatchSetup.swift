@@ -3,7 +3,7 @@ import Base
 import Configuration
 import FirstAPI
 import Globus
-import Host
+import OperatingSystem
 import Routing
 import Storage
 

@@ -1,6 +1,6 @@
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 
 /// A node's listening sockets: inherited through socket activation or, where none was passed, bound to the configured address.

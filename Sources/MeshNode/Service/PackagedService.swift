@@ -2,8 +2,8 @@ import CLinux
 import Client
 import ClientSetup
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 
 /// The service that the Debian and RPM packages install.
 enum PackagedService {

@@ -1,6 +1,6 @@
 import CLinux
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 
 /// Reports this process's state to the service manager, as systemd datagrams of `NAME=value` lines (sd_notify(3)). Does nothing if there is no

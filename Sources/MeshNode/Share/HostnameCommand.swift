@@ -2,8 +2,8 @@ import API
 import Client
 import ClientSetup
 import Configuration
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// `meshnode hostname NAME`: certifies a node for another name, and advertises it.

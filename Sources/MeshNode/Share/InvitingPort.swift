@@ -1,7 +1,7 @@
 import Client
 import Configuration
 import Federation
-import Host
+import OperatingSystem
 import Trust
 
 /// The mesh port of a node of `share` that invites a site. It begins on loopback, where no guest reaches it.

@@ -2,7 +2,7 @@ import CLinux
 import Client
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Storage
 
 /// A directory on a disk of this machine, in which a user can make a folder that nobody else can replace.

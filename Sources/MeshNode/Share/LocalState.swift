@@ -2,8 +2,8 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// Makes the state behind a `StateLink`, and makes it again after its loss. Settings and private keys stay in the node's folder.

@@ -2,7 +2,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 
 /// The names by which other machines of the network may know this one.
 enum MachineNames {

@@ -3,7 +3,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Trust
 
 /// `meshnode share`: `federation create` the first time, then `serve`.

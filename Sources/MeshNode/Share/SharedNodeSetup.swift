@@ -2,8 +2,8 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// The first `meshnode share`: founds a federation of one, and writes its node. An interrupted setup can be run again.

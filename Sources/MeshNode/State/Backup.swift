@@ -6,7 +6,7 @@ import Configuration
 import FoundationEssentials
 import Glibc
 import Gossip
-import Host
+import OperatingSystem
 import Storage
 import Trust
 

@@ -1,8 +1,8 @@
 import Client
 import Configuration
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Storage
 import Trust
 

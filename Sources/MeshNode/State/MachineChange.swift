@@ -1,8 +1,8 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// Gives a restored node this machine's addresses in place of its former machine's. A name that leads here stays.

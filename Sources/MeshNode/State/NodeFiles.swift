@@ -5,7 +5,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Storage
 import Trust
 

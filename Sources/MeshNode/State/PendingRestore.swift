@@ -1,6 +1,6 @@
 import CLinux
 import Glibc
-import Host
+import OperatingSystem
 import Storage
 
 /// A backup that is staged while the node runs, and replaces its state at the next start.

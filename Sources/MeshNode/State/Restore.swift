@@ -1,7 +1,7 @@
 import Configuration
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Quotas
 import Storage
 import Trust

@@ -4,8 +4,8 @@ import ClientSetup
 import Emulation
 import FoundationEssentials
 import Globus
-import Host
-import Planning
+import OperatingSystem
+import Scaling
 import Trust
 
 /// The configuration of the Globus emulation that `up` starts: one client per site, and one endpoint per model behind Globus.

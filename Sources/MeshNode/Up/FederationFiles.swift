@@ -8,8 +8,8 @@ import ClientSetup
 import Configuration
 import Glibc
 import Gossip
-import Host
 import NodeCore
+import OperatingSystem
 import Quotas
 import Transport
 import Trust

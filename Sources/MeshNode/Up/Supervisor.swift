@@ -7,7 +7,7 @@ import Configuration
 import Findings
 import Glibc
 import Gossip
-import Host
+import OperatingSystem
 import Transport
 import Trust
 

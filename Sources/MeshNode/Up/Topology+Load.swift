@@ -8,9 +8,9 @@ import Configuration
 import Globus
 import Gossip
 import LocalModels
-import Planning
 import Quotas
 import Routing
+import Scaling
 import Selection
 import Usage
 

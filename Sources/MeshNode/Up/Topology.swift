@@ -7,8 +7,8 @@ import ClientSetup
 import Configuration
 import Gossip
 import LocalModels
-import Planning
 import Routing
+import Scaling
 import Usage
 
 /// A whole federation on one machine, for `meshnode up topology/NAME.json5`.

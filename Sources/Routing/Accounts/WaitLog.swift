@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Planning
+import Scaling
 
 /// A model whose users have waited clearly longer than they were told, as one node reports it.
 package struct OverdueWait: Codable, Sendable, Equatable {

@@ -1,6 +1,6 @@
 import Gossip
 import LocalModels
-import Planning
+import Scaling
 import Selection
 import ServerProfiles
 import Transport

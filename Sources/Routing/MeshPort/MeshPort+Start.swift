@@ -1,7 +1,7 @@
 import Base
 import Gossip
 import LocalModels
-import Planning
+import Scaling
 import Selection
 import Transport
 

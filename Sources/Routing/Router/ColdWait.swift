@@ -1,7 +1,7 @@
 import Base
 import Dialects
 import Gossip
-import Planning
+import Scaling
 import Selection
 
 /// The state of one request's wait for a model that is not running: which nodes refused to start it, and which are late.

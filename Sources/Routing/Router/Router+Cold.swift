@@ -2,7 +2,7 @@ import Base
 import CLinux
 import Gossip
 import LocalModels
-import Planning
+import Scaling
 import Selection
 import ServerProfiles
 import Transport

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Planning
+import Scaling
 
 /// Counts this node's requests for the models that some site starts for others, by the sites at which they may run.
 final class DemandBoard: Sendable {

@@ -2,7 +2,7 @@ import Base
 import CLinux
 import Gossip
 import LocalModels
-import Planning
+import Scaling
 import Selection
 
 /// Connects requests and gossip to the federation's plan for servers.

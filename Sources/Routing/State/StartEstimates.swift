@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Planning
+import Scaling
 import Selection
 
 /// The first estimate of each start in progress, and when it was seen. Lateness is measured against it, however often the node or its scheduler

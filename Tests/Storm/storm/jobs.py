@@ -20,7 +20,7 @@ from .inference import Server
 from .node import Node
 from .topology import Offer
 
-SCHEDULER = pathlib.Path(__file__).resolve().parents[3] / "Sources/Emulation/Globus/scheduler.py"
+SCHEDULER = pathlib.Path(__file__).resolve().parents[3] / "Sources/Platform/Emulation/Globus/scheduler.py"
 POLL_SECONDS = 0.25
 #: Stands in for a server's process. It says where the storm is to listen, which job it is in, which
 #: process attaches it, and its model.

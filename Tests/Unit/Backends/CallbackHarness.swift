@@ -5,7 +5,7 @@ import Testing
 
 @testable import API
 @testable import Backends
-@testable import Host
+@testable import OperatingSystem
 @testable import Routing
 @testable import Transport
 

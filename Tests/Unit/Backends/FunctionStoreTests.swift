@@ -1,4 +1,4 @@
-import Host
+import OperatingSystem
 import TestSupport
 import Testing
 import Trust

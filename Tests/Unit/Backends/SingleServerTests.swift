@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Planning
+import Scaling
 import ServerProfiles
 import Testing
 

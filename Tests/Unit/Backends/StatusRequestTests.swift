@@ -5,7 +5,7 @@ import Testing
 
 @testable import Backends
 @testable import Configuration
-@testable import Host
+@testable import OperatingSystem
 
 /// The status function's input: one request for all models of an endpoint.
 @Suite struct StatusRequestTests {

@@ -1,4 +1,4 @@
-import Host
+import OperatingSystem
 import Selection
 import Storage
 import Testing

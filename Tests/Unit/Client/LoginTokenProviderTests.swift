@@ -6,7 +6,7 @@ import Transport
 
 @testable import Client
 @testable import ClientSetup
-@testable import Host
+@testable import OperatingSystem
 
 /// A fake authorization server that records the refresh tokens it receives.
 final class ScriptedServer: Sendable {

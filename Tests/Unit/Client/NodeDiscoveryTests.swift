@@ -3,7 +3,7 @@ import Testing
 @testable import Client
 @testable import ClientSetup
 @testable import Configuration
-@testable import Host
+@testable import OperatingSystem
 
 private func document(_ authentication: String) -> [UInt8] {
     Array(#"{"federation":"f","site":"a","node":"n","version":"1","authentication":\#(authentication)}"#.utf8)

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 @testable import Client
-@testable import Host
+@testable import OperatingSystem
 
 private func read(_ text: String) throws -> TopologyResponse { try decode(TopologyResponse.self, Array(text.utf8)) }
 

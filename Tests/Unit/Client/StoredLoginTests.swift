@@ -2,7 +2,7 @@ import Testing
 
 @testable import Client
 @testable import ClientSetup
-@testable import Host
+@testable import OperatingSystem
 
 extension FederationLogin {
     /// A login at two sites, each with its own renewable token.

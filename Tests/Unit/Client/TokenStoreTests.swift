@@ -4,7 +4,7 @@ import Testing
 
 @testable import Client
 @testable import ClientSetup
-@testable import Host
+@testable import OperatingSystem
 
 final class TemporaryTokenStore {
     private let directory: TemporaryDirectory

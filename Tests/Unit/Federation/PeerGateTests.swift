@@ -6,8 +6,8 @@ import Trust
 @testable import Configuration
 @testable import Federation
 @testable import Gossip
-@testable import Host
 @testable import NodeCore
+@testable import OperatingSystem
 
 /// Which peers are admitted as the ledger changes.
 @Suite final class PeerGateTests {

@@ -3,8 +3,8 @@ import Testing
 import Trust
 
 @testable import Federation
-@testable import Host
 @testable import NodeCore
+@testable import OperatingSystem
 
 /// Statements on disk and on the wire.
 @Suite final class StatementTests {

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 @testable import Findings
-@testable import Host
+@testable import OperatingSystem
 
 /// A healthy federation. Each test changes one detail.
 private let mesh = healthyTopology

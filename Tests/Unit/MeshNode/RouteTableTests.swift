@@ -8,9 +8,9 @@ import Trust
 
 @testable import API
 @testable import Configuration
-@testable import Host
 @testable import MeshNode
 @testable import NodeCore
+@testable import OperatingSystem
 
 /// The routes of a node with every capability. The node is put together but never started.
 private let registered = Result {

@@ -1,4 +1,4 @@
-import Host
+import OperatingSystem
 import Routing
 import Storage
 import TestSupport

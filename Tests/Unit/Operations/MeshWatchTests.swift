@@ -3,7 +3,7 @@ import Selection
 import Testing
 
 @testable import Gossip
-@testable import Host
+@testable import OperatingSystem
 @testable import Operations
 
 @Suite struct MeshWatchTests {

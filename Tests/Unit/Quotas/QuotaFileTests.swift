@@ -3,7 +3,7 @@ import Gossip
 import TestSupport
 import Testing
 
-@testable import Host
+@testable import OperatingSystem
 @testable import Quotas
 
 struct QuotaFileTests {

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 @testable import Configuration
-@testable import Host
+@testable import OperatingSystem
 @testable import Selection
 @testable import Storage
 @testable import Usage

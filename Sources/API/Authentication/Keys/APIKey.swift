@@ -1,7 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
-import Host
+import OperatingSystem
 import Selection
 import Transport
 import Trust

@@ -1,6 +1,6 @@
 import FoundationEssentials
 import Gossip
-import Host
+import OperatingSystem
 import Selection
 import Storage
 import Trust

@@ -1,6 +1,6 @@
 import Client
 import ClientSetup
-import Host
+import OperatingSystem
 import Trust
 
 /// The fields of `GET /mesh/federation` that the commands use.

@@ -2,7 +2,7 @@ import Base
 import Client
 import Configuration
 import Findings
-import Host
+import OperatingSystem
 import Trust
 
 /// `meshnode federation invite SITE`: creates an invitation token for a facility. Only the token goes to standard output.

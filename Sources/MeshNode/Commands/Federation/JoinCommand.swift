@@ -3,8 +3,8 @@ import ClientSetup
 import Configuration
 import Federation
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// `meshnode federation join`: makes this machine a node of a federation.

@@ -4,8 +4,8 @@ import Configuration
 import Federation
 import Glibc
 import Gossip
-import Host
 import NodeCore
+import OperatingSystem
 import Transport
 import Trust
 

@@ -3,8 +3,8 @@ import CLinux
 import Client
 import ClientSetup
 import Glibc
-import Host
 import NodeCore
+import OperatingSystem
 import Trust
 
 /// `meshnode federation rollover start|status|switch|finish`: replaces the federation's root.

@@ -3,7 +3,7 @@ import Client
 import ClientSetup
 import Configuration
 import Globus
-import Host
+import OperatingSystem
 import Trust
 
 /// The file that fixes, at a Globus Compute endpoint, what the jobs of a model or of a shared job run.

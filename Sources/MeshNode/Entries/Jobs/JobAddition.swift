@@ -2,8 +2,8 @@ import Backends
 import Client
 import ClientSetup
 import Configuration
-import Host
-import Planning
+import OperatingSystem
+import Scaling
 
 /// `meshnode add` of a model by its name or folder: vLLM serves it in a job.
 struct JobAddition {

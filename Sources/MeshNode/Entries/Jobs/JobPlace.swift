@@ -2,7 +2,7 @@ import Backends
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 import Storage
 
 /// Where `add` runs a model: in jobs of its own or in a shared job, which the node or an endpoint submits.

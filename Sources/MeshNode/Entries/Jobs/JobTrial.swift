@@ -4,9 +4,9 @@ import ClientSetup
 import Configuration
 import Findings
 import Glibc
-import Host
-import Jobs
-import Planning
+import OperatingSystem
+import Scaling
+import Schedulers
 
 /// Tries the jobs of a model that is being added, as `doctor` does for all.
 struct JobTrial {

@@ -1,7 +1,7 @@
 import Backends
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// Finds the models that several servers of a node seem to have, and proposes a group for each. Only a person can know that they are the same.
 struct CommonNames {

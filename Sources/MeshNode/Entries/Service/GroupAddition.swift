@@ -3,7 +3,7 @@ import Base
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// `meshnode add NAME --member A --member B`: writes a name into `modelGroups`.
 enum GroupAddition {

@@ -1,6 +1,6 @@
 import Backends
 import Configuration
-import Host
+import OperatingSystem
 import ServerProfiles
 import Transport
 

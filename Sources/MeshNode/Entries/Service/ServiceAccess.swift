@@ -4,7 +4,7 @@ import Client
 import ClientSetup
 import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Transport
 import Trust
 

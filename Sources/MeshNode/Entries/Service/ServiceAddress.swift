@@ -1,6 +1,6 @@
 import Client
 import Configuration
-import Host
+import OperatingSystem
 
 /// A service's address as a person gives it, and the base URLs that it may stand for.
 struct ServiceAddress {

@@ -1,7 +1,7 @@
 import Base
 import Configuration
 import Dialects
-import Host
+import OperatingSystem
 import ServerProfiles
 import Transport
 

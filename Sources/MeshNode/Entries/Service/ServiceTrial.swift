@@ -1,6 +1,6 @@
 import Base
 import Configuration
-import Host
+import OperatingSystem
 import Transport
 
 /// Finds out by requests what a service's list does not show: whether it takes the key, and whether it has a model.

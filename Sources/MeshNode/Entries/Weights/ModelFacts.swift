@@ -1,6 +1,6 @@
 import Backends
 import Configuration
-import Host
+import OperatingSystem
 
 /// What a model's own files say about it.
 struct ModelFacts {

@@ -1,7 +1,7 @@
-import Configuration
 import CLinux
+import Configuration
 import Glibc
-import Host
+import OperatingSystem
 import Storage
 import Trust
 

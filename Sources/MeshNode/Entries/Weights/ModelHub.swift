@@ -1,7 +1,7 @@
 import Base
 import Client
 import Configuration
-import Host
+import OperatingSystem
 import Transport
 import Trust
 

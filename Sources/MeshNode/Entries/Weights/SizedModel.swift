@@ -1,7 +1,7 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// A model with its GPUs and its context: those that the user names, or else estimates from its files.
 struct SizedModel {

@@ -1,7 +1,7 @@
 import Client
 import ClientSetup
 import Configuration
-import Host
+import OperatingSystem
 
 /// What an inference server loads.
 enum Weights {

@@ -7,8 +7,8 @@ import Trust
 @testable import Access
 @testable import Backends
 @testable import Configuration
-@testable import Host
 @testable import MeshNode
+@testable import OperatingSystem
 
 @Test func policyChangesSinceTheLastStartAreAudited() async throws {
     let folder = FileManager.default.temporaryDirectory.path + "/marks-\(UInt64.random(in: 0 ... .max))"

@@ -2,8 +2,8 @@ import Simulation
 import Testing
 
 @testable import Configuration
-@testable import Lab
 @testable import MeshNode
+@testable import SimulationCommands
 
 private func decode(_ text: String) throws(ConfigurationErrors) -> RoutingStudy {
     try Decoding.decode(Array(text.utf8), file: "s.json5", directory: "/s", validatingFiles: false, RoutingStudy.decode)

@@ -5,8 +5,8 @@ import Testing
 @testable import Client
 @testable import ClientSetup
 @testable import Configuration
-@testable import Lab
 @testable import MeshNode
+@testable import SimulationCommands
 
 private func decode(_ text: String) throws(ConfigurationErrors) -> Scenario {
     try Decoding.decode(Array(text.utf8), file: "s.json5", directory: "/s", validatingFiles: false, Scenario.decode)

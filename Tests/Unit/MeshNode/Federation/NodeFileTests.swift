@@ -8,8 +8,8 @@ import Trust
 @testable import ClientSetup
 @testable import Configuration
 @testable import Federation
-@testable import Host
 @testable import MeshNode
+@testable import OperatingSystem
 
 /// `serve` can load the configuration that `join` writes.
 @Suite struct NodeFileTests {

@@ -1,8 +1,8 @@
 import Testing
 import Transport
 
-@testable import Host
 @testable import MeshNode
+@testable import OperatingSystem
 
 @Suite struct ServiceManagerTests {
     @Test func messagesHaveOneFieldPerLine() {

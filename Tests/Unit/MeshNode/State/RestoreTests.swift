@@ -4,8 +4,8 @@ import Trust
 
 @testable import Configuration
 @testable import Federation
-@testable import Host
 @testable import MeshNode
+@testable import OperatingSystem
 @testable import Storage
 @testable import Usage
 

@@ -1,0 +1,267 @@
+import API
+import Base
+import CLinux
+import Gossip
+import NodeCore
+import OperatingSystem
+import Routing
+import Selection
+import Storage
+import Transport
+
+extension AccessCapability {
+    func registerKeys(in registry: inout Registry) {
+        registry.route(
+            "keys", .get, "/v1/keys", role: .user, handler: listKeys,
+            .init(
+                .keys, "List your keys", query: [.init(name: "all", text: "`true` lists all users' keys; operators only")],
+                response: ["object": .text, "data": [.key([])]]))
+        registry.route(
+            "keys", .post, "/v1/keys", role: .user, handler: makeKey,
+            .init(
+                .keys, "Create a key", text: "The key is returned in `key`, in this response only.",
+                body: .init(schema: .keyRequest, example: #"{"name":"notebook","expiresInSeconds":604800}"#),
+                response: .key([("key", .text), ("warnings", [.text])]), status: 201))
+        registry.route(
+            "keyExtension", .post, "/mesh/keys/{id}/extend", role: .operate, handler: extendKey,
+            .init(
+                .operators, "Give a key the lifetime of a new one",
+                text: "By its id or its name. Not for the keys of people who log in at an identity provider.",
+                body: .init(schema: ["expiresInSeconds": .keyLifetime], example: "{}"),
+                response: ["id": .text, "name": .text, "owner": .text, "expiresAt": .time, "warnings": [.text]]))
+        registry.route(
+            "key", .delete, "/v1/keys/{id}", role: .user, handler: revokeKey,
+            .init(
+                .keys, "Revoke a key", text: "By its id or its name. Users can revoke their own keys, operators any key.",
+                response: ["id": .text, "object": .text, "deleted": .boolean]))
+        registry.route(
+            "projects", .get, "/v1/projects", role: .user, handler: listProjects,
+            .init(
+                .keys, "List your projects", text: "Use any of them in a request's `OpenAI-Project` header.",
+                response: ["object": .text, "data": [["id": .text, "object": .text, "name": .text, "default": .boolean]]]))
+        registry.route(
+            "whoami", .get, "/v1/whoami", role: .user, handler: showCaller,
+            .init(
+                .keys, "Show your identity on this node",
+                text: "`key` is the id of the API key that you sent, if you sent one. "
+                    + "`expiringKeys` are your keys in use that end soon; a key sees only itself.",
+                response: [
+                    "username": .text, "subject": .text, "role": .text, "groups": [.text], "key": .maybe(.text),
+                    "expiringKeys": [["id": .text, "name": .text, "expiresAt": .time, "extendable": .boolean]],
+                ]))
+    }
+
+    /// `GET /v1/whoami`: the identity to which access rules and quotas apply.
+    private func showCaller(_ call: HTTPCall) async {
+        guard let caller = call.caller else { return }
+        let expiring = access.keys.expiring(of: caller.user.identity.subject, nowSeconds: wallSeconds())
+        await call.json(
+            JSONWriter.object {
+                $0.field("username", caller.name)
+                $0.field("subject", caller.user.identity.subject)
+                $0.field("role", caller.role.name)
+                $0.field("groups", caller.user.identity.groups)
+                $0.field("key", caller.key?.id)
+                $0.objects("expiringKeys", expiring.filter { caller.key == nil || $0.id == caller.key?.id }) { item, key in
+                    item.field("id", key.id)
+                    item.field("name", key.name)
+                    item.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
+                    item.field("extendable", key.isExtendable)
+                }
+            })
+    }
+
+    private func keyStore(_ call: HTTPCall) throws(APIError) -> (keys: KeyStore, caller: Caller) {
+        guard let keys = api.keys, let caller = call.caller else {
+            throw APIError(404, code: "keys_disabled", "this node has no API keys")
+        }
+        guard caller.key == nil else {
+            throw APIError(
+                403, type: "permission_error", code: "key_not_enough",
+                "an API key cannot manage API keys; use a login token")
+        }
+        return (keys, caller)
+    }
+
+    /// `POST /v1/keys`: creates a key for the caller. It is shown only once.
+    private func makeKey(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let body = try await call.body(limit: CreateKeyRequest.bodyBytes)
+        let request = try CreateKeyRequest(json: body)
+        for name in request.limits.models ?? [] where api.routes(of: name) == nil {
+            guard let at = name.lastIndex(of: "@"), let model = api.routes(of: String(name[..<at])) else { continue }
+            throw APIError(
+                400, code: "invalid_parameter", parameter: "models",
+                "a key applies to a model at all sites: use \(model.id) instead of \(name)")
+        }
+        // A user whom the federation does not admit gets no keys either.
+        var needs = RequestNeeds(model: "")
+        try api.admit(caller, &needs)
+        if let project = request.limits.project, let projects = api.projects {
+            try api.check(project, projects.membership(of: caller.user.identity))
+        }
+        let created = try await keys.make(
+            request, for: caller.user.identity, token: caller.token, nowSeconds: wallSeconds())
+        audit.record(
+            .operator, actor: caller.user.identity.auditName, subject: "key \(created.key.id)",
+            detail: "made, until \(Timestamp.text(seconds: created.key.expiresAt))")
+        log.info("key \(created.key.id) created by \(caller.name)")
+        let warnings = keys.lifetimeWarnings(
+            of: created.key, asked: request.expiresInSeconds, nowSeconds: created.key.createdAt)
+        await call.json(
+            JSONWriter.object {
+                $0.field("key", created.text)
+                $0.field("warnings", warnings)
+                describe(created.key, tokensToday: 0, &$0)
+            }, status: 201)
+    }
+
+    /// `POST /mesh/keys/{id}/extend`: the key's holder changes nothing.
+    private func extendKey(_ call: HTTPCall) async throws(APIError) {
+        let field = "expiresInSeconds"
+        let body = try await call.body(limit: CreateKeyRequest.bodyBytes)
+        guard let fields = JSONCoding.decode([String: Double?].self, body), fields.keys.allSatisfy({ $0 == field }) else {
+            throw APIError(400, code: "invalid_json", "expected a JSON object, with no other field than the number \(field)")
+        }
+        let seconds = try CreateKeyRequest.expiresInSecondsRange.seconds(fields[field, default: nil], of: field)
+        let name = call.route?.argument(in: call.path) ?? ""
+        let now = wallSeconds()
+        guard let id = try access.keys.id(of: name, owner: nil, nowSeconds: now),
+            let key = try await access.keys.extend(id, seconds: seconds, nowSeconds: now)
+        else {
+            throw APIError(
+                404, code: "key_not_found", "there is no key \(name.prefix(64)) here: meshnode keys list --all shows them")
+        }
+        let end = Timestamp.text(seconds: key.expiresAt)
+        audit.record(.operator, actor: call.actor, subject: "key \(key.id)", detail: "extended, until \(end)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("id", key.id)
+                $0.field("name", key.name)
+                $0.field("owner", key.owner.current.user.identity.username)
+                $0.field("expiresAt", end)
+                $0.field("warnings", access.keys.lifetimeWarnings(of: key, asked: seconds, nowSeconds: now))
+            })
+    }
+
+    /// `GET /v1/keys`: lists the caller's keys. Operators can list all keys with `?all=true`.
+    private func listKeys(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let all = call.exchange.query("all") == "true"
+        if all, caller.role < .operate {
+            throw APIError(
+                403, type: "permission_error", code: "role_too_low", "only operators may list all keys; omit `all`")
+        }
+        let found = keys.list(of: all ? nil : caller.user.identity.subject)
+        let hasUnlimitedUse = found.contains { $0.limits.tokensPerDay == nil && $0.used.lastUsedAt > 0 }
+        let tokensToday = hasUnlimitedUse ? await api.registry.current.tokensTodayByKey() : [:]
+        await call.json(
+            JSONWriter.object { root in
+                root.field("object", "list")
+                root.objects("data", found) { describe($1, tokensToday: tokensToday[$1.id] ?? 0, &$0) }
+            })
+    }
+
+    /// `DELETE /v1/keys/{id}`: users can revoke their own keys, operators any key.
+    func revokeKey(_ call: HTTPCall) async throws(APIError) {
+        let (keys, caller) = try keyStore(call)
+        let name = call.route?.argument(in: call.path) ?? ""
+        let owner = caller.role >= .operate ? nil : caller.user.identity.subject
+        guard let id = try keys.id(of: name, owner: owner, nowSeconds: wallSeconds()),
+            let key = try await keys.revoke(id, of: owner)
+        else {
+            let isUser = owner == nil && access.users.user(named: name) != nil
+            let hint = isUser ? "; that is a user, whose keys all end with meshnode users remove" : ""
+            throw APIError(404, code: "key_not_found", "you have no key \(name.prefix(64)) here\(hint)")
+        }
+        audit.record(
+            .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
+            detail: "revoked, of \(key.owner.current.user.identity.username)")
+        log.info("key \(key.id) of \(key.owner.current.user.identity.username) revoked by \(caller.name)")
+        await call.json(
+            JSONWriter.object {
+                $0.field("id", key.id)
+                $0.field("object", "key")
+                $0.field("deleted", true)
+            })
+    }
+
+    /// `GET /v1/projects`: lists the caller's projects.
+    func listProjects(_ call: HTTPCall) async throws(APIError) {
+        let membership = call.caller.flatMap { api.projects?.membership(of: $0.user.identity) } ?? ProjectList.Membership()
+        await call.json(
+            JSONWriter.object { root in
+                root.field("object", "list")
+                root.objects("data", membership.names) { item, name in
+                    item.field("id", name)
+                    item.field("object", "project")
+                    item.field("name", name)
+                    item.field("default", name == membership.defaultProject)
+                }
+            })
+    }
+
+    /// - Parameter tokensToday: from the accounts. For a key with a limit, the count of that limit is shown instead.
+    private func describe(_ key: APIKey, tokensToday: Int, _ writer: inout JSONWriter) {
+        let used = key.used
+        writer.field("id", key.id)
+        writer.field("object", "key")
+        writer.field("name", key.name)
+        writer.field("owner", key.owner.current.user.identity.username)
+        writer.field("createdAt", Timestamp.text(seconds: key.createdAt))
+        writer.field("expiresAt", Timestamp.text(seconds: key.expiresAt))
+        writer.field("lastUsedAt", used.lastUsedAt == 0 ? nil : Timestamp.text(seconds: used.lastUsedAt))
+        writer.field("models", orNull: key.limits.models)
+        writer.field("project", key.limits.project)
+        writer.field("tokensPerDay", key.limits.tokensPerDay)
+        let spent = key.limits.tokensPerDay.flatMap {
+            meshState.quotas?.spentToday(byKey: key.id, of: $0, now: mesh_realtime_ns() / 1_000_000)
+        }
+        writer.field("tokensToday", spent ?? tokensToday)
+        writer.field("networks", orNull: key.limits.networks)
+        writer.field("state", state(of: key).rawValue)
+    }
+
+    private func state(of key: APIKey) -> KeyState {
+        let now = wallSeconds()
+        guard let refusal = access.keys.refusal(of: key, nowSeconds: now) else {
+            let (blocks, owner) = (meshState.blocks.current, key.owner.current.user.identity)
+            let block = blocks?.user(owner, nowSeconds: now) ?? blocks?.key(key.id, of: owner, nowSeconds: now)
+            return block == nil ? .active : .blocked
+        }
+        switch refusal.code {
+        case "key_expired": return .expired
+        case "key_owner_gone": return .ownerRemoved
+        default: return .suspended
+        }
+    }
+}
+
+/// Whether a key works now, or why not.
+private enum KeyState: String, CaseIterable {
+    case active, blocked, expired, ownerRemoved
+    /// Until its owner logs in again, and is admitted.
+    case suspended
+}
+
+extension Schema {
+    fileprivate static func key(_ more: [(String, Schema)]) -> Schema {
+        .object(
+            more + [
+                ("id", .text), ("object", .text), ("name", .text), ("owner", .text), ("createdAt", .time),
+                ("expiresAt", .time),
+                ("lastUsedAt", .maybe(.time)), ("models", .maybe([.text])), ("project", .maybe(.text)),
+                ("tokensPerDay", .maybe(.integer)), ("tokensToday", .integer), ("networks", .maybe([.text])),
+                ("state", .enumeration(KeyState.self)),
+            ])
+    }
+
+    fileprivate static let keyLifetime = Schema.optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsRange)))
+
+    fileprivate static let keyRequest: Schema = [
+        "name": .line(64), "expiresInSeconds": .keyLifetime,
+        "models": .optional(.maybe([.line(KeyLimits.maxTextBytes)])),
+        "project": .optional(.maybe(.line(KeyLimits.maxTextBytes))),
+        "tokensPerDay": .optional(.maybe(.count(KeyLimits.tokensPerDayRange))), "networks": .optional(.maybe([.text])),
+    ]
+}

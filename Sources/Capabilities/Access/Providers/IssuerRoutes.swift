@@ -1,0 +1,80 @@
+import API
+import Base
+import Configuration
+import Gossip
+import NodeCore
+import OperatingSystem
+import Routing
+import Selection
+import Transport
+import Trust
+
+extension AccessCapability {
+    private struct Source: Hashable {
+        let site: String
+        let issuer: String
+        let domain: String
+    }
+
+    func registerIssuers(in registry: inout Registry) {
+        registry.route(
+            "issuers", .get, "/mesh/issuers", role: .viewer, handler: listIssuers,
+            .init(
+                .policy, "Which OpenID providers each site uses for which domains, and what this node accepts of them",
+                response: [
+                    "issuers": [
+                        [
+                            "site": .text, "issuer": .text, "domain": .text, "namesSeen": .count(0...Int.max),
+                            "accepted": .boolean,
+                            "namesCount": .boolean, "subjectsCount": .boolean,
+                        ]
+                    ]
+                ]))
+    }
+
+    private func listIssuers(_ call: HTTPCall) async throws(APIError) {
+        let terms = configuration.vouchingTerms
+        let rows = namesSeen().sorted {
+            ($0.key.site, $0.key.issuer, $0.key.domain) < ($1.key.site, $1.key.issuer, $1.key.domain)
+        }
+        await call.json(
+            JSONWriter.object { root in
+                root.objects("issuers", rows) { item, row in
+                    let (source, isOwn) = (row.key, row.key.site == meshState.me.site)
+                    let admitted =
+                        isOwn
+                        ? [Vouching.any]
+                        : node.trust.ledger.admission(of: source.site)?.domains
+                            ?? configuration.links.first { source.site.hasPrefix("\($0.link.federation):") }?.link.vouches
+                    let vouching = Vouching(site: source.site, isOwn: isOwn, admitted: admitted, terms: terms)
+                    let user = UserIdentity(
+                        subject: "\(source.issuer)#user", username: "user@\(source.domain)", domain: source.domain)
+                    let isAccepted = source.domain == Vouching.any ? admitted != nil : vouching.refusal(of: user) == nil
+                    item.field("site", source.site)
+                    item.field("issuer", source.issuer)
+                    item.field("domain", source.domain)
+                    item.field("namesSeen", row.value)
+                    item.field("accepted", isAccepted)
+                    item.field("namesCount", isAccepted && vouching.seen(user).provesName)
+                    item.field("subjectsCount", isAccepted && vouching.seen(user).provesSubject)
+                }
+            })
+    }
+
+    /// What sites declare, and what their users have shown: older nodes declare nothing.
+    private func namesSeen() -> [Source: Int] {
+        var counts: [Source: Int] = [:]
+        for node in meshState.view.mesh.nodes {
+            for (issuer, domains) in node.catalog?.issuers ?? [:] {
+                for domain in domains { counts[Source(site: node.id.siteName, issuer: issuer, domain: domain)] = 0 }
+            }
+        }
+        for entry in access.names.names.entries where entry.isExclusive {
+            let domain = entry.name.split(separator: "@").last?.lowercased() ?? ""
+            counts[
+                Source(site: entry.site, issuer: String(entry.subject.prefix { $0 != "#" }), domain: domain), default: 0] +=
+                1
+        }
+        return counts
+    }
+}

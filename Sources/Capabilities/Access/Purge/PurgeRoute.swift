@@ -1,0 +1,109 @@
+import API
+import Base
+import Gossip
+import NodeCore
+import OperatingSystem
+import Selection
+import Storage
+import Transport
+
+/// Deletes a user's data from this node, except for the audit log and the operator's blocks.
+extension AccessCapability {
+    func registerPurge(in registry: inout Registry) {
+        registry.route(
+            "purge", .post, "/mesh/purge", role: .operate, handler: purge,
+            .init(
+                .operators, "Delete a user's data from this node",
+                body: .init(schema: ["user": .text], example: #"{"user":"alice@example.org"}"#), response: .anything))
+    }
+
+    private struct PurgeRequest: Decodable { var user: String }
+
+    private struct PurgeOutcome {
+        /// The number of items, by the name of their store.
+        var removed: [String: Int] = [:]
+        var failed: [String] = []
+    }
+
+    private static let maxPurgeBodyBytes = 4096
+
+    private func purge(_ call: HTTPCall) async throws(APIError) {
+        let body = try await call.body(limit: Self.maxPurgeBodyBytes)
+        guard let user = JSONCoding.decode(PurgeRequest.self, body)?.user,
+            (1...Block.subjectBytes).contains(user.utf8.count)
+        else {
+            throw .invalidParameter("user", "user must be the name of the user to purge, 1 to \(Block.subjectBytes) bytes")
+        }
+        var outcome = PurgeOutcome()
+        for user in try unambiguous(user) { await purge(user, by: call, &outcome) }
+        let removed = api.registry.current.personalData.compactMap { store in
+            outcome.removed[store.storeName].map { (storeName: store.storeName, count: $0) }
+        }
+        let counts = removed.map { "\($0.count) \($0.storeName)" }.joined(separator: ", ")
+        let failed = outcome.failed.joined(separator: ", ")
+        // The audit log records who purged whom; the node's own log does not name the user again.
+        audit.record(
+            .operator, actor: call.actor, subject: "user \(user)",
+            detail: "purge: \(counts)" + (failed.isEmpty ? "" : "; failed: \(failed)"))
+        guard failed.isEmpty else {
+            throw APIError(
+                503, type: "server_error", code: "purge_incomplete",
+                "could not be removed: \(failed); removed: \(counts). Try again: the node's log says why",
+                retryAfterSeconds: 5)
+        }
+        log.info("a user was purged by \(call.actor): \(counts)")
+        await call.json(
+            JSONWriter.object { root in
+                root.field("user", user)
+                root.object("removed") { for entry in removed { $0.field(entry.storeName, entry.count) } }
+            })
+    }
+
+    /// Stores ignore the letter case of a name, but two tokens may differ only in that. Their subjects tell them apart.
+    ///
+    /// - Throws: 409 if the name fits several, and none exactly.
+    private func unambiguous(_ name: String) throws(APIError) -> [String] {
+        let tokens = access.tokenNames.filter { $0.lowercased() == name.lowercased() }.map { UserIdentity(staticToken: $0) }
+        let holders = tokens + [access.users.user(named: name)?.identity].compactMap(\.self)
+        let spellings = Set(holders.map(\.username))
+        guard spellings.count > 1 else {
+            // SQLite knows the letter case only of ASCII, and a login's name may have other letters.
+            let seen = access.names.entries(of: name).map(\.name).filter { $0.lowercased() == name.lowercased() }
+            return ([name] + seen.filter { !$0.allSatisfy(\.isASCII) }).uniqued
+        }
+        guard spellings.contains(name) else {
+            throw APIError(
+                409, code: "ambiguous_user", parameter: "user",
+                "\(name) could be \(spellings.sorted().joined(separator: " or ")): use that spelling")
+        }
+        return holders.filter { $0.username == name }.map(\.subject)
+    }
+
+    /// A request stores its response and its records when it ends. So the user's requests end first, and none begins until all is deleted.
+    private func purge(_ user: String, by call: HTTPCall, _ outcome: inout PurgeOutcome) async {
+        let stores = api.registry.current.personalData
+        let sources = stores.filter(\.isSourceOfRequests)
+        let suspension = UserSuspension(of: user, knownAs: access.names.entries(of: user), node, sparing: call.exchange)
+        defer { suspension.lift() }
+        for store in sources {
+            // The second pass reports a failure.
+            outcome.removed[store.storeName, default: 0] += (try? await store.purge(user: user)) ?? 0
+        }
+        if await !suspension.awaitEndOfRequests() {
+            log.error("a purge is incomplete, because requests of its user have not ended")
+            outcome.failed.append("requests in flight")
+        }
+        // A request may have made a batch meanwhile, which would store its response when it ends.
+        for store in sources + stores.filter({ !$0.isSourceOfRequests }) {
+            do {
+                let count = try await store.purge(user: user)
+                outcome.removed[store.storeName, default: 0] += count
+            } catch {
+                log.error("\(store.storeName) could not be purged: \(error)")
+                let mustWait = (error as? StorageError)?.code == .busy
+                outcome.failed.append(
+                    store.storeName + (mustWait ? " (the purge must wait for a program that reads the database)" : ""))
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+import API
+import Base
+import CLinux
+import Findings
+import FoundationEssentials
+import Gossip
+import NodeCore
+import OperatingSystem
+import Routing
+import Selection
+import Transport
+import Trust
+
+/// Reports this node's health to other nodes and collects theirs.
+struct HealthExchange {
+    /// Maximum number of nodes queried for one report.
+    static let maxNodesQueried = 64
+
+    let mesh: MeshShell
+    let meshState: MeshState
+    let state: StateMetrics
+    let api: NodeAPI
+    let clocks: ClockSkewTable
+
+    /// The path on the mesh port. The request is empty, and the response is a `NodeHealth`.
+    private static let path: StaticString = "/meshnode/v1/health"
+    /// The path of the report that includes `outcomes`, which exceed the 4096 bytes that earlier versions read.
+    private static let outcomesPath: StaticString = "/meshnode/v2/health"
+    private static let maxResponseBytes = 1 << 20
+    private static let timeoutSeconds = 3.0
+
+    var routes: [MeshRoute] { [route(Self.path, withOutcomes: false), route(Self.outcomesPath, withOutcomes: true)] }
+
+    private func route(_ path: StaticString, withOutcomes: Bool) -> MeshRoute {
+        MeshRoute(path, bodyLimit: 0) { call in
+            guard call.peer.federation == nil else {
+                return .refusal(403, "other_federation", "this route is only for nodes of the federation")
+            }
+            let body = Task.detached { try? JSONEncoder().encode(localHealth(withOutcomes: withOutcomes)) }
+            guard let body = await body.value else {
+                return .refusal(500, "internal", "cannot encode the response")
+            }
+            return MeshResponse(200, "application/json", Array(body))
+        }
+    }
+
+    private func localHealth(withOutcomes: Bool) -> NodeHealth {
+        var health = NodeHealth(
+            at: mesh_realtime_ns() / 1_000_000, stateFreeBytes: state.freeBytes, heldEntries: state.queuedCount)
+        health.isIsolated = meshState.blocks.current?.isolation(nowSeconds: wallSeconds()) != nil
+        health.wrongClocks = clocks.current
+        for describe in api.registry.current.healthReports { describe(&health) }
+        api.recorder.journal?.drain()
+        let outcomes = api.recorder.recent.counts(now: mesh_monotonic_ns())
+        let sum = outcomes.filter { $0.site == nil }.reduce(into: RequestCounts(model: "")) { $0.add($1) }
+        (health.requests, health.failures, health.lastFailure) = (sum.answered + sum.failures, sum.failures, sum.reason)
+        if withOutcomes {
+            health.outcomes = outcomes
+            health.overdueWaits = api.recorder.recent.waits.overdue(now: mesh_monotonic_ns())
+        } else {
+            // Versions that ask without outcomes know no jobs either.
+            health.jobProblems = nil
+        }
+        return health
+    }
+
+    func findings(topology: String, catalog: String, health: String, history: [StateChange]) -> [Finding] {
+        guard let mesh = JSONCoding.decode(TopologyResponse.self, Array(topology.utf8)),
+            let catalog = JSONCoding.decode(CatalogResponse.self, Array(catalog.utf8)),
+            let health = JSONCoding.decode(HealthResponse.self, Array(health.utf8))
+        else { return [.fail("node", "this node cannot read its own view of the mesh", "report this as a bug")] }
+        return MeshFindings(mesh: mesh, catalog: catalog, health: health, history: history).all
+    }
+
+    func queryAll() async -> [HealthResult] {
+        let others = meshState.view.mesh.nodes.filter {
+            $0.id != meshState.me && ($0.state == .alive || $0.state == .suspect)
+        }
+        let results = await withTaskGroup(of: HealthResult.self) { group in
+            for node in others.prefix(HealthExchange.maxNodesQueried) { group.addTask { await query(node) } }
+            var results: [HealthResult] = []
+            for await result in group { results.append(result) }
+            return results
+        }
+        return [HealthResult(node: meshState.me, health: localHealth(withOutcomes: true), clockAheadSeconds: 0)]
+            + results.sorted { $0.node < $1.node }
+    }
+
+    private func query(_ node: NodeView, withOutcomes: Bool = true) async -> HealthResult {
+        guard let address = node.identity?.mesh else {
+            return HealthResult(node: node.id, problem: "its address is unknown")
+        }
+        let startedAt: UInt64
+        let response: BufferedHTTPResponse
+        do throws(TransportError) {
+            try await mesh.awaitTurn(for: Contact(node: node.id, address: address), seconds: Self.timeoutSeconds / 2)
+            startedAt = mesh_realtime_ns()
+            response = try await mesh.post(
+                withOutcomes ? Self.outcomesPath : Self.path, to: node.id, at: address, body: [],
+                limit: Self.maxResponseBytes,
+                seconds: Self.timeoutSeconds)
+        } catch { return HealthResult(node: node.id, problem: error.message) }
+        if withOutcomes, response.status == 404 { return await query(node, withOutcomes: false) }
+        let endedAt = mesh_realtime_ns()
+        guard response.status == 200, var health = JSONCoding.decode(NodeHealth.self, response.body) else {
+            let problem = response.status == 404 ? "its version does not report health" : "it answered \(response.status)"
+            return HealthResult(node: node.id, problem: problem)
+        }
+        health.revocation = nil
+        // Assume that it read its clock halfway through the exchange.
+        let midpoint = Double(startedAt) / 2 + Double(endedAt) / 2
+        return HealthResult(node: node.id, health: health, clockAheadSeconds: Double(health.at) / 1e3 - midpoint / 1e9)
+    }
+}
+
+/// The result of querying one node's health.
+struct HealthResult: Sendable, Equatable {
+    var node: NodeID
+    var health: NodeHealth?
+    /// How far its clock is ahead of this node's, accurate to half the round-trip time.
+    var clockAheadSeconds: Double?
+    /// Why the node gave no report.
+    var problem: String?
+}
+
+/// Persists the state history across restarts in `history.json`.
+struct HistoryFile: Sendable {
+    let history: StateHistory
+    private let path: String
+    private let log: Logger
+
+    /// If the file cannot be read, only the history is lost.
+    init(stateDirectory: String, log: Logger) {
+        path = stateDirectory + "/history.json"
+        self.log = log
+        let bytes = try? PublicFile.read(path, maximumBytes: 32 << 20)
+        let changes = bytes.flatMap { JSONCoding.decode([StateChange].self, $0) }
+        if bytes != nil, changes == nil { log.warnThrottled("history", "\(path) is damaged: starting a new history") }
+        history = StateHistory(changes ?? [])
+    }
+
+    func start() {
+        Task.detached {
+            while (try? await Task.sleep(for: .seconds(10))) != nil { _ = await onThread { save() } }
+        }
+    }
+
+    func save() {
+        history.save { changes in
+            do { try SecretFile.write(path, Array(JSONEncoder().encode(changes))) } catch {
+                log.warnThrottled("history", "the state history cannot be written: \(error)")
+                return false
+            }
+            return true
+        }
+    }
+}

@@ -1,0 +1,154 @@
+import API
+import Base
+import CLinux
+import Configuration
+import Gossip
+import NodeCore
+import OperatingSystem
+import Routing
+import Selection
+import Transport
+
+/// Reports quotas, shares them with other nodes, and stores their counts. `Routing` enforces them.
+package struct QuotasCapability: Capability {
+    package let node: NodeContext
+    package let service: QuotaService
+
+    package init(node: NodeContext, service: QuotaService) {
+        self.node = node
+        self.service = service
+    }
+
+    package func register(in registry: inout Registry) {
+        registry.route(
+            "quotas", .get, "/mesh/quotas", role: .viewer, handler: showQuotas,
+            .init(
+                .mesh, "Quota usage, fullest first",
+                text: "Quotas that this node has used, lent or borrowed in the current minute, day or month; 500 at most.",
+                response: .quotas))
+        registry.route(
+            "ownQuotas", .get, "/v1/quotas", role: .user, handler: showOwnQuotas,
+            .init(
+                .models, "What is left of your limits at this node",
+                text: "`window` is null for a limit on concurrent requests, and `rule` for a key's own limit.",
+                response: .ownQuotas))
+        registry.peerRoutes += [service.route(node.trust), service.ledger.monthRoute]
+        registry.metrics.append(addMetrics)
+    }
+
+    package func start() { service.start(mesh, meshState, node.trust) }
+
+    package func prepareReload(_ next: NodeConfiguration) -> () -> Void { { meshState.quotas?.replace(with: next.quotas) } }
+
+    package func stop() { service.end() }
+
+    /// Maximum number of quotas in one response.
+    private static let maxQuotas = 500
+
+    /// `GET /mesh/quotas`: quota usage at this node, fullest first.
+    private func showQuotas(_ call: HTTPCall) async {
+        await call.json(
+            JSONWriter.object { root in
+                root.field("at", Timestamp.now)
+                root.objects("quotas", service.ledger.reports(atMost: Self.maxQuotas)) { describe($1, &$0) }
+            })
+    }
+
+    /// The name of a user who is counted by an identifier.
+    private func name(ofSubject subject: String) -> String? {
+        let prefix = "user:"
+        guard subject.hasPrefix(prefix) else { return nil }
+        let person = String(subject.dropFirst(prefix.count))
+        return meshState.blocks.names.latestName(of: person)
+    }
+
+    private func describe(_ report: QuotaReport, _ writer: inout JSONWriter) {
+        let count = report.count
+        writer.field("rule", count.quota.key.rule)
+        writer.field("subject", count.quota.key.subject)
+        if let name = name(ofSubject: count.quota.key.subject) { writer.field("name", name) }
+        writer.field("unit", count.quota.key.unit.rawValue)
+        writer.field("window", count.quota.key.window.rawValue)
+        writer.field("limit", report.status.limit)
+        writer.field("remaining", report.status.remaining)
+        writer.field("taken", count.taken)
+        writer.field("borrowed", count.borrowed)
+        writer.field("lent", count.lent)
+        writer.field("resetSeconds", report.status.resetSeconds)
+        writer.field("shared", count.quota.isShared)
+    }
+
+    /// `GET /v1/quotas`: the limits that apply to the caller, used or not.
+    private func showOwnQuotas(_ call: HTTPCall) async throws(APIError) {
+        guard let caller = call.caller else { return }
+        var needs = RequestNeeds(model: "")
+        try api.admit(caller, &needs)
+        let (view, identity) = (meshState.view, caller.user.identity)
+        let keys = caller.key.map { [$0] } ?? api.keys?.list(of: identity.subject) ?? []
+        let allowances = await meshState.quotas?.allowances(
+            of: caller.user, keys: keys.filter { $0.expiresAt > needs.nowSeconds }.map { ($0.id, $0.limits.tokensPerDay) },
+            projects: api.projects?.membership(of: identity).names ?? [],
+            models: view.models.filter { view.routes[$0].map { api.mayUse($0, needs, caller) } ?? false },
+            now: mesh_realtime_ns() / 1_000_000)
+        await call.json(
+            JSONWriter.object { root in
+                root.objects("quotas", allowances ?? []) { item, allowance in
+                    item.field("rule", allowance.rule)
+                    item.field("subject", allowance.subject)
+                    item.field("key", allowance.key)
+                    item.field("models", allowance.models)
+                    item.field("unit", allowance.unit.rawValue)
+                    item.field("window", allowance.window?.rawValue)
+                    item.field("limit", allowance.status.limit)
+                    item.field("remaining", max(0, allowance.status.remaining))
+                    item.field("resetSeconds", allowance.status.resetSeconds)
+                    item.field("cachedTokenWeight", allowance.cachedTokenWeight)
+                }
+            })
+    }
+
+    /// Adds the metrics of quota rejections and of leases between nodes.
+    private func addMetrics(to page: inout MetricsPage) {
+        if let quotas = meshState.quotas {
+            page.family(
+                .counter, "meshnode_quota_refusals_total",
+                "Requests that a quota refused, by quota name; API key limits have none."
+            ) { series in
+                for refusal in quotas.refusals { series.add(["quota": refusal.rule], refusal.count) }
+            }
+        }
+        let counts = service.ledger.statistics
+        page.counter("meshnode_quota_waits_total", "Requests that waited for a lease of another node.", counts.waited)
+        page.counter("meshnode_quota_questions_total", "Lease requests sent to other nodes.", counts.questions)
+        page.counter("meshnode_quota_questions_failed_total", "Lease requests that got no reply.", counts.failures)
+        page.counter(
+            "meshnode_quota_replies_refused_total", "Lease replies rejected as invalid.", counts.refusedReplies)
+        page.counter("meshnode_quota_borrowed_total", "Requests and tokens borrowed from other nodes.", counts.borrowed)
+        page.counter("meshnode_quota_lent_total", "Requests and tokens lent to other nodes.", counts.lent)
+    }
+}
+
+extension Schema {
+    fileprivate static let ownQuotas: Schema = [
+        "quotas": [
+            [
+                "rule": .maybe(.text), "subject": .text, "key": .maybe(.text), "models": [.text],
+                "unit": .word(["requests", "tokens"]), "window": .maybe(.enumeration(QuotaKey.Window.self)),
+                "limit": .integer,
+                "remaining": .integer, "resetSeconds": .number, "cachedTokenWeight": .number,
+            ]
+        ]
+    ]
+
+    fileprivate static let quotas: Schema = [
+        "at": .time,
+        "quotas": [
+            [
+                "rule": .text, "subject": .text, "name": .optional(.text), "unit": .word(["requests", "tokens"]),
+                "window": .enumeration(QuotaKey.Window.self), "limit": .integer, "remaining": .integer, "taken": .integer,
+                "borrowed": .integer, "lent": .integer,
+                "resetSeconds": .number, "shared": .boolean,
+            ]
+        ],
+    ]
+}

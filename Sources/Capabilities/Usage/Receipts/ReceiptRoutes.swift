@@ -1,0 +1,245 @@
+import API
+import Base
+import NodeCore
+import OperatingSystem
+import Routing
+import Selection
+import Storage
+import Transport
+
+extension UsageCapability {
+    func registerReceipts(in registry: inout Registry) {
+        registry.route(
+            "receipts", .get, "/mesh/receipts", role: .viewer, handler: listReceipts,
+            .init(
+                .mesh, "Request outcomes and routing reasons, newest first", query: .receipts,
+                response: ["receipts": [.named("Receipt")]]))
+        registry.route(
+            "receipt", .get, "/mesh/receipts/{id}", role: .viewer, handler: showReceipt,
+            .init(
+                .mesh, "Get a full receipt", text: "By its own id, or by the `X-Request-Id` of its request.",
+                response: .named("Receipt")))
+        registry.route(
+            "request", .get, "/mesh/requests/{id}", role: .viewer, handler: showRequest,
+            .init(
+                .mesh, "Each involved node's record of a request",
+                text:
+                    "By its `X-Request-Id`, at its entry node or a node that ran it, which queries the others. `problem`: why one "
+                    + "returned no record. `refusal`: why the request was rejected before routing.",
+                response: .requestParts))
+    }
+
+    /// `GET /mesh/receipts?limit=N[&model=M&site=S&reason=R&outcome=O&since=T]`, newest first: the receipts in memory, then those on disk.
+    func listReceipts(_ call: HTTPCall) async throws(APIError) {
+        let (filter, limit) = try receiptFilter(call.exchange)
+        let (trails, oldest) = api.recorder.receipts.latest(limit) { filter.matches($0) }
+        var texts = await encoded(trails, whole: false)
+        if texts.count < limit, let store = recorder.receipts?.store {
+            var older = filter
+            older.below = oldest
+            do throws(StorageError) {
+                texts += try await store.list(older, limit: limit - texts.count)
+            } catch { throw storageUnavailable(error) }
+        }
+        await call.json(#"{"receipts":[\#(texts.joined(separator: ","))]}"#)
+    }
+
+    /// `GET /mesh/receipts/ID`: a full receipt, by its own ID or its request's.
+    func showReceipt(_ call: HTTPCall) async throws(APIError) {
+        let name = try pathID(
+            call, after: "/mesh/receipts/", "invalid id: expected a receipt's id or a request's X-Request-Id")
+        let id = UInt64(name)
+        if let trail = id.flatMap({ api.recorder.receipts.find(id: $0) }) ?? api.recorder.receipts.find(requestID: name) {
+            guard let text = await encoded([trail], whole: true).first else { throw APIError(unwritable: "the receipt") }
+            return await call.json(text)
+        }
+        var storedJSON: String?
+        if let store = recorder.receipts?.store {
+            do throws(StorageError) {
+                if let id { storedJSON = try await store.find(id: id) }
+                if storedJSON == nil { storedJSON = try await store.find(requestID: name) }
+            } catch { throw storageUnavailable(error) }
+        }
+        guard let storedJSON else {
+            throw APIError(
+                404, code: "receipt_not_found", parameter: "id",
+                "this node has no receipt \(name): it remembers the latest \(api.recorder.receipts.limits.count), and stores those of "
+                    + "requests that had problems")
+        }
+        await call.json(storedJSON)
+    }
+
+    /// The ID that follows `prefix` in the path.
+    ///
+    /// - Throws: 400 with `message` unless it is 1 to 64 printable ASCII characters.
+    func pathID(_ call: HTTPCall, after prefix: String, _ message: String) throws(APIError) -> String {
+        let id = String(call.path.dropFirst(prefix.count))
+        guard (1...64).contains(id.utf8.count), id.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw .invalidParameter("id", message)
+        }
+        return id
+    }
+
+    /// Encodes receipts off the event loops: a thousand receipts of fifty candidates take half a second.
+    private func encoded(_ trails: [ReceiptTrail], whole: Bool) async -> [String] {
+        let choice = meshState.choice
+        return await Task.detached { trails.compactMap { $0.receipt(choice, whole: whole).json } }.value
+    }
+
+    /// Maximum number of receipts in one response.
+    private static let maxReceipts = 1000
+
+    private func receiptFilter(_ exchange: HTTPExchange) throws(APIError) -> (ReceiptStore.Filter, limit: Int) {
+        var limit = 50
+        if let text = exchange.query("limit") {
+            guard let number = Int(text), (1...Self.maxReceipts).contains(number) else {
+                throw invalid("limit", "a number from 1 to \(Self.maxReceipts)")
+            }
+            limit = number
+        }
+        var filter = ReceiptStore.Filter()
+        for name in ["model", "site", "reason", "outcome"] {
+            guard let value = exchange.query(name) else { continue }
+            guard (1...256).contains(value.utf8.count) else { throw invalid(name, "1 to 256 bytes") }
+            switch name {
+            // Accept an alias too.
+            case "model": filter.model = meshState.view.routes[value]?.id ?? value
+            case "site": filter.site = value
+            case "reason":
+                guard RouteReason(rawValue: value) != nil else {
+                    throw invalid(name, RouteReason.allCases.map(\.rawValue).joined(separator: ", "))
+                }
+                filter.reason = value
+            default:
+                guard Receipt.outcomes.contains(value) else {
+                    throw invalid(name, Receipt.outcomes.joined(separator: ", "))
+                }
+                filter.outcome = value
+            }
+        }
+        if let text = exchange.query("since") {
+            guard let since = Self.parseTime(text, nowSeconds: wallSeconds()) else {
+                throw invalid("since", "a time such as 2026-11-25T14:00:00Z, or how long ago: 90s, 30m, 24h, 7d")
+            }
+            filter.since = since
+        }
+        return (filter, limit)
+    }
+
+    /// Parses a timestamp or an age such as `30m` into Unix time in milliseconds.
+    static func parseTime(_ text: String, nowSeconds: UInt64) -> UInt64? {
+        if let moment = Timestamp.milliseconds(text) { return moment }
+        let units: [Character: UInt64] = ["s": 1, "m": 60, "h": 3600, "d": 86_400]
+        guard let unit = text.last.flatMap({ units[$0] }), let count = UInt64(text.dropLast()), count <= 1 << 32,
+            text.first != "+"
+        else { return nil }
+        return (nowSeconds - min(nowSeconds, count * unit)) * 1000
+    }
+
+    func invalid(_ parameter: String, _ allowed: String) -> APIError {
+        .invalidParameter(parameter, "\(parameter) takes \(allowed)")
+    }
+
+    private func storageUnavailable(_ error: StorageError) -> APIError {
+        log.error("cannot read the stored receipts: \(error)")
+        return APIError(
+            503, type: "server_error", code: "storage_unavailable", "the stored receipts are temporarily unavailable",
+            retryAfterSeconds: 5)
+    }
+}
+
+extension ReceiptStore.Filter {
+    /// Whether a receipt matches, by the same rules as `ReceiptStore.list`.
+    fileprivate func matches(_ trail: ReceiptTrail) -> Bool {
+        if let model, trail.model != model { return false }
+        if let site, !trail.triedSites.contains(site) { return false }
+        if let reason, trail.reason?.rawValue != reason { return false }
+        if let outcome, Receipt.kind(ofOutcome: trail.outcome.text) != outcome { return false }
+        if let since, trail.at / 1_000_000 < since { return false }
+        return true
+    }
+}
+
+extension UsageCapability {
+    /// `GET /mesh/requests/ID`: each involved node's record of a request.
+    func showRequest(_ call: HTTPCall) async throws(APIError) {
+        let id = try pathID(call, after: "/mesh/requests/", "invalid id: expected the X-Request-Id of a response")
+        let parts: [RequestPart]
+        do throws(StorageError) {
+            parts = try await requests.parts(of: id)
+        } catch {
+            log.error("past requests cannot be looked up: \(error)")
+            throw APIError(
+                503, type: "server_error", code: "storage_unavailable", "the request history is temporarily unavailable",
+                retryAfterSeconds: 5)
+        }
+        let refusal = parts.isEmpty ? api.recorder.recent.byUser.all { $1.requestID == id }.first : nil
+        guard !parts.isEmpty || refusal != nil else {
+            throw APIError(
+                404, code: "request_not_found", parameter: "id",
+                "\(api.entry) has no record of request \(id), or it has expired: ask the node named in the response's X-Mesh-Entry"
+            )
+        }
+        await call.json(
+            JSONWriter.object { root in
+                root.field("requestId", id)
+                root.objects("parts", parts) { Self.write($1, &$0) }
+                if let refusal { root.object("refusal") { refusal.failure.write(of: refusal.user, to: &$0) } }
+            })
+    }
+
+    private static func write(_ part: RequestPart, _ writer: inout JSONWriter) {
+        writer.field("node", part.node)
+        writer.key("receipt")
+        writer.value(json: part.receipt ?? "null")
+        writer.field("problem", part.problem)
+        writer.objects("accounts", part.accounts) { item, row in
+            item.field("entry", row.entry)
+            item.field("server", row.server.flatMap { $0.isEmpty ? nil : $0 })
+            item.field("at", Timestamp.text(milliseconds: row.at))
+            item.field("user", row.user)
+            item.field("project", row.project)
+            item.field("model", row.model)
+            item.field("variant", row.variant)
+            item.field("route", row.route)
+            item.field("inputTokens", row.inputTokens)
+            item.field("outputTokens", row.outputTokens)
+            item.field("cachedTokens", row.cachedTokens)
+            item.field("firstTokenMilliseconds", row.firstTokenMilliseconds)
+            item.field("milliseconds", row.milliseconds)
+            item.field("outcome", row.outcome)
+            item.field("status", row.status)
+        }
+    }
+}
+
+extension Schema {
+    fileprivate static let requestParts: Schema = [
+        "requestId": .text, "refusal": .optional(.userFailure),
+        "parts": [
+            [
+                "node": .text, "receipt": .maybe(.named("Receipt")), "problem": .maybe(.text),
+                "accounts": [
+                    [
+                        "entry": .text, "server": .maybe(.text), "at": .time, "user": .text, "model": .text,
+                        "variant": .text,
+                        "route": .text, "inputTokens": .integer, "outputTokens": .integer, "cachedTokens": .integer,
+                        "firstTokenMilliseconds": .maybe(.integer), "milliseconds": .integer, "outcome": .text,
+                        "status": .integer,
+                    ]
+                ],
+            ]
+        ],
+    ]
+}
+
+extension [OperationDescription.Parameter] {
+    static let receipts: Self = [
+        .init(name: "limit", text: "maximum number of receipts; default 50", schema: .count(1...1000)),
+        .init(name: "model", text: "only this model"),
+        .init(name: "site", text: "only requests attempted at this site"),
+        .init(name: "reason", text: "only requests with this routing reason", schema: .enumeration(RouteReason.self)),
+        .init(name: "outcome", text: "only requests with this outcome", schema: .word(Receipt.outcomes)),
+        .init(name: "since", text: "a time such as `2026-11-25T14:00:00Z`, or how long ago: `90s`, `30m`, `24h`, `7d`"),
+    ]
+}

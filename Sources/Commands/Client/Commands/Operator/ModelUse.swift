@@ -1,0 +1,34 @@
+import Configuration
+import OperatingSystem
+
+/// The work that depends on a node's models at this moment.
+package struct ModelUse {
+    private struct Batches: Decodable {
+        struct Batch: Decodable {
+            var id: String
+            var model: String?
+            var status: String
+        }
+        var data: [Batch]
+    }
+
+    private let loads: [LoadResponse.Model]
+    private let batches: [Batches.Batch]
+
+    package init(at configuration: NodeConfiguration, _ client: NodeClient) throws(CommandFailure) {
+        let nodes = try decode(LoadResponse.self, client.get("/mesh/load")).sites
+        loads = nodes.filter { $0.site == configuration.site && $0.node == configuration.node }.flatMap(\.models)
+        batches = try decode(Batches.self, client.get("/mesh/batches")).data.filter {
+            ["validating", "in_progress"].contains($0.status)
+        }
+    }
+
+    /// Nil if nothing uses any of these names.
+    package func description(of names: Set<String>) -> String? {
+        if let batch = batches.first(where: { $0.model.map(names.contains) == true }) {
+            return "the batch \(Quoting.cut(batch.id)) is not finished"
+        }
+        let requests = loads.filter { names.contains($0.id) }.reduce(0) { $0 + $1.running + $1.waiting }
+        return requests > 0 ? "it has \(requests) \(requests == 1 ? "request" : "requests")" : nil
+    }
+}

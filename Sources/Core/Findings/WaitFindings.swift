@@ -1,0 +1,42 @@
+import API
+import Base
+import OperatingSystem
+import Routing
+
+/// The models whose users have waited clearly longer than they were told, whether or not any node knows why.
+struct WaitFindings {
+    let catalog: CatalogResponse
+    let health: HealthResponse
+    /// Seconds since 1970.
+    let now: Int64
+
+    var all: [Finding] {
+        let waits = Dictionary(grouping: health.nodes.flatMap { $0.overdueWaits ?? [] }.map(\.bounded), by: \.model)
+        return catalog.models.compactMap { model in
+            let reports = (waits[model.id] ?? []).filter { wait in model.sites.contains { $0.site == wait.site } }
+            guard let longest = reports.max(by: { $0.waitedSeconds < $1.waitedSeconds }) else { return nil }
+            return finding(longest, requests: reports.reduce(0) { $0 + $1.requests })
+        }
+    }
+
+    private func finding(_ wait: OverdueWait, requests: Int) -> Finding {
+        let waited = Lifetime.text(seconds: Int64(wait.waitedSeconds))
+        let told = wait.toldSeconds.map { ", and were told \(Lifetime.text(seconds: Int64($0)))" } ?? ""
+        let what =
+            "users of \(wait.model) have waited \(waited) with \(counted(requests, "request"))\(told); at \(wait.site), \(wait.reason)"
+        let since = Timestamp.text(seconds: max(now - Int64(wait.ageSeconds), 0))
+        var finding = Finding.fail("wait", what, advice(on: wait)).about(
+            site: wait.site, model: wait.model, since: since, alert: .usersWait)
+        finding.requests = requests
+        return finding
+    }
+
+    private func advice(on wait: OverdueWait) -> String {
+        let problems = health.nodes.filter { $0.site == wait.site }.flatMap { $0.jobProblems ?? [] }
+        let cause = problems.first { $0.model == wait.model } ?? problems.first { $0.waiting?.contains(wait.model) == true }
+        guard let cause else {
+            return "the log at \(wait.site) says more, and so do meshnode doctor and meshnode jobs there"
+        }
+        return "\(cause.what): \(cause.advice)"
+    }
+}

@@ -1,0 +1,69 @@
+import Scaling
+
+/// Determines which requests are served first when not all can run at once.
+public enum Priority: String, Sendable, CaseIterable {
+    /// A user is waiting for the response.
+    case interactive
+    /// No user is waiting: bulk work, and requests with `service_tier: "flex"`.
+    case batch
+
+    /// Who asks, if it is a user of this site.
+    package var requester: Requester { self == .batch ? .batch : .own }
+}
+
+/// The request metadata that a gate uses for admission. It contains nothing of the body.
+public struct AdmissionRequest: Sendable {
+    public var priority: Priority
+    /// The entry site and the user at that site, hashed with `key`.
+    public var entry: UInt64
+    public var user: UInt64
+    /// The project, if it has a weight of its own; otherwise 0.
+    var project: UInt64 = 0
+    /// What a token counts in the turns of the site, and of the project. A higher weight makes it count less.
+    var prices = (site: 1.0, project: 1.0)
+    /// Whether it gives way to the site's own users.
+    public var isGuest = false
+    /// Expected number of tokens, prompt and response together.
+    public var tokens: Int
+    /// When the client stops waiting for a response, in monotonic nanoseconds.
+    public var deadline: UInt64
+
+    public init(
+        priority: Priority = .interactive, entry: UInt64 = 0, user: UInt64 = 0, tokens: Int = 0, deadline: UInt64 = .max
+    ) {
+        self.priority = priority
+        self.entry = entry
+        self.user = user
+        self.tokens = tokens
+        self.deadline = deadline
+    }
+
+    /// Hashes a name. The seed differs in each process, so a user cannot choose a name that shares another user's turn.
+    public static func key(_ name: String) -> UInt64 {
+        var hasher = Hasher()
+        hasher.combine(name)
+        return UInt64(bitPattern: Int64(hasher.finalize()))
+    }
+}
+
+extension Gate {
+    /// The shares of sites, and of projects within a site, while requests queue. Any other has a weight of one.
+    public struct Weights: Sendable, Equatable {
+        public var sites: [String: Double] = [:]
+        /// The projects that are not listed have a weight of one together.
+        public var projects: [String: Double] = [:]
+
+        public init() {}
+    }
+}
+
+extension AdmissionRequest {
+    public mutating func weigh(site: String, project name: String?, by weights: Gate.Weights) {
+        func price(_ weight: Double?, among all: [String: Double]) -> Double {
+            max(all.values.max() ?? 1, 1) / (weight ?? 1)
+        }
+        let weight = name.flatMap { weights.projects[$0] }
+        if let name, weight != nil { project = Self.key(name) }
+        prices = (price(weights.sites[site], among: weights.sites), price(weight, among: weights.projects))
+    }
+}

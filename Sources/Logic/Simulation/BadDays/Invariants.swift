@@ -1,0 +1,250 @@
+import Scaling
+
+/// What must hold on a bad day. Each rule compares what a planner does with what is really the case, and returns a violation.
+struct Invariants {
+    /// How long something may go unnoticed although the scheduler is honest and the node is up: one long step, and a minute.
+    static let reactionSeconds = SimulatedSite.longStepSeconds + 60
+    /// How far a run's hours may be off.
+    private static let hoursToleranceSeconds = 2 * SimulatedSite.longStepSeconds
+    /// The longest start in which nothing goes wrong. Each of its three parts may end within a long step.
+    private static let longestStartSeconds =
+        DayScript.queueSeconds.upperBound + DayScript.setupSeconds.upperBound + DayScript.loadSeconds.upperBound
+        + 3 * SimulatedSite.longStepSeconds
+    /// A model's load, its turn of twice that, and its end.
+    static let longestTurnSeconds =
+        3 * (DayScript.loadSeconds.upperBound + SimulatedSite.longStepSeconds) + reactionSeconds
+    /// What the manual allows after a failed job, and after a rejected submission.
+    private static let longestPauseSeconds = 3600.0
+    private static let rejectionPauseSeconds = 300.0
+
+    /// Since when listings have been honest, and all nodes up and in touch.
+    private var calmSince = 0.0
+    /// When a job last failed, a submission was last rejected, and one was last rejected for a limit.
+    private var failedAt = -Double.infinity
+    private var rejectedAt = -Double.infinity
+    private var limitedAt = -Double.infinity
+    /// Whether a node could not follow a start, and so may have measured it wrongly.
+    private var hasMissedStart = false
+    /// Since when each condition has held that must not last.
+    private var since: [String: Double] = [:]
+    /// For each node: the day of its budget, and the node-seconds that only guests have used on it.
+    private var guestUse: [(day: Int, seconds: Double)]
+    private var ownRequestAt = -Double.infinity
+    private var waits = WaitRules()
+    private var gpus = GPURules()
+
+    init(nodes: Int) { guestUse = Array(repeating: (0, 0), count: nodes) }
+
+    // MARK: Decisions
+
+    mutating func before(_ directive: Planner.Directive, at node: Int, in site: SimulatedSite) -> String? {
+        switch directive {
+        case .submit: return doubling(at: node, in: site)
+        case .cancel: return nil
+        case .report(let event, let record, let reason):
+            if event == .failed { noteFailure(of: record, in: site) }
+            guard let job = site.scheduler.jobs.first(where: { $0.name == record.name }) else { return nil }
+            if event == .failed, job.hasServed, !record.hasAttached {
+                return "the log of job \(job.id) is quoted after prompts"
+            }
+            return isGivenUp(job, by: event, in: site) ? "healthy job \(job.id) is \(event.rawValue): \(reason)" : nil
+        }
+    }
+
+    private mutating func noteFailure(of record: Job, in site: SimulatedSite) {
+        if record.id != nil {
+            failedAt = site.now
+        } else if record.detail?.hasSuffix("limit") != true {
+            rejectedAt = site.now
+        } else {
+            limitedAt = site.now
+        }
+    }
+
+    /// No healthy server is given up, unless enough others answer.
+    private func isGivenUp(_ job: SimulatedJob, by event: Planner.Event, in site: SimulatedSite) -> Bool {
+        guard job.isServing else { return false }
+        if event == .failed || event == .ended { return true }
+        guard event == .released, !site.isUseless(job) else { return false }
+        let others = site.scheduler.jobs.count { other in
+            guard other.id != job.id, other.hasServed else { return false }
+            // What the other node has published is a step old.
+            return other.node == job.node ? other.isServing : !other.hasEnded
+        }
+        let hasOtherOwner = others > 0 && site.nodes.count > 1
+        return others < neededServers(in: site) && !hasOtherOwner
+    }
+
+    /// The servers that the site needs in any case.
+    private func neededServers(in site: SimulatedSite) -> Int {
+        let hasBudget = site.script.settings.guestBudget.nodeHours != nil
+        let isUsed = site.sessions.contains {
+            ($0.requester == .own || !hasBudget) && !gpus.keepsFailing($0.model, in: site)
+        }
+        let isPinned = site.pinnedModels.contains { !gpus.keepsFailing($0, in: site) }
+        return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed || isPinned ? 1 : 0)
+    }
+
+    /// No job is submitted beside enough others that are good for a long time yet.
+    private func doubling(at node: Int, in site: SimulatedSite) -> String? {
+        guard let planner = site.nodes[node].planner else { return nil }
+        let isInTouch = isCalm(site) && site.now - calmSince > Self.reactionSeconds
+        let good = site.scheduler.jobs.filter { job in
+            let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime && !hasMissedStart
+            guard job.isUsable, !job.servers.hasFailedStart, isYoung, job.node == node || isInTouch else { return false }
+            // A job that the planner has given up is cancelled as soon as the scheduler allows.
+            guard let record = site.nodes[job.node].job(named: job.name), record.release == nil else { return false }
+            // Without an id, and missing from listings, a job cannot be told from one that never arrived.
+            if record.hasEnded, job.isUnconfirmed { return false }
+            // A late listing may still show it suspended, or its last run's end.
+            return job.version.includes(site.version)
+                && (isInTouch || job.runs == 0
+                    || record.state != .suspended
+                        && record.state != .ending && !record.hasEnded)
+        }
+        let wanted = planner.wantedServers(now: site.time(at: node)).count
+        return good.count < wanted ? nil : "a job is submitted beside \(good.map(\.id)), and \(wanted) are wanted"
+    }
+
+    /// A pinned model never makes room, except with a second server.
+    func release(of model: Int, reason: String, at node: Int, in site: SimulatedSite) -> String? {
+        site.pinnedModels.contains(model) && reason.hasPrefix("it makes room") && !site.isAnswering(model: model)
+            ? "pinned model \(model) is evicted" : nil
+    }
+
+    // MARK: States
+
+    private func isCalm(_ site: SimulatedSite) -> Bool {
+        site.scheduler.isHonest(now: site.now) && site.nodes.allSatisfy { $0.planner != nil }
+            && !site.scheduler.has(.partition, now: site.now)
+    }
+
+    mutating func afterStep(of seconds: Double, in site: SimulatedSite) -> String? {
+        let isCalm = isCalm(site)
+        if !isCalm {
+            calmSince = site.now
+            if site.scheduler.jobs.contains(where: { !$0.hasEnded && !$0.hasServed }) { hasMissedStart = true }
+        }
+        // Nothing tells a wait for the site's own hosts from a long queue.
+        if site.scheduler.has(.fullPartition, now: site.now), site.scheduler.jobs.contains(where: { $0.state == .queued }) {
+            hasMissedStart = true
+        }
+        gpus.observe(site)
+        if let violation = waits.afterStep(in: site) { return violation }
+        var conditions: [String: Double] = [:]
+        for (condition, limit) in isCalm ? lastingConditions(in: site) : [] {
+            let began = since[condition] ?? site.now
+            if site.now - began > limit { return "for \(Int(site.now - began)) s, \(condition)" }
+            conditions[condition] = began
+        }
+        since = conditions
+        return hours(in: site) ?? estimates(in: site) ?? budget(seconds: seconds, in: site) ?? overbooking(in: site)
+    }
+
+    private func overbooking(in site: SimulatedSite) -> String? {
+        site.scheduler.jobs.lazy.compactMap { job in
+            job.servers.overbookedGPU.map { "GPU \($0) of job \(job.id) is overbooked" }
+        }.first
+    }
+
+    /// After the last fault, no model of the site's own users starves.
+    private func lastingConditionsOfTenants(in site: SimulatedSite) -> [(String, Double)] {
+        guard site.now > DayScript.calmAt else { return [] }
+        guard site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) else { return [] }
+        let wanted = Set(site.sessions.filter { $0.requester == .own }.map(\.model) + site.pinnedModels).filter {
+            !gpus.keepsFailing($0, in: site)
+        }
+        let limit = 3 * Self.longestStartSeconds + Double(wanted.count) * Self.longestTurnSeconds
+        return wanted.filter { !site.isAnswering(model: $0) }.map { ("model \($0) has no turn", limit) }
+    }
+
+    /// What is wrong now, each with the seconds for which that may last.
+    private func lastingConditions(in site: SimulatedSite) -> [(String, Double)] {
+        var conditions =
+            site.script.tenants.isEmpty ? [] : lastingConditionsOfTenants(in: site) + gpus.lastingConditions(in: site)
+        for job in site.scheduler.jobs where !job.hasEnded && !job.isEnding {
+            let record = site.nodes[job.node].job(named: job.name)
+            if record?.hasEnded ?? true {
+                // Without jobs on record, listings are ten minutes apart.
+                conditions.append(("job \(job.id) is on no record", 600 + Self.reactionSeconds))
+            } else if record?.release != nil || job.state == .queued && job.cause == .launchFailed {
+                conditions.append(("job \(job.id) is of no use, and is not cancelled", Self.reactionSeconds))
+            } else if job.isSuspended || job.state == .queued && [.held, .unrunnable].contains(job.cause) {
+                let isReported = problems(at: job.node, in: site).contains { $0.job == job.name }
+                if !isReported { conditions.append(("no finding names job \(job.id)", Self.reactionSeconds)) }
+            }
+        }
+        let needed = neededServers(in: site)
+        guard needed > 0, !site.nodes.indices.contains(where: { !site.openServers(at: $0).isEmpty }) else {
+            return conditions
+        }
+        if !site.scheduler.jobs.contains(where: { $0.isUsable || $0.process == .hung }), !mayPause(in: site) {
+            conditions.append(("a server is needed, and no job is on its way", 2 * Self.reactionSeconds))
+        }
+        if site.now > DayScript.calmAt, site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) {
+            conditions.append(("a server is needed, none answers, and no finding says why", 3 * Self.longestStartSeconds))
+        }
+        return conditions
+    }
+
+    private func problems(at node: Int, in site: SimulatedSite) -> [JobProblem] {
+        site.nodes[node].planner?.problems(now: site.time(at: node)) ?? []
+    }
+
+    /// Whether a failure, or a limit that still applies, explains that nothing is submitted.
+    private func mayPause(in site: SimulatedSite) -> Bool {
+        let isAtLimit = site.scheduler.has(.submitLimit, now: site.now) && site.scheduler.jobs.contains { !$0.hasEnded }
+        let isPaused = site.nodes.indices.contains { site.nodes[$0].planner?.memory.backoff.until ?? 0 > site.time(at: $0) }
+        let isFull = site.scheduler.jobs.count(where: \.isSuspended) >= 2 * site.script.settings.servers.max
+        // Nothing shows a node that an administrator has lifted a limit.
+        let refusedAt = site.scheduler.has(.submitLimit, now: site.now) ? rejectedAt : max(rejectedAt, limitedAt)
+        let hasCause = site.now - failedAt <= Self.longestPauseSeconds || site.now - refusedAt <= Self.rejectionPauseSeconds
+        return isAtLimit || isFull || isPaused && hasCause
+    }
+
+    /// No hour counts twice, and those of a job whose end was listed are the scheduler's.
+    private func hours(in site: SimulatedSite) -> String? {
+        for job in site.scheduler.jobs where job.runs > 0 {
+            guard let record = site.nodes[job.node].job(named: job.name) else { continue }
+            let counted = record.hours.nodes * 3600 / Double(site.script.nodesPerJob)
+            let isFinal = job.hasEnded && record.hasEnded && record.id != nil && site.now - calmSince > 600 && job.runs == 1
+            // A scheduler forgets a run when it requeues the job.
+            let isForgotten = job.requeuedAt ?? .infinity <= calmSince
+            let isBlind = site.now - calmSince <= Self.reactionSeconds
+            let tolerance = Double(job.runs) * Self.hoursToleranceSeconds
+            let isTooLow = isFinal && !isForgotten && counted < job.totalSeconds - tolerance
+            if !isBlind, counted > job.totalSeconds + tolerance || isTooLow {
+                return "job \(job.id) has run \(Int(job.totalSeconds)) s, and \(Int(counted)) s are counted"
+            }
+            let gpuHours = record.hours.nodes * Double(ListingPrinter.gpusPerNode)
+            if (record.hours.gpus - gpuHours).magnitude > 0.001 { return "job \(job.id) has \(record.hours.gpus) GPU-hours" }
+        }
+        return nil
+    }
+
+    /// Holds, reservations, limits and suspensions do not become estimates.
+    private func estimates(in site: SimulatedSite) -> String? {
+        guard !hasMissedStart, let seconds = site.nodes.compactMap({ $0.planner?.startSeconds }).max() else { return nil }
+        return seconds > Self.longestStartSeconds ? "a start is expected to take \(Int(seconds)) s" : nil
+    }
+
+    /// Servers that answer only guests stay within the guests' budget.
+    private mutating func budget(seconds: Double, in site: SimulatedSite) -> String? {
+        let settings = site.script.settings
+        guard let budget = settings.guestBudget.nodeHours else { return nil }
+        let sessions = site.sessions
+        if sessions.contains(where: { $0.requester == .own }) { ownRequestAt = site.now }
+        let isForGuests =
+            !sessions.isEmpty && site.now - ownRequestAt > max(settings.idleSeconds, 300) + Self.reactionSeconds
+        for node in site.nodes.indices {
+            let day = Int(site.calendarTime / 86_400)
+            if day > guestUse[node].day { guestUse[node] = (day, 0) }
+            guard isForGuests else { continue }
+            guestUse[node].seconds += seconds * Double(site.openServers(at: node).count * site.script.nodesPerJob)
+            if guestUse[node].seconds > budget * 3600 + Self.reactionSeconds {
+                return "guests have had \(Int(guestUse[node].seconds)) node-seconds of \(Int(budget * 3600))"
+            }
+        }
+        return nil
+    }
+}
