@@ -1,4 +1,5 @@
 import API
+import Base
 import Configuration
 
 /// What a client is configured to use: a node, a model, and the model's capabilities.

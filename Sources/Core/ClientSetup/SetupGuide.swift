@@ -1,4 +1,5 @@
 import API
+import Base
 import Configuration
 
 /// The steps by which a user sets up a client by hand, on a machine without `meshnode`. The settings are those of `Client`.
@@ -244,14 +245,10 @@ extension SetupGuide.Shell {
 
     /// Other sites choose their models' names, so a name must not be able to end the quotes.
     fileprivate func quoted(_ text: String) -> String {
+        if self == .posix { return shellQuoted(text) }
         // PowerShell also takes typographic single quotes for quotes.
         let quotes = "'\u{2018}\u{2019}\u{201A}\u{201B}".unicodeScalars
-        let escaped = text.unicodeScalars.map { scalar in
-            switch self {
-            case .posix: scalar == "'" ? #"'\''"# : "\(scalar)"
-            case .powershell: quotes.contains(scalar) ? "\(scalar)\(scalar)" : "\(scalar)"
-            }
-        }
+        let escaped = text.unicodeScalars.map { quotes.contains($0) ? "\($0)\($0)" : "\($0)" }
         return "'\(escaped.joined())'"
     }
 

@@ -1,4 +1,5 @@
 import Backends
+import Base
 import CLinux
 import Client
 import ClientSetup

@@ -20,6 +20,24 @@ public func percentEncoded(_ text: String) -> String {
     return encoded
 }
 
+/// Text in single quotes, as one word of a POSIX shell.
+public func shellQuoted(_ text: String) -> String {
+    // Iterate over scalars, because a character may combine a quote with an accent.
+    let escaped = text.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }
+    return "'\(escaped.joined())'"
+}
+
+/// Like `shellQuoted`, but text stays as it is if it has no character that a shell would act on.
+public func shellWord(_ text: String) -> String {
+    let isPlain = text.utf8.allSatisfy { byte in
+        switch byte {
+        case 48...57, 65...90, 97...122: true
+        default: "%+,-./:=@_".utf8.contains(byte)
+        }
+    }
+    return isPlain ? text : shellQuoted(text)
+}
+
 /// Text for the value of a label in Prometheus' text format.
 public func prometheusEscaped(_ value: String) -> String {
     guard value.utf8.contains(where: { $0 == 0x22 || $0 == 0x5C || $0 == 0x0A }) else { return value }

@@ -2,11 +2,6 @@ import Base
 import LocalModels
 import Scaling
 
-/// Quotes a text as one word of a POSIX shell.
-func shellQuoted(_ text: String) -> String {
-    "'" + text.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
-}
-
 /// Runs commands on a cluster's login node.
 ///
 /// They go to the standard input of `sh`. So it makes no difference whether a prefix passes its arguments on as they are or joins them for another

@@ -1,3 +1,4 @@
+import Base
 import ClientSetup
 import Gossip
 import OperatingSystem

@@ -1,3 +1,4 @@
+import Base
 import Configuration
 
 /// A value in the configuration of a client or a node, before it is written as JSON, TOML or YAML.
@@ -111,19 +112,4 @@ package enum VariableSettings {
         guard case .text(let text) = value else { return value.inline }
         return shellWord(text)
     }
-
-    fileprivate static func isPlain(_ byte: UInt8) -> Bool {
-        switch byte {
-        case 0x30...0x39, 0x41...0x5A, 0x61...0x7A: true
-        default: "%+,-./:=@_".utf8.contains(byte)
-        }
-    }
 }
-
-/// Quotes text for a POSIX shell only if it has characters that the shell would act on.
-package func shellWord(_ text: String) -> String {
-    text.utf8.allSatisfy(VariableSettings.isPlain) ? text : shellQuoted(text)
-}
-
-/// Single-quotes text for a POSIX shell.
-package func shellQuoted(_ text: String) -> String { "'\(text.replacing("'", with: "'\\''"))'" }

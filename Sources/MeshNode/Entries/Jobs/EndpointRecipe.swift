@@ -1,4 +1,5 @@
 import Backends
+import Base
 import Client
 import ClientSetup
 import Configuration

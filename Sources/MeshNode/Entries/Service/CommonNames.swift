@@ -1,4 +1,5 @@
 import Backends
+import Base
 import ClientSetup
 import Configuration
 import OperatingSystem
