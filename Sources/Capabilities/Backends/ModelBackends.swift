@@ -168,7 +168,7 @@ package struct ModelBackends: Sendable {
             settings.idleLifetime = min(settings.idleLifetime, 2 * nanoseconds(configuration.timeouts.linkKeepAliveSeconds))
         }
         let upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), securedBy: tls?.source ?? TLSSource(nil),
+            target: HostAndPort(host: address.host, port: address.port), securedBy: tls?.source ?? TLSSource(nil),
             settings: settings,
             dialPath: dialPath)
         // Request paths include their own /v1.

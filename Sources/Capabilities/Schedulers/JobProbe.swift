@@ -3,6 +3,7 @@ import Configuration
 import Glibc
 import LocalModels
 import Scaling
+import Transport
 import Trust
 
 /// Runs a real job without a token. It runs `setup`, looks for the server's program, and tries to reach the mesh port. It loads no model.

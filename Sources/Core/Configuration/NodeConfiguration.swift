@@ -1,5 +1,6 @@
 import Gossip
 import Selection
+import Transport
 
 /// The configuration of one node of a site, for `meshnode serve --config node.json5`. See docs/reference/configuration.md.
 package struct NodeConfiguration: Equatable, Sendable {

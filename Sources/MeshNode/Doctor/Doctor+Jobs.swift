@@ -9,6 +9,7 @@ import LocalModels
 import OperatingSystem
 import Scaling
 import Schedulers
+import Transport
 
 extension NodeConfiguration {
     /// Where compute nodes reach the mesh port by default; nil if its port changes with each start.

@@ -27,7 +27,8 @@ extension Doctor {
                 await worker.run { context -> [String] in
                     let (waiter, deadline) = (RequestCancellation(loop: context.loop), context.loop.now + 10_000_000_000)
                     return
-                        ((try? await Resolver.shared.resolve(HostPort(host: host, port: 0), for: waiter, deadline: deadline))
+                        ((try? await Resolver.shared.resolve(
+                            HostAndPort(host: host, port: 0), for: waiter, deadline: deadline))
                         ?? []).map(\.host)
                 }
             }
@@ -104,9 +105,9 @@ extension Doctor {
     }
 
     /// The address at which this machine reaches its own listener.
-    private static func target(_ address: ListenAddress) -> HostPort {
+    private static func target(_ address: ListenAddress) -> HostAndPort {
         let host = address.isWildcard ? (address.address.contains(":") ? "::1" : "127.0.0.1") : address.address
-        return HostPort(host: host, port: UInt16(clamping: address.port))
+        return HostAndPort(host: host, port: address.port)
     }
 
     /// Identifies the node whose API listens on the address. Its certificate is not verified, because the response is used only for its name.

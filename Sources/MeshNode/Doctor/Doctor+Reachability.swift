@@ -88,7 +88,7 @@ extension Doctor {
     ) -> [Result<MeshProbe.Report, TransportError>] {
         let probes = addresses.map { address in
             MeshProbe(
-                upstream: links.upstream(at: HostPort(host: address.host, port: UInt16(clamping: address.port))),
+                upstream: links.upstream(at: address),
                 port: configuration.listen.mesh.port)
         }
         return Blocking.run {

@@ -40,7 +40,7 @@ struct FirewallRequest: Encodable {
     init(_ configuration: NodeConfiguration) {
         proxy = configuration.proxy.flatMap { proxy in
             WebAddress(proxy.url).map {
-                HTTPProxy(address: HostPort(host: $0.host, port: UInt16(clamping: $0.port)), bypass: proxy.bypass)
+                HTTPProxy(address: HostAndPort(host: $0.host, port: $0.port), bypass: proxy.bypass)
             }
         }
         if let proxy {

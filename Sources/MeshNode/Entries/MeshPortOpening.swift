@@ -3,6 +3,7 @@ import ClientSetup
 import Configuration
 import Glibc
 import OperatingSystem
+import Transport
 
 /// Moves a mesh port from loopback to all addresses, so that compute nodes or other sites reach it.
 enum MeshPortOpening {

@@ -4,6 +4,7 @@ import Configuration
 import Federation
 import NodeCore
 import OperatingSystem
+import Transport
 import Trust
 
 /// Sets up the first node of a federation, which admits the others.

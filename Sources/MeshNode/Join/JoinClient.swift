@@ -74,7 +74,7 @@ struct JoinClient: Sendable {
     }
 
     private static func upstream(of token: InviteToken, proxy: HTTPProxy?) throws(JoinFailure) -> Upstream {
-        guard let target = HostPort(token.address) else {
+        guard let target = HostAndPort(token.address) else {
             throw JoinFailure("invalid address \(Quoting.excerpt(token.address)) in the invitation: expected HOST:PORT")
         }
         return Upstream(

@@ -4,6 +4,7 @@ import ClientSetup
 import Configuration
 import NodeCore
 import OperatingSystem
+import Transport
 import Trust
 
 /// `meshnode hostname NAME`: certifies a node for another name, and advertises it.

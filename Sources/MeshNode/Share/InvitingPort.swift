@@ -2,6 +2,7 @@ import Client
 import Configuration
 import Federation
 import OperatingSystem
+import Transport
 import Trust
 
 /// The mesh port of a node of `share` that invites a site. It begins on loopback, where no guest reaches it.

@@ -3,6 +3,7 @@ import ClientSetup
 import Configuration
 import Glibc
 import OperatingSystem
+import Transport
 
 /// The names by which other machines of the network may know this one.
 enum MachineNames {

@@ -4,6 +4,7 @@ import Configuration
 import Glibc
 import NodeCore
 import OperatingSystem
+import Transport
 import Trust
 
 /// The first `meshnode share`: founds a federation of one, and writes its node. An interrupted setup can be run again.

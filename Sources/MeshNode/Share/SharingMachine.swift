@@ -6,6 +6,7 @@ import Configuration
 import Glibc
 import OperatingSystem
 import Storage
+import Transport
 import Trust
 
 /// The machine on which `share` runs: a group's own, or a login node that strangers use too.

@@ -3,6 +3,7 @@ import ClientSetup
 import Configuration
 import NodeCore
 import OperatingSystem
+import Transport
 import Trust
 
 /// Gives a restored node this machine's addresses in place of its former machine's. A name that leads here stays.

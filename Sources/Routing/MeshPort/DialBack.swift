@@ -70,17 +70,17 @@ public final class DialBack: Sendable {
     ///   - record: the mesh URL in the node's signed record.
     ///   - source: the source address of its connection.
     ///   - port: the port that it claims to listen on.
-    static func target(record: String?, source: SocketAddress?, port: Int?) -> HostPort? {
+    static func target(record: String?, source: SocketAddress?, port: Int?) -> HostAndPort? {
         if let record {
             let bare = record.hasPrefix("https://") ? String(record.dropFirst(8)) : record
-            return HostPort(bare.hasSuffix("/") ? String(bare.dropLast()) : bare)
+            return HostAndPort(bare.hasSuffix("/") ? String(bare.dropLast()) : bare)
         }
         guard let source, let port, let number = UInt16(exactly: port), number > 0 else { return nil }
-        return HostPort(host: source.host, port: number)
+        return HostAndPort(host: source.host, port: number)
     }
 
     /// Performs a TLS handshake with `target` and checks the peer's identity.
-    func dial(_ target: HostPort, expecting node: NodeID, _ worker: WorkerContext) async -> Result {
+    func dial(_ target: HostAndPort, expecting node: NodeID, _ worker: WorkerContext) async -> Result {
         let respondAt = mesh_monotonic_ns() &+ limits.timeout &+ Self.reserve
         if await reaches(node, at: target, worker.pool) { return .reached }
         let now = mesh_monotonic_ns()
@@ -91,7 +91,7 @@ public final class DialBack: Sendable {
     /// Margin after the timeout by which every attempt has ended, in nanoseconds.
     private static let reserve: UInt64 = 250_000_000
 
-    private func reaches(_ node: NodeID, at target: HostPort, _ pool: ConnectionPool) async -> Bool {
+    private func reaches(_ node: NodeID, at target: HostAndPort, _ pool: ConnectionPool) async -> Bool {
         var settings = Upstream.Settings()
         settings.connectTimeout = limits.timeout
         let upstream = Upstream(target: target, securedBy: secured, settings: settings, dialPath: dialPath(target.host))

@@ -60,7 +60,7 @@ final class SpanRecorder {
         span.set("gen_ai.request.model", model.id)
         if case .server(let server) = model.backend {
             span.set("server.address", server.upstream.target.host)
-            span.set("server.port", Int(server.upstream.target.port))
+            span.set("server.port", server.upstream.target.port)
         }
         if tap.hasResponse {
             let reportedUsage = tap.reportedUsage

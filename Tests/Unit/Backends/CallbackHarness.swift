@@ -44,7 +44,7 @@ struct CallbackNode {
             await worker.serve(socket, service)
         }
         client.start()
-        upstream = Upstream(target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil)
+        upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: socket.address.port), tls: nil)
     }
 
     func stop() { for worker in workers + [client] { worker.stop() } }

@@ -13,7 +13,7 @@ struct Harness {
         server = try SimulatedServer.start(settings)
         client = try Worker(index: 0)
         client.start()
-        upstream = Upstream(target: HostPort(host: "127.0.0.1", port: server.address.port), tls: nil)
+        upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: server.address.port), tls: nil)
     }
 
     func stop() async {

@@ -7,7 +7,7 @@ import Transport
 
 @Suite struct SpareConnectionsTests {
     private func link(roundTrip: UInt64 = 100_000_000, usedAt: UInt64 = 1, slots: Int = 500) -> MeshLink {
-        let upstream = Upstream(target: HostPort(host: "h", port: 1), tls: nil)
+        let upstream = Upstream(target: HostAndPort(host: "h", port: 1), tls: nil)
         upstream.link.recordRoundTrip(nanoseconds: roundTrip)
         upstream.link.recordRoundTrip(nanoseconds: 900_000_000)
         upstream.link.recordUse(now: usedAt)

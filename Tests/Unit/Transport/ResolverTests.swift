@@ -23,7 +23,7 @@ import Testing
     private func resolve(_ host: String, _ resolver: Resolver, _ worker: Worker, milliseconds: UInt64) async -> String? {
         await worker.run { context in
             let (client, deadline) = (RequestCancellation(loop: context.loop), context.loop.now + milliseconds * 1_000_000)
-            return try? await resolver.resolve(HostPort(host: host, port: 1), for: client, deadline: deadline).first?.host
+            return try? await resolver.resolve(HostAndPort(host: host, port: 1), for: client, deadline: deadline).first?.host
         }
     }
 

@@ -249,9 +249,9 @@ struct CallbackAddress {
         guard parts.count >= 3, parts[0] == "https:" || parts[0] == "http:", !parts[2].isEmpty else { return nil }
         scheme = parts[0] == "https:" ? "https" : "http"
         let authority = String(parts[2])
-        if let target = HostPort(authority) {
+        if let target = HostAndPort(authority) {
             host = target.host
-            port = Int(target.port)
+            port = target.port
         } else {
             host = authority
             port = scheme == "https" ? 443 : 80

@@ -100,7 +100,7 @@ package struct DepartureNotice: Codable, Sendable {
         let proxy = try? configuration.proxy?.httpProxy()
         // A node saves its latest peers only when it stops, which was after the notice was written.
         let latest = KnownPeers.lastAlive(in: StateDirectory.folder(ofFormer: federation, in: configuration.stateDirectory))
-        let attempts = (addresses + latest).uniqued.prefix(Self.maxAddresses).compactMap { HostPort($0) }.map { address in
+        let attempts = (addresses + latest).uniqued.prefix(Self.maxAddresses).compactMap { HostAndPort($0) }.map { address in
             Task { await send(to: address, through: proxy, on: worker).map { "\(address): \($0)" } }
         }
         var problems: [String] = []
@@ -114,7 +114,7 @@ package struct DepartureNotice: Codable, Sendable {
         return problems.first ?? "the address of none of its nodes is known"
     }
 
-    private func send(to address: HostPort, through proxy: HTTPProxy?, on worker: Worker) async -> String? {
+    private func send(to address: HostAndPort, through proxy: HTTPProxy?, on worker: Worker) async -> String? {
         await worker.run { context in
             do throws(TransportError) {
                 let upstream = Upstream(

@@ -40,7 +40,7 @@ package struct Recovery: Sendable {
     }
 
     /// Mesh ports to contact: seeds, relays, and the nodes known before this start.
-    let addresses: [HostPort]
+    let addresses: [HostAndPort]
     package let dialPath: @Sendable (String) -> DialPath
     let renewalDays: Int
     package let stateDirectory: String
@@ -52,9 +52,7 @@ package struct Recovery: Sendable {
             configuration.seeds + (configuration.outbound?.carriers ?? [])
             + remembered.compactMap { HostAndPort(meshURL: $0) ?? HostAndPort($0) }
         var visited: Set<String> = []
-        addresses = known.filter { visited.insert($0.description).inserted }.map {
-            HostPort(host: $0.host, port: UInt16(clamping: $0.port))
-        }
+        addresses = known.filter { visited.insert($0.description).inserted }
         self.dialPath = dialPath
         renewalDays = configuration.trust.renewAfterExpiryDays
         stateDirectory = configuration.stateDirectory
@@ -68,7 +66,7 @@ package struct Recovery: Sendable {
     }
 
     /// Sends this node's message to one address.
-    func send(to address: HostPort, as identity: IdentityFiles.Identity, request: CertificateRequest?, on worker: Worker)
+    func send(to address: HostAndPort, as identity: IdentityFiles.Identity, request: CertificateRequest?, on worker: Worker)
         async -> Result<Response, RenewalFailure>
     {
         let message = Message(

@@ -164,9 +164,7 @@ extension TrustService {
     private func obtainCertificateAfterExpiry(_ request: CertificateRequest, _ key: PrivateKey) async throws(RenewalFailure)
         -> String
     {
-        let authorities = otherAuthorities.addresses.shuffled().compactMap {
-            HostAndPort(meshURL: $0).flatMap { HostPort($0.description) }
-        }
+        let authorities = otherAuthorities.addresses.shuffled().compactMap { HostAndPort(meshURL: $0) }
         let addresses = authorities + recovery.addresses.filter { !authorities.contains($0) }
         var reasons: [String] = []
         for address in addresses.prefix(4) + addresses.dropFirst(4).shuffled().prefix(4) {

@@ -166,7 +166,7 @@ package actor TrustService {
         }
     }
 
-    func recover(at address: HostPort, request: CertificateRequest?) async -> Result<Recovery.Response, RenewalFailure> {
+    func recover(at address: HostAndPort, request: CertificateRequest?) async -> Result<Recovery.Response, RenewalFailure> {
         let result = await recovery.send(to: address, as: trust.current, request: request, on: workers[0])
         if case .success(let response) = result {
             trust.clocks.note(me, aheadSeconds: Double(PeerGate.now) - Double(response.at))

@@ -67,7 +67,7 @@ struct AttachedServer {
 
     init(name: String, key: String?, of entry: JobModelEntry, host: any ServerHost, log: Logger) {
         let connections = AttachedConnections()
-        let upstream = Upstream(target: HostPort(host: "localhost", port: 80), tls: nil, dialPath: .over(connections))
+        let upstream = Upstream(target: HostAndPort(host: "localhost", port: 80), tls: nil, dialPath: .over(connections))
         let server = InferenceServer(
             upstream: upstream, basePath: "", credential: key.map { Credential(fixed: $0) }
         ) { [id = entry.model.id] in

@@ -3,6 +3,7 @@ import Base
 import CJobFiles
 import Configuration
 import Scaling
+import Transport
 
 /// How a job finds its node and knows it.
 struct NodeContact: Sendable {

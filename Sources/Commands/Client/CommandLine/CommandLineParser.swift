@@ -1,6 +1,7 @@
 import Configuration
 import Glibc
 import OperatingSystem
+import Transport
 
 /// Parses the command line against the command table. Secrets are never passed as arguments, because other users could read them.
 ///

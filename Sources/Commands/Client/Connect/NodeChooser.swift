@@ -193,7 +193,7 @@ final class NodeChooser {
         let login = parts.dropLast().flatMap { $0.split(separator: ":", maxSplits: 1) }.compactMap { decodePercent($0.utf8) }
         let bypass = (variable("NO_PROXY") ?? "").split { $0 == "," || $0 == " " }.flatMap { ["\($0)", ".\($0)"] }
         return HTTPProxy(
-            address: HostPort(host: proxy.host, port: UInt16(proxy.port)),
+            address: HostAndPort(host: proxy.host, port: proxy.port),
             credentials: login.count == 2 ? HTTPProxy.Credentials(user: login[0], password: login[1]) : nil,
             bypass: HTTPProxy.Bypass.loopback + bypass.compactMap(HTTPProxy.Bypass.init)
         ).dialPath(to: address.host)
@@ -233,7 +233,7 @@ final class EntryNode {
         settings.connectTimeout = Self.probeTimeoutNanoseconds
         settings.idleConnections = 16
         upstream = Upstream(
-            target: HostPort(host: address.host, port: UInt16(address.port)), tls: tls, settings: settings,
+            target: HostAndPort(host: address.host, port: address.port), tls: tls, settings: settings,
             dialPath: dialPath)
     }
 

@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Glibc
 import OperatingSystem
+import Transport
 import Trust
 
 /// A node that is set up on this machine, and whose operator's token the caller can read.

@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Selection
+import Transport
 
 /// A position in a configuration file from which a typed value is read.
 ///

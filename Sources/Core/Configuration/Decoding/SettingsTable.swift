@@ -1,5 +1,6 @@
 import OperatingSystem
 import Selection
+import Transport
 
 /// An object of a node's configuration whose settings are each declared once, in `visit`.
 package protocol ConfigurationSection: Equatable {

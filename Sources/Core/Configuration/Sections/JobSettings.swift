@@ -1,6 +1,7 @@
 import Base
 import Glibc
 import Scaling
+import Transport
 
 /// Servers that run as jobs of a scheduler, and attach themselves to the node.
 package struct JobBackend: Equatable, Sendable {

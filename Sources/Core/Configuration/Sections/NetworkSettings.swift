@@ -98,7 +98,7 @@ package struct ProxyConfiguration: Equatable, Sendable {
             credentials = HTTPProxy.Credentials(user: try secret(userFile), password: try secret(passwordFile))
         }
         return HTTPProxy(
-            address: HostPort(host: address.host, port: UInt16(address.port)), credentials: credentials, bypass: bypass)
+            address: HostAndPort(host: address.host, port: address.port), credentials: credentials, bypass: bypass)
     }
 
     private func secret(_ path: String) throws(CommandFailure) -> String {

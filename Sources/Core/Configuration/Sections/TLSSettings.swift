@@ -1,3 +1,4 @@
+import Transport
 import Trust
 
 /// The API port's certificate: from files that something else renews, or issued by the node itself.

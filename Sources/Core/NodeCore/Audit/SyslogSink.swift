@@ -87,7 +87,7 @@ package actor SyslogSender {
     package nonisolated let loop: Loop
     package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
 
-    private let target: HostPort
+    private let target: HostAndPort
     private let name: String
     private let log: @Sendable (String) -> Void
     private let dropped: @Sendable (UInt64) -> Void
@@ -106,7 +106,7 @@ package actor SyslogSender {
         self.log = log
         self.dropped = dropped
         name = "\(configuration.host):\(configuration.port)"
-        target = HostPort(host: configuration.host, port: UInt16(configuration.port))
+        target = HostAndPort(host: configuration.host, port: configuration.port)
     }
 
     package static func context(_ configuration: AuditConfiguration.Syslog) throws(CommandFailure) -> TLSContext {

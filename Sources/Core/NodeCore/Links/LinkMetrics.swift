@@ -19,7 +19,7 @@ package final class LinkMetrics: Sendable {
     package func watch(_ reversePool: ReverseConnectionPool) { self.reversePool.withLock { $0 = reversePool } }
 
     /// The idle reverse connections per relay if this node is outbound-only, otherwise nil.
-    package var idleConnections: [(relay: HostPort, node: NodeID?, idleConnections: Int)]? {
+    package var idleConnections: [(relay: HostAndPort, node: NodeID?, idleConnections: Int)]? {
         reversePool.withLock { $0 }?.figures()
     }
 

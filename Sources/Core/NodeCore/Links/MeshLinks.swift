@@ -36,10 +36,10 @@ package struct MeshLinks: Sendable {
     /// - Parameter address: `host:port`, or a URL as in identity records. Anything else yields nil.
     package func upstream(at address: String) -> Upstream? {
         let bare = address.hasPrefix("https://") ? String(address.dropFirst(8)) : address
-        return HostPort(bare.hasSuffix("/") ? String(bare.dropLast()) : bare).map { upstream(at: $0) }
+        return HostAndPort(bare.hasSuffix("/") ? String(bare.dropLast()) : bare).map { upstream(at: $0) }
     }
 
-    package func upstream(at target: HostPort) -> Upstream {
+    package func upstream(at target: HostAndPort) -> Upstream {
         Upstream(
             target: target, securedBy: tls, settings: upstreamSettings, dialPath: dialPath(to: target.host),
             handshakes: handshakes)
@@ -62,7 +62,8 @@ package struct MeshLinks: Sendable {
         var settings = upstreamSettings
         settings.connectTimeout = RelayDialer.connectNanoseconds
         return Upstream(
-            target: HostPort(host: "\(place.node.node).\(place.node.site)", port: 443), securedBy: tls, settings: settings,
+            target: HostAndPort(host: "\(place.node.node).\(place.node.site)", port: 443), securedBy: tls,
+            settings: settings,
             dialPath: dialPath, handshakes: handshakes)
     }
 

@@ -158,7 +158,7 @@ package final class ReverseConnectionPool: Sendable {
     }
 
     /// The current number of idle reverse connections per relay, for metrics and `doctor`.
-    package func figures() -> [(relay: HostPort, node: NodeID?, idleConnections: Int)] {
+    package func figures() -> [(relay: HostAndPort, node: NodeID?, idleConnections: Int)] {
         relayStates.withLock { relayStates in zip(relays, relayStates).map { ($0.target, $1.node, $1.idleConnections) } }
     }
 }

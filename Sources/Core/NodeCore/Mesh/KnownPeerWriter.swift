@@ -5,6 +5,7 @@ import OperatingSystem
 import Routing
 import Storage
 import Synchronization
+import Transport
 import Trust
 
 /// Saves the last known mesh off the event loop: changes every 30 seconds, and everything at shutdown.

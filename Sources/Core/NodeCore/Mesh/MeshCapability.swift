@@ -63,7 +63,7 @@ package struct MeshCapability: Capability {
         let mesh = mesh
         let reversePool = ReverseConnectionPool(
             me: meshState.me,
-            relays: outbound.carriers.map { links.upstream(at: HostPort(host: $0.host, port: UInt16($0.port))) },
+            relays: outbound.carriers.map { links.upstream(at: $0) },
             settings: settings, workers: workers, service: meshService,
             changed: { relays in
                 log.info(

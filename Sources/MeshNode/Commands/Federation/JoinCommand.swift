@@ -5,6 +5,7 @@ import Federation
 import Glibc
 import NodeCore
 import OperatingSystem
+import Transport
 import Trust
 
 /// `meshnode federation join`: makes this machine a node of a federation.

@@ -1,6 +1,7 @@
 import Client
 import Configuration
 import OperatingSystem
+import Transport
 
 /// A service's address as a person gives it, and the base URLs that it may stand for.
 struct ServiceAddress {

@@ -2,7 +2,7 @@ import CLinux
 import Glibc
 
 /// Opens a TCP connection to a host. Name resolution and all connection attempts share the deadline.
-public func connect(_ loop: Loop, to target: HostPort, deadline: UInt64) async throws(TransportError) -> Stream {
+public func connect(_ loop: Loop, to target: HostAndPort, deadline: UInt64) async throws(TransportError) -> Stream {
     let waiter = RequestCancellation(loop: loop)
     let addresses = try await Resolver.shared.resolve(target, for: waiter, deadline: deadline)
     if addresses.count == 1 { return try await connect(loop, to: addresses[0], deadline: deadline) }

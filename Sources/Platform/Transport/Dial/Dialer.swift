@@ -61,7 +61,7 @@ public final class Dialer {
 
 extension Stream {
     /// Adds advice for the network team to a certificate error that suggests TLS interception.
-    func explain(_ error: TransportError, calling target: HostPort) -> TransportError {
+    func explain(_ error: TransportError, calling target: HostAndPort) -> TransportError {
         guard error.code == .tls || error.code == .handshakeCut, let issuer = unknownIssuer else { return error }
         return TransportError(
             error.code,

@@ -2,7 +2,7 @@ import Base
 
 /// An HTTP CONNECT proxy (RFC 9110 §9.3.6), with its credentials and bypass list.
 public final class HTTPProxy: Sendable {
-    public let address: HostPort
+    public let address: HostAndPort
     /// Credentials for Basic authentication (RFC 7617); nil: none.
     public let credentials: Credentials?
     /// Hosts that are reached without the proxy.
@@ -18,7 +18,7 @@ public final class HTTPProxy: Sendable {
         }
     }
 
-    public init(address: HostPort, credentials: Credentials? = nil, bypass: [Bypass] = Bypass.loopback) {
+    public init(address: HostAndPort, credentials: Credentials? = nil, bypass: [Bypass] = Bypass.loopback) {
         self.address = address
         self.credentials = credentials
         self.bypass = bypass
@@ -94,7 +94,7 @@ extension Stream {
     ///
     /// - Parameter deadline: monotonic nanoseconds.
     /// - Throws: a one-line error that names the proxy, the target and what to do.
-    func openTunnel(to target: HostPort, by proxy: HTTPProxy, deadline: UInt64) async throws(TransportError) {
+    func openTunnel(to target: HostAndPort, by proxy: HTTPProxy, deadline: UInt64) async throws(TransportError) {
         output.append("CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\n")
         if let authorization = proxy.authorization { output.append("Proxy-Authorization: \(authorization)\r\n") }
         output.append("\r\n")
@@ -135,7 +135,7 @@ extension Stream {
         }
     }
 
-    private func refusal(_ status: Int, _ target: HostPort, _ proxy: HTTPProxy) -> TransportError {
+    private func refusal(_ status: Int, _ target: HostAndPort, _ proxy: HTTPProxy) -> TransportError {
         switch status {
         case 407 where proxy.credentials == nil:
             TransportError(

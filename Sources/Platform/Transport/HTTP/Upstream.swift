@@ -15,7 +15,7 @@ public final class Upstream: Sendable {
         public init() {}
     }
 
-    public let target: HostPort
+    public let target: HostAndPort
     /// Sent as `Host` and, with TLS, as server name.
     public let serverName: String
     public let settings: Settings
@@ -33,7 +33,7 @@ public final class Upstream: Sendable {
     let authority: String
 
     public init(
-        target: HostPort, securedBy source: TLSSource, serverName: String? = nil, settings: Settings = Settings(),
+        target: HostAndPort, securedBy source: TLSSource, serverName: String? = nil, settings: Settings = Settings(),
         dialPath: DialPath = .direct, handshakes: HandshakeCounters? = nil
     ) {
         self.target = target
@@ -42,11 +42,11 @@ public final class Upstream: Sendable {
         self.serverName = serverName ?? target.host
         self.settings = settings
         secured = source
-        authority = HostPort(host: self.serverName, port: target.port).description
+        authority = HostAndPort(host: self.serverName, port: target.port).description
     }
 
     public convenience init(
-        target: HostPort, tls: TLSContext?, serverName: String? = nil, settings: Settings = Settings(),
+        target: HostAndPort, tls: TLSContext?, serverName: String? = nil, settings: Settings = Settings(),
         dialPath: DialPath = .direct
     ) {
         self.init(target: target, securedBy: TLSSource(tls), serverName: serverName, settings: settings, dialPath: dialPath)

@@ -51,10 +51,12 @@ public final class Resolver: Sendable {
     /// All addresses of a host, in the system's order of preference; at least one.
     ///
     /// - Parameter deadline: monotonic nanoseconds.
-    public func resolve(_ target: HostPort, for client: RequestCancellation, deadline: UInt64) async throws(TransportError)
+    public func resolve(_ target: HostAndPort, for client: RequestCancellation, deadline: UInt64)
+        async throws(TransportError)
         -> [SocketAddress]
     {
-        if let literal = SocketAddress(literal: target.host, port: target.port) { return [literal] }
+        let port = UInt16(clamping: target.port)
+        if let literal = SocketAddress(literal: target.host, port: port) { return [literal] }
         let (host, waiter) = (target.host, OneShotWaiter())
         var outcome = OneShotWaiter.Outcome.granted
         if let until = try enqueue(host, waiter, now: client.loop.now).get() {
@@ -69,7 +71,7 @@ public final class Resolver: Sendable {
             let detail = outcome == .timedOut ? ": the name server did not answer in time" : ""
             throw TransportError(.unknownHost, "no address is known for host \(host)\(detail)")
         }
-        return found.map { SocketAddress(bytes: $0, port: target.port) }
+        return found.map { SocketAddress(bytes: $0, port: port) }
     }
 
     /// - Returns: the deadline for waiting on the lookup; nil if the cache has the result.

@@ -96,25 +96,3 @@ public struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 }
-
-/// A host (name or literal) and a port, as written in a configuration.
-public struct HostPort: Hashable, Sendable, CustomStringConvertible {
-    public let host: String
-    public let port: UInt16
-
-    public init(host: String, port: UInt16) {
-        self.host = host
-        self.port = port
-    }
-
-    /// From `host:port` or `[v6]:port`; nil if it is neither.
-    public init?(_ text: String) {
-        guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]) else { return nil }
-        var host = String(text[..<colon])
-        if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
-        guard !host.isEmpty, host.utf8.count <= 253 else { return nil }
-        self.init(host: host, port: port)
-    }
-
-    public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
-}

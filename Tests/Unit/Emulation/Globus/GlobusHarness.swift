@@ -27,7 +27,7 @@ struct GlobusHarness {
         emulation = try GlobusEmulation.start(settings)
         client = try Worker(index: 0)
         client.start()
-        upstream = Upstream(target: HostPort(host: "127.0.0.1", port: emulation.address.port), tls: nil)
+        upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: emulation.address.port), tls: nil)
     }
 
     func stop() async {

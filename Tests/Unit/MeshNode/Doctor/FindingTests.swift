@@ -73,7 +73,7 @@ import Transport
         ] as [(ServerProbe, Finding.Level)])
     func servers(probe: ServerProbe, level: Finding.Level) {
         let server = InferenceServer(
-            upstream: Upstream(target: HostPort(host: "h", port: 1), tls: nil), basePath: "")
+            upstream: Upstream(target: HostAndPort(host: "h", port: 1), tls: nil), basePath: "")
         let findings = Doctor.evaluate(probe, server, expected: ["m"])
         #expect(findings.map(\.level) == [level])
         #expect((findings[0].advice == nil) == (level == .ok))

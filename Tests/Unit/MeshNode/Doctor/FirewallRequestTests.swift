@@ -1,6 +1,7 @@
 @testable import Usage
 @testable import Backends
 import Testing
+import Transport
 
 @testable import Configuration
 @testable import MeshNode

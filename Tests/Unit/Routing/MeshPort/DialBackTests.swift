@@ -58,7 +58,7 @@ import Testing
         for port in [silent.address.port, closed] {
             let startedAt = mesh_monotonic_ns()
             let result = await worker.run {
-                await dialBack.dial(HostPort(host: "127.0.0.1", port: port), expecting: NodeID(site: "a", node: "a1"), $0)
+                await dialBack.dial(HostAndPort(host: "127.0.0.1", port: port), expecting: NodeID(site: "a", node: "a1"), $0)
             }
             #expect(result == .refused)
             #expect(mesh_monotonic_ns() - startedAt > limits.timeout, "how long it took tells too")

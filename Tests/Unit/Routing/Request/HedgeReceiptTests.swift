@@ -11,7 +11,7 @@ import Transport
     private let now: UInt64 = 1_000_000_000_000
     private let needs = RequestNeeds(model: "m")
     private let choice = Choice()
-    private static let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: 1), tls: nil)
+    private static let upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: 1), tls: nil)
 
     private func routes(_ sites: Int = 4, slots: Int = 8, running: Int = 0) -> ModelRoutes {
         let candidates = (0..<sites).map { index in

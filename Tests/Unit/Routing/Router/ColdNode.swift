@@ -44,7 +44,7 @@ struct ColdNode {
                     backend: .server(
                         InferenceServer(
                             upstream: Upstream(
-                                target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil,
+                                target: HostAndPort(host: "127.0.0.1", port: socket.address.port), tls: nil,
                                 dialPath: dialPath(socket.address)),
                             basePath: "")),
                     gate: Gate(slots: 4), declaredSlots: 4))

@@ -42,13 +42,13 @@ private func model(_ variant: Variant) -> LocalModel {
         declared: variant, upstreamModel: variant.id,
         backend: .server(
             InferenceServer(
-                upstream: Upstream(target: HostPort(host: "127.0.0.1", port: 1), tls: nil), basePath: "")),
+                upstream: Upstream(target: HostAndPort(host: "127.0.0.1", port: 1), tls: nil), basePath: "")),
         gate: Gate(slots: 4), declaredSlots: 4)
 }
 
 private func routes(_ nodes: [NodeView]) -> ModelRoutes? {
     var builder = RoutingViewBuilder(
-        me: me, local: [], makeUpstream: { _, _ in Upstream(target: HostPort(host: "127.0.0.1", port: 1), tls: nil) },
+        me: me, local: [], makeUpstream: { _, _ in Upstream(target: HostAndPort(host: "127.0.0.1", port: 1), tls: nil) },
         makeDirect: { _, variant, _ in model(variant) })
     return builder.build(MeshView(at: Instant(nanoseconds: 200 * second), nodes: nodes), now: 200 * second).routes["m"]
 }

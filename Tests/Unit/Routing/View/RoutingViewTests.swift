@@ -31,7 +31,7 @@ private func view(_ nodes: [NodeView]) -> MeshView { MeshView(at: Instant(nanose
 
     private func builder() -> RoutingViewBuilder {
         RoutingViewBuilder(me: me, local: []) { place, _ in
-            HostPort(String(place.address.dropFirst(8))).map { Upstream(target: $0, tls: nil) }
+            HostAndPort(String(place.address.dropFirst(8))).map { Upstream(target: $0, tls: nil) }
         }
     }
 

@@ -44,7 +44,8 @@ private final class Callers {
         settings.connectTimeout = 60_000_000_000
         self.context = context
         dialer = HeldDialer(address, takesBack: takesBack)
-        upstream = Upstream(target: HostPort(host: "held", port: 80), tls: nil, settings: settings, dialPath: .over(dialer))
+        upstream = Upstream(
+            target: HostAndPort(host: "held", port: 80), tls: nil, settings: settings, dialPath: .over(dialer))
     }
 
     var entry: UpstreamConnections { context.pool.entry(of: upstream) }
@@ -179,7 +180,7 @@ private func withCallers(takesBack: Bool = false, _ body: @escaping @Sendable (C
         let start = 60_000 * millisecond
         var settings = Upstream.Settings()
         settings.connectTimeout = 5_000 * millisecond
-        let upstream = Upstream(target: HostPort(host: "far", port: 80), tls: nil, settings: settings)
+        let upstream = Upstream(target: HostAndPort(host: "far", port: 80), tls: nil, settings: settings)
         upstream.link.recordSupply(now: start + suppliedAfter * millisecond)
         #expect(upstream.keptSupplying(since: start, now: start + waited * millisecond) == isFull)
     }

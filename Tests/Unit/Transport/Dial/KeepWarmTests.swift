@@ -130,7 +130,7 @@ private func keepWarm(
         defer { worker.stop() }
         let closed = try ClosedPort()
         defer { withExtendedLifetime(closed) {} }
-        let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: closed.number), tls: nil)
+        let upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: closed.number), tls: nil)
         #expect(await worker.run { await keepWarm($0, upstream) } == false)
     }
 }

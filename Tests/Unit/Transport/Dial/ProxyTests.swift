@@ -27,9 +27,9 @@ private func describeResult(_ context: WorkerContext, _ upstream: Upstream) asyn
 @Suite struct ProxyTests {
     private func upstream(_ port: UInt16, credentials: HTTPProxy.Credentials? = nil) -> Upstream {
         let proxy = HTTPProxy(
-            address: HostPort(host: "127.0.0.1", port: port), credentials: credentials, bypass: [])
+            address: HostAndPort(host: "127.0.0.1", port: port), credentials: credentials, bypass: [])
         return Upstream(
-            target: HostPort(host: "far.example", port: 443), tls: nil, dialPath: proxy.dialPath(to: "far.example"))
+            target: HostAndPort(host: "far.example", port: 443), tls: nil, dialPath: proxy.dialPath(to: "far.example"))
     }
 
     @Test func requestsGoThroughATunnel() async throws {
@@ -99,7 +99,7 @@ private func describeResult(_ context: WorkerContext, _ upstream: Upstream) asyn
     ])
     func bypassedHosts(host: String, isCovered: Bool) throws {
         let configured = try ["10.0.0.0/9", ".lab.gov", "exact", "2001:db8::/32"].map { try #require(HTTPProxy.Bypass($0)) }
-        let proxy = HTTPProxy(address: HostPort(host: "p", port: 1), bypass: HTTPProxy.Bypass.loopback + configured)
+        let proxy = HTTPProxy(address: HostAndPort(host: "p", port: 1), bypass: HTTPProxy.Bypass.loopback + configured)
         #expect(proxy.covers(host) == isCovered)
     }
 

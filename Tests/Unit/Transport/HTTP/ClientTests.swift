@@ -90,8 +90,8 @@ import Testing
         defer { worker.stop() }
         let closed = try ClosedPort()
         defer { withExtendedLifetime(closed) {} }
-        let refused = Upstream(target: HostPort(host: "127.0.0.1", port: closed.number), tls: nil)
-        let unknown = Upstream(target: HostPort(host: "no-such-host.invalid", port: 80), tls: nil)
+        let refused = Upstream(target: HostAndPort(host: "127.0.0.1", port: closed.number), tls: nil)
+        let unknown = Upstream(target: HostAndPort(host: "no-such-host.invalid", port: 80), tls: nil)
         #expect(await worker.run { await fetch($0, refused) } == "connectionLost")
         #expect(await worker.run { await fetch($0, unknown) } == "unknownHost")
     }
@@ -99,7 +99,7 @@ import Testing
     @Test func namesAreResolved() async throws {
         let servers = try await Servers.start { await $0.respond(status: 200, contentType: "text/plain", body: "ok") }
         defer { servers.stop() }
-        let upstream = Upstream(target: HostPort(host: "localhost", port: servers.address.port), tls: nil)
+        let upstream = Upstream(target: HostAndPort(host: "localhost", port: servers.address.port), tls: nil)
         #expect(await servers.client.run { await fetch($0, upstream) } == "200 ok")
     }
 

@@ -58,7 +58,7 @@ struct Servers {
         var settings = Upstream.Settings()
         edit(&settings)
         return Upstream(
-            target: HostPort(host: address.host, port: address.port), tls: tls, serverName: name, settings: settings)
+            target: HostAndPort(host: address.host, port: address.port), tls: tls, serverName: name, settings: settings)
     }
 
     func stop() {

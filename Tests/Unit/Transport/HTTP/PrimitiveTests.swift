@@ -103,7 +103,7 @@ import Testing
             await worker.serve(inherited, service)
         }
         defer { for worker in workers { worker.stop() } }
-        let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: socket.address.port), tls: nil)
+        let upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: socket.address.port), tls: nil)
         #expect(await workers[1].run { await fetch($0, upstream) } == "200 ok")
         #expect(throws: TransportError.self) { try ListeningSocket.inherited(descriptor: 0) }
     }

@@ -98,7 +98,7 @@ import Testing
         let worker = try Worker(index: 0)
         worker.start()
         defer { worker.stop() }
-        let upstream = Upstream(target: HostPort(host: "127.0.0.1", port: raw.port), tls: nil)
+        let upstream = Upstream(target: HostAndPort(host: "127.0.0.1", port: raw.port), tls: nil)
         #expect(await worker.run { await fetch($0, upstream) } == "protocolViolation")
     }
 }

@@ -266,7 +266,7 @@ private func echo(_ exchange: HTTPExchange) async {
         defer { servers.stop() }
         let source = TLSSource(try context(.client, "a"))
         let upstream = Upstream(
-            target: HostPort(host: servers.address.host, port: servers.address.port), securedBy: source)
+            target: HostAndPort(host: servers.address.host, port: servers.address.port), securedBy: source)
         let (newServer, newClient) = (try context(.server, "b"), try context(.client, "b"))
         let service = servers.service
         let first = await servers.client.run { context in
