@@ -1,5 +1,6 @@
 import API
 import Base
+import Configuration
 import Glibc
 import LocalModels
 import OperatingSystem

@@ -29,14 +29,10 @@ struct NodeFileChange {
 
     /// The folder beside the configuration in which `add` keeps its copies of keys. One is deleted with the last entry that uses it.
     static let keysFolder = "added-keys"
-    /// Another command may be waiting for a service, a scheduler and a reload.
-    private static let lockSeconds = 300
-
     let path: String
     /// The configuration without the change.
     let configuration: NodeConfiguration
     let invocation: Invocation
-    private let lock: FileLock?
     private var editor: NodeFileEditor
     private var sideFiles: [SideFile] = []
     /// The changes, for the terminal.
@@ -50,14 +46,17 @@ struct NodeFileChange {
         self.path = path
         // FIPS must be settled before anything uses OpenSSL.
         _ = try ServeCommand.load(path)
-        let alternative = [.add, .remove].contains(invocation.command) ? ", or print the change with --dry-run" : ""
-        lock = invocation.flag(AddOptions.dryRun) ? nil : try Self.lock(path, alternative: alternative)
-        editor = try NodeFileEditor(path: path)
+        if invocation.flag(AddOptions.dryRun) {
+            editor = try NodeFileEditor(previewing: path)
+        } else {
+            let hasDryRun = [.add, .remove].contains(invocation.command)
+            editor = try NodeFileEditor(locking: path, alternative: hasDryRun ? "print the change with --dry-run" : nil)
+        }
         configuration = try Self.decode(editor.bytes, path: path, validatingFiles: false)
     }
 
     var folder: JoinFolder { JoinFolder(ConfigurationFile.directory(of: path)) }
-    var isDryRun: Bool { lock == nil }
+    var isDryRun: Bool { editor.isPreview }
     var hasChanges: Bool { editor.hasChanges || !sideFiles.isEmpty }
     var runningNode: RunningNode? { RunningNode(configuration, path: path, invocation) }
 
@@ -73,20 +72,6 @@ struct NodeFileChange {
             ? "no node is set up here: run \(NodeSetup.program) share first, or name a node's file"
             : "several nodes are set up here: name one of \(Quoting.list(files))"
         throw CommandFailure(exitCode: 2, message: "\(problem) with --config")
-    }
-
-    /// Keeps other commands from changing a file.
-    static func lock(_ path: String, alternative: String = "") throws(CommandFailure) -> FileLock {
-        let file = try NodeFileEditor(path: path)
-        guard !file.isReadOnly else {
-            throw CommandFailure(
-                exitCode: 1,
-                message: "\(file.path) or its folder is read-only: make both writable\(alternative)")
-        }
-        // The file itself is replaced, and its lock would go with it.
-        let lock = try FileLock.take("\(file.path).lock", seconds: lockSeconds)
-        file.copyPermissions(to: "\(file.path).lock")
-        return lock
     }
 
     // MARK: Changes
@@ -149,7 +134,7 @@ struct NodeFileChange {
 
     /// Checks and saves the changes, reloads the node if it runs, and prints what it has done.
     func commit(print: (String) -> Void = { Output.write($0) }) throws(CommandFailure) -> Outcome {
-        defer { withExtendedLifetime(lock) {} }
+        defer { withExtendedLifetime(editor) {} }
         guard hasChanges else {
             print("\(path) has this already: nothing has changed\n")
             return .unchanged

@@ -20,13 +20,16 @@ struct FederationEdit {
     private var folder: JoinFolder { JoinFolder(ConfigurationFile.directory(of: path)) }
 
     /// - Parameter trust: the new value of that setting.
-    init(_ path: String, from previous: NodeConfiguration, to name: FullNodeName, trust: String, seeds: [String])
+    init(
+        _ original: NodeFileEditor, path: String, from previous: NodeConfiguration, to name: FullNodeName, trust: String,
+        seeds: [String]
+    )
         throws(CommandFailure)
     {
         self.path = path
         self.previous = previous
         self.name = name
-        editor = try NodeFileEditor(path: path)
+        editor = original
         for (key, text) in [("federation", name.federation), ("site", name.site), ("node", name.node)] {
             try editor.set(key, to: Quoting.json(text))
         }

@@ -26,7 +26,7 @@ struct JoinTarget {
         let joined = folder.inFederation(federation)
         if configuration.federation != federation {
             folder = joined
-            move = try NodeMove(joined, invocation)
+            move = try NodeMove(joined, to: federation, invocation)
             statementsFile = FederationChange.stagedStatements(of: federation, in: configuration.stateDirectory)
         } else if configuration.trust.certificateFile == joined.certificateFile {
             folder = joined

@@ -15,12 +15,20 @@ struct NodeMove {
     let folder: JoinFolder
     let previous: NodeConfiguration
     private let invocation: Invocation
+    private let editor: NodeFileEditor
 
-    /// - Throws: if other sites depend on this node.
-    init(_ folder: JoinFolder, _ invocation: Invocation) throws(CommandFailure) {
+    /// - Throws: if other sites depend on this node, or its file is read-only.
+    init(_ folder: JoinFolder, to federation: String, _ invocation: Invocation) throws(CommandFailure) {
         self.folder = folder
         self.invocation = invocation
-        previous = try ServeCommand.load(folder.configurationFile)
+        let path = folder.configurationFile
+        _ = try ServeCommand.load(path)
+        let writesOnlyRequest = invocation.text(.requestOut) != nil
+        editor = try writesOnlyRequest ? NodeFileEditor(previewing: path) : NodeFileEditor(locking: path)
+        previous = try ServeCommand.read(path)
+        guard previous.federation != federation else {
+            throw CommandFailure(exitCode: 1, message: "another command has just joined \(federation) with \(path)")
+        }
         let dependents = try Self.sitesCertified(by: previous)
         guard dependents.isEmpty else {
             throw CommandFailure(
@@ -50,6 +58,7 @@ struct NodeMove {
     ///
     /// - Parameter local: this machine's address on the route to the federation.
     func finish(_ response: JoinResponse, local: String, statementsFile: String) throws(CommandFailure) {
+        defer { withExtendedLifetime(editor) {} }
         let name = FullNodeName(federation: response.federation, site: response.site, node: response.node)
         let edit = try edited(as: name, seeds: response.seeds, local: local)
         let next = try edit.result()
@@ -66,7 +75,8 @@ struct NodeMove {
 
     private func edited(as name: FullNodeName, seeds: [String], local: String) throws(CommandFailure) -> FederationEdit {
         var edit = try FederationEdit(
-            folder.configurationFile, from: previous, to: name, trust: folder.trustSettings(isAuthority: false), seeds: seeds
+            editor, path: folder.configurationFile, from: previous, to: name,
+            trust: folder.trustSettings(isAuthority: false), seeds: seeds
         )
         try editMeshAddress(&edit.editor, local: local)
         if !invocation.flag(.offerModels) { try edit.editor.set("policy", inEachOf: "models", to: #""local""#) }

@@ -15,16 +15,16 @@ struct OwnFederation {
     let files: [String]
 
     /// Writes all that the node needs to start in it, but for its configuration. Doing so again changes nothing.
-    static func prepare(for node: NodeConfiguration, path: String) throws(CommandFailure) -> OwnFederation {
+    static func prepare(for node: NodeConfiguration, _ editor: NodeFileEditor, path: String) throws(CommandFailure)
+        -> OwnFederation
+    {
         let folder = JoinFolder(ConfigurationFile.directory(of: path))
-        let file = ConfigurationFile.resolvingLinks(path)
         for name in node.formerNames.reversed() where name.federation != node.federation {
-            let copied = JoinCopy.last(from: name.federation, beside: file)?.before["trust"]?.json
+            let copied = JoinCopy.last(from: name.federation, beside: editor.path)?.before["trust"]?.json
             let usual = [folder, folder.inFederation(name.federation)].map { $0.trustSettings(isAuthority: true) }
             for trust in [copied].compactMap(\.self) + usual {
-                guard let former = try? FederationEdit(path, from: node, to: name, trust: trust, seeds: []).result(),
-                    let statements = try? statements(ofOwn: former)
-                else { continue }
+                let edit = try? FederationEdit(editor, path: path, from: node, to: name, trust: trust, seeds: [])
+                guard let former = try? edit?.result(), let statements = try? statements(ofOwn: former) else { continue }
                 let staged = FederationChange.stagedStatements(of: name.federation, in: node.stateDirectory)
                 try orFail { try PublicFile.write(staged, StatementStore.content(statements)) }
                 return OwnFederation(name: name, trust: trust, files: [staged])

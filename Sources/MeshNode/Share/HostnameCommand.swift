@@ -20,7 +20,10 @@ enum HostnameCommand {
             )
         }
         let path = ConfigurationFile.absolute(invocation.text(.config) ?? "")
-        let configuration = try ServeCommand.load(path)
+        _ = try ServeCommand.load(path)
+        var editor = try NodeFileEditor(locking: path)
+        defer { withExtendedLifetime(editor) {} }
+        let configuration = try ServeCommand.read(path)
         guard let tls = configuration.tls, let files = tls.issuer, let authority = try orFail({ try tls.authority() }) else {
             throw CommandFailure(
                 exitCode: 1,
@@ -28,7 +31,6 @@ enum HostnameCommand {
                     "this node does not certify its API itself (tls.issuer): change advertise.api in \(path), and run meshnode doctor"
             )
         }
-        var editor = try NodeFileEditor(path: path)
         let url = url(name, port: WebAddress(configuration.apiURL)?.port ?? configuration.listen.api.port)
         guard url != configuration.apiURL || !authority.covers(name) else {
             return Output.write("the node is at \(url) already: nothing has changed\n")

@@ -61,7 +61,7 @@ enum ShareCommand {
                     message:
                         "another user has taken \(address): change that port wherever \(folder.configurationFile) has it")
             }
-            var editor = try NodeFileEditor(path: folder.configurationFile)
+            var editor = try NodeFileEditor(locking: folder.configurationFile)
             try editor.set(name, of: "listen", to: Quoting.json(free.description))
             try editor.save()
             Output.note("warning: another user has taken \(address), so send no key there: listen.\(name) is now \(free)")

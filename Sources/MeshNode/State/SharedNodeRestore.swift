@@ -39,7 +39,7 @@ struct SharedNodeRestore {
         try orFail { try SecretFile.makeDirectory(staging.path) }
         try restoreState(localDirectory: localDirectory)
         var notes = try restoreFiles()
-        var editor = try NodeFileEditor(path: staging.configurationFile)
+        var editor = try NodeFileEditor(previewing: staging.configurationFile)
         notes += try replaceMissingToken(&editor)
         notes += try MachineChange(from: origin.machineNames, ServeCommand.read(editor.path)).apply(to: &editor)
         // `save` would replace the copy of the earlier settings.
@@ -102,7 +102,7 @@ struct SharedNodeRestore {
 
     /// Makes the paths in a settings file lead to the restored files.
     private func relocatePaths(in path: String) throws(CommandFailure) -> [String] {
-        var editor = try NodeFileEditor(path: path)
+        var editor = try NodeFileEditor(previewing: path)
         // An old copy of the settings need not be valid.
         guard let document = try? JSON5Reader.read(editor.bytes), document.duplicateKeys.isEmpty else { return [] }
         var notes: [String] = []
@@ -110,14 +110,13 @@ struct SharedNodeRestore {
             try editor.set("stateDirectory", to: Quoting.json("state"))
             notes.append("stateDirectory was \(Quoting.json(former)), and is now \(folder.stateDirectory)")
         }
-        var bytes = editor.bytes
         for member in Self.values(in: document.root).flatMap(Self.fileSettings) {
             guard let written = member.value.text, let new = try relocate(written), new != written else { continue }
             let holders = { (root: JSON5Value) in Self.values(in: root).filter { $0[member.key]?.text == written } }
-            bytes = try orFail { try JSONSettings.set(member.key, to: Quoting.json(new), in: holders, of: bytes) }
+            try editor.set(member.key, to: Quoting.json(new), in: holders)
             notes.append("\(Quoting.json(written)) is now \(Quoting.json(new)) in the node's folder")
         }
-        try orFail { try SecretFile.write(path, bytes) }
+        try orFail { try SecretFile.write(path, editor.bytes) }
         return notes
     }
 

@@ -1,4 +1,5 @@
 import ClientSetup
+import Configuration
 import Glibc
 import OperatingSystem
 import Transport

@@ -24,6 +24,7 @@ struct LeaveCommand {
 
     private let invocation: Invocation
     private let path: String
+    private let editor: NodeFileEditor
 
     private var folder: JoinFolder { JoinFolder(ConfigurationFile.directory(of: path)) }
 
@@ -35,9 +36,9 @@ struct LeaveCommand {
             case (.some, .some): throw CommandFailure(exitCode: 2, message: "give --directory or --config, not both")
             }
         _ = try ServeCommand.load(path)
-        let lock = try NodeFileChange.lock(path)
-        defer { withExtendedLifetime(lock) {} }
-        try LeaveCommand(invocation: invocation, path: path).run(try ServeCommand.read(path))
+        let editor = try NodeFileEditor(locking: path)
+        defer { withExtendedLifetime(editor) {} }
+        try LeaveCommand(invocation: invocation, path: path, editor: editor).run(try ServeCommand.read(path))
     }
 
     private func run(_ node: NodeConfiguration) throws(CommandFailure) {
@@ -86,9 +87,9 @@ struct LeaveCommand {
     private func replaceConfiguration(of node: NodeConfiguration, notice: DepartureNotice?) throws(CommandFailure)
         -> [String]
     {
-        try JoinCopy.adoptEarlier(try NodeFileEditor(path: path), of: node)
-        let own = try OwnFederation.prepare(for: node, path: path)
-        var edit = try FederationEdit(path, from: node, to: own.name, trust: own.trust, seeds: [])
+        try JoinCopy.adoptEarlier(editor, of: node)
+        let own = try OwnFederation.prepare(for: node, editor, path: path)
+        var edit = try FederationEdit(editor, path: path, from: node, to: own.name, trust: own.trust, seeds: [])
         if node.outbound != nil { try edit.editor.set("carriers", to: "null") }
         var changes: [String] = []
         if let copy = JoinCopy.last(from: own.name.federation, beside: edit.editor.path) {

@@ -1,17 +1,42 @@
-import ClientSetup
-import Configuration
 import Glibc
 import OperatingSystem
 
 /// Changes settings in a node's configuration file, and keeps its other settings and its comments. Values are written in JSON5.
+///
+/// Every command that changes `node.json5` does so through this type. It can save only what it has read under the file's lock, so no
+/// command undoes another's change.
 package struct NodeFileEditor {
+    /// Another command may be waiting for a service, a scheduler and a reload.
+    private static let lockSeconds = 300
+
+    /// Nil if the file is open for a preview.
+    private var lock: FileLock?
     private var file: FileText
     /// The file's owner and mode, without which its node might not read it.
     private var status = stat()
     /// The file with all changes so far.
     package private(set) var bytes: [UInt8]
 
-    package init(path: String) throws(CommandFailure) {
+    /// Opens a file to change it. Other commands that do so wait for as long as this value, or a copy of it, exists.
+    ///
+    /// - Parameter alternative: what else the user can do if the file is read-only.
+    package init(locking path: String, alternative: String? = nil) throws(CommandFailure) {
+        let unlocked = try NodeFileEditor(previewing: path)
+        guard !unlocked.isReadOnly else {
+            let advice = ["make both writable", alternative].compactMap(\.self).joined(separator: ", or ")
+            throw CommandFailure(exitCode: 1, message: "\(unlocked.path) or its folder is read-only: \(advice)")
+        }
+        // The file itself is replaced, and its lock would go with it.
+        let lockFile = "\(unlocked.path).lock"
+        let lock = try FileLock.take(lockFile, seconds: Self.lockSeconds)
+        unlocked.copyPermissions(to: lockFile)
+        // The lock's previous holder may have changed the file.
+        try self.init(previewing: path)
+        self.lock = lock
+    }
+
+    /// Opens a file to see what changes would make of it. They cannot be saved.
+    package init(previewing path: String) throws(CommandFailure) {
         file = try orFail { try FileText(reading: path) }
         bytes = file.bytes
         stat(file.path, &status)
@@ -29,6 +54,7 @@ package struct NodeFileEditor {
     package var path: String { file.path }
     /// The file as it was read.
     package var originalBytes: [UInt8] { file.bytes }
+    package var isPreview: Bool { lock == nil }
     package var hasChanges: Bool { bytes != file.bytes }
 
     /// A top-level setting, with all changes so far.
@@ -58,6 +84,13 @@ package struct NodeFileEditor {
         try set(key, to: json) { $0[list]?.children.filter(isMeant) ?? [] }
     }
 
+    /// Sets a member of each of the objects that a function picks from the document.
+    package mutating func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value])
+        throws(CommandFailure)
+    {
+        try edit { (text) throws(SettingsError) in try JSONSettings.set(key, to: json, in: objects, of: text) }
+    }
+
     /// Puts an element in the place of another, or at the end of a list, which is added if the file lacks it.
     package mutating func put(_ json: String, at index: Int?, inList list: String) throws(CommandFailure) {
         if self[list]?.json ?? "null" == "null" { try set(list, to: "[]") }
@@ -69,12 +102,6 @@ package struct NodeFileEditor {
         try edit { (text) throws(SettingsError) in try JSONSettings.remove(at: index, from: key, of: text) }
     }
 
-    private mutating func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value])
-        throws(CommandFailure)
-    {
-        try edit { (text) throws(SettingsError) in try JSONSettings.set(key, to: json, in: objects, of: text) }
-    }
-
     private mutating func edit(_ change: ([UInt8]) throws(SettingsError) -> [UInt8]) throws(CommandFailure) {
         do throws(SettingsError) { bytes = try change(bytes) } catch {
             throw CommandFailure(exitCode: 2, message: "\(file.path): \(error.message)")
@@ -84,7 +111,7 @@ package struct NodeFileEditor {
     }
 
     /// Whether `save` would fail, or would replace a file that its owner has protected.
-    package var isReadOnly: Bool {
+    private var isReadOnly: Bool {
         status.st_mode & S_IWUSR == 0 || access(path, W_OK) != 0
             || access("\(ConfigurationFile.directory(of: path))/", W_OK) != 0
     }
@@ -96,6 +123,8 @@ package struct NodeFileEditor {
     package func restore() throws(CommandFailure) { try write(file.bytes) }
 
     private func write(_ text: [UInt8]) throws(CommandFailure) {
+        guard let lock else { throw CommandFailure(exitCode: 1, message: "\(path) is not locked, so it is not changed") }
+        defer { withExtendedLifetime(lock) {} }
         try orFail { try file.replace(with: text, isSecret: false) }
         for written in [path, backup] { copyPermissions(to: written) }
     }

@@ -1,5 +1,3 @@
-import Configuration
-
 /// Values as a person would write them into a node's file.
 extension SettingValue {
     /// A value that is wider is written on several lines. This leaves room for its key and its indentation.

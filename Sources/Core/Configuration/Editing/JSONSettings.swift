@@ -1,5 +1,3 @@
-import Configuration
-
 /// Merges settings into a JSON text, preserving comments, order and indentation.
 package struct JSONSettings {
     private let scalars: [Unicode.Scalar]
@@ -15,7 +13,7 @@ package struct JSONSettings {
     /// Gives one member of some objects a value, written in JSON5.
     ///
     /// - Parameter objects: picks them from the document.
-    package static func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value], of text: [UInt8])
+    static func set(_ key: String, to json: String, in objects: (JSON5Value) -> [JSON5Value], of text: [UInt8])
         throws(SettingsError) -> [UInt8]
     {
         try edit(text) { editor, root, _ in
@@ -31,7 +29,7 @@ package struct JSONSettings {
     }
 
     /// Puts an element, written in JSON5, in the place of another, or at the end of a top-level list.
-    package static func put(_ json: String, at index: Int?, inList key: String, of text: [UInt8]) throws(SettingsError)
+    static func put(_ json: String, at index: Int?, inList key: String, of text: [UInt8]) throws(SettingsError)
         -> [UInt8]
     {
         try edit(text) { editor, root, _ in
@@ -42,7 +40,7 @@ package struct JSONSettings {
     }
 
     /// Removes an element of a top-level list, or a member of a top-level object. The comments around it stay.
-    package static func remove(at index: Int, from key: String, of text: [UInt8]) throws(SettingsError) -> [UInt8] {
+    static func remove(at index: Int, from key: String, of text: [UInt8]) throws(SettingsError) -> [UInt8] {
         try edit(text) { editor, root, _ in
             if let container = root[key] { editor.remove(at: index, from: container) }
         }

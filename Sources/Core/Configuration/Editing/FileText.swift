@@ -1,7 +1,7 @@
 import Glibc
 import Trust
 
-/// A client's configuration file. It is replaced atomically, and its previous content is saved next to it.
+/// The configuration file of a client or a node. It is replaced atomically, and its previous content is saved next to it.
 package struct FileText {
     /// The file's path, with symbolic links resolved.
     package let path: String
