@@ -1,4 +1,5 @@
 import Routing
+import Scaling
 import Selection
 
 /// The health report that a node sends to other nodes.

@@ -2,6 +2,7 @@ import API
 import Configuration
 import Gossip
 import Routing
+import Scaling
 
 /// The fields of a node's topology response that findings and commands use. As in all these response types, unknown fields are ignored.
 package struct TopologyResponse: Decodable {

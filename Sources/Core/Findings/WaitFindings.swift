@@ -1,7 +1,7 @@
 import API
 import Base
 import OperatingSystem
-import Routing
+import Scaling
 
 /// The models whose users have waited clearly longer than they were told, whether or not any node knows why.
 struct WaitFindings {

@@ -6,6 +6,7 @@ import Gossip
 import NodeCore
 import OperatingSystem
 import Routing
+import Scaling
 import Selection
 import Transport
 import Trust

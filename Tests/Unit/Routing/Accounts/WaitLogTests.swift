@@ -1,4 +1,5 @@
 import Gossip
+import Scaling
 import Testing
 
 @testable import Routing

@@ -1,0 +1,39 @@
+/// A model whose users have waited clearly longer than they were told, as one node reports it.
+package struct OverdueWait: Codable, Sendable, Equatable {
+    package static let maxCount = 64
+    private static let maxScalars = 300
+    private static let numbers = 0...1 << 30
+
+    package var model: String
+    /// The site that they wait for.
+    package var site: String
+    /// What the model does there.
+    package var reason: String
+    package var requests: Int
+    package var waitedSeconds: Int
+    /// Nil if they got no estimate.
+    package var toldSeconds: Int?
+    /// How long ago the wait began.
+    package var ageSeconds: Int
+
+    package init(
+        model: String, site: String, reason: String, requests: Int, waitedSeconds: Int, toldSeconds: Int?, ageSeconds: Int
+    ) {
+        self.model = model
+        self.site = site
+        self.reason = reason
+        self.requests = requests
+        self.waitedSeconds = waitedSeconds
+        self.toldSeconds = toldSeconds
+        self.ageSeconds = ageSeconds
+    }
+
+    /// The same within limits, because a peer's report may hold anything.
+    package var bounded: OverdueWait {
+        func bounded(_ number: Int) -> Int { min(max(number, Self.numbers.lowerBound), Self.numbers.upperBound) }
+        func cut(_ text: String) -> String { String(text.unicodeScalars.prefix(Self.maxScalars)) }
+        return OverdueWait(
+            model: cut(model), site: cut(site), reason: cut(reason), requests: bounded(requests),
+            waitedSeconds: bounded(waitedSeconds), toldSeconds: toldSeconds.map(bounded), ageSeconds: bounded(ageSeconds))
+    }
+}
