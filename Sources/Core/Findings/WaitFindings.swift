@@ -11,23 +11,22 @@ struct WaitFindings {
     let now: Int64
 
     var all: [Finding] {
-        let waits = Dictionary(grouping: health.nodes.flatMap { $0.overdueWaits ?? [] }.map(\.bounded), by: \.model)
+        let waits = OverdueWaits(reports: health.nodes.flatMap { $0.overdueWaits ?? [] })
         return catalog.models.compactMap { model in
-            let reports = (waits[model.id] ?? []).filter { wait in model.sites.contains { $0.site == wait.site } }
-            guard let longest = reports.max(by: { $0.waitedSeconds < $1.waitedSeconds }) else { return nil }
-            return finding(longest, requests: reports.reduce(0) { $0 + $1.requests })
+            let wait = waits.finding(about: model.id) { site in model.sites.contains { $0.site == site } }
+            return wait.map(finding)
         }
     }
 
-    private func finding(_ wait: OverdueWait, requests: Int) -> Finding {
+    private func finding(_ wait: OverdueWait) -> Finding {
         let waited = Lifetime.text(seconds: Int64(wait.waitedSeconds))
         let told = wait.toldSeconds.map { ", and were told \(Lifetime.text(seconds: Int64($0)))" } ?? ""
         let what =
-            "users of \(wait.model) have waited \(waited) with \(counted(requests, "request"))\(told); at \(wait.site), \(wait.reason)"
+            "users of \(wait.model) have waited \(waited) with \(counted(wait.requests, "request"))\(told); at \(wait.site), \(wait.reason)"
         let since = Timestamp.text(seconds: max(now - Int64(wait.ageSeconds), 0))
         var finding = Finding.fail("wait", what, advice(on: wait)).about(
             site: wait.site, model: wait.model, since: since, alert: .usersWait)
-        finding.requests = requests
+        finding.requests = wait.requests
         return finding
     }
 

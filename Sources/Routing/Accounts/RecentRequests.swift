@@ -1,5 +1,6 @@
 import Base
 import Gossip
+import Scaling
 
 /// How the requests for one model ended, at one site or in all.
 public struct RequestCounts: Codable, Sendable, Equatable {

@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import LocalModels
+import Scaling
 import Selection
 import Transport
 

@@ -37,3 +37,20 @@ package struct OverdueWait: Codable, Sendable, Equatable {
             waitedSeconds: bounded(waitedSeconds), toldSeconds: toldSeconds.map(bounded), ageSeconds: bounded(ageSeconds))
     }
 }
+
+/// The overdue waits that the nodes of a federation report, and which of them are findings.
+package struct OverdueWaits {
+    private let byModel: [String: [OverdueWait]]
+
+    package init(reports: [OverdueWait]) { byModel = Dictionary(grouping: reports.map(\.bounded), by: \.model) }
+
+    /// The longest wait for a model, with the requests of all nodes; nil if there is no finding.
+    ///
+    /// - Parameter isOffered: returns whether a site has the model in the catalog. A wait for any other site is over.
+    package func finding(about model: String, isOffered: (_ site: String) -> Bool) -> OverdueWait? {
+        let reports = byModel[model, default: []].filter { isOffered($0.site) }
+        var longest = reports.max { $0.waitedSeconds < $1.waitedSeconds }
+        longest?.requests = reports.reduce(0) { $0 + $1.requests }
+        return longest
+    }
+}

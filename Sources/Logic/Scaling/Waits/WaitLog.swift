@@ -1,18 +1,24 @@
 import Base
 import Gossip
-import Scaling
 
 /// The models for which this node's users wait without getting an error that counts as a failure: because a start is on its way, or because
 /// they give up first. `now` is in monotonic nanoseconds.
 package final class WaitLog: Sendable {
     /// What one request meets at one moment.
-    struct Delay {
+    package struct Delay: Sendable {
         var site: String
         var reason: String
         /// The seconds that it is told.
         var estimate: Double?
         /// The nodes that run the model, and are of no help to it.
         var running: [NodeID]
+
+        package init(site: String, reason: String, estimate: Double?, running: [NodeID]) {
+            self.site = site
+            self.reason = reason
+            self.estimate = estimate
+            self.running = running
+        }
     }
 
     private struct Entry {
@@ -23,19 +29,21 @@ package final class WaitLog: Sendable {
         var awaitsStart = false
     }
 
-    static let maxModels = 1024
+    package static let maxModels = 1024
     /// A wait is forgotten this long after its last request, as failures are.
     private static let memorySeconds = 900.0
     /// A client that leaves sooner than this has changed its mind.
-    static let givingUpSeconds = 5.0
+    package static let givingUpSeconds = 5.0
     /// What users expect of a running model, and how many must give up on it. Fewer may have asked for very long answers.
     private static let answerSeconds = 60.0
     private static let minUnanswered = 3
 
     private let entries = Locked<[String: Entry]>([:])
 
+    package init() {}
+
     /// A request waits for a start, or is told to come back after it.
-    func noteStart(of model: String, _ delay: Delay, isNewRequest: Bool, now: UInt64) {
+    package func noteStart(of model: String, _ delay: Delay, isNewRequest: Bool, now: UInt64) {
         update(model, delay, since: now, now: now) { entry in
             entry.wait.note(estimate: delay.estimate, now: Self.seconds(now))
             entry.awaitsStart = true
@@ -44,7 +52,7 @@ package final class WaitLog: Sendable {
     }
 
     /// A request that was sent to a running model has ended without any answer.
-    func noteUnanswered(by model: String, _ delay: Delay, since: UInt64, now: UInt64) {
+    package func noteUnanswered(by model: String, _ delay: Delay, since: UInt64, now: UInt64) {
         update(model, delay, since: since, now: now) { entry in
             if entry.requests == 0 {
                 entry.wait.note(estimate: delay.estimate ?? Self.answerSeconds, now: Self.seconds(since))
@@ -65,12 +73,12 @@ package final class WaitLog: Sendable {
         }
     }
 
-    func end(of model: String) { entries.withLock { if !$0.isEmpty { $0[model] = nil } } }
+    package func end(of model: String) { entries.withLock { if !$0.isEmpty { $0[model] = nil } } }
 
     /// Ends the waits for models that have come up somewhere, or have left the catalog.
     ///
     /// - Parameter running: returns the nodes that run a model; nil if it is unknown.
-    func followCatalog(now: UInt64, running: (_ model: String) -> [NodeID]?) {
+    package func followCatalog(now: UInt64, running: (_ model: String) -> [NodeID]?) {
         entries.withLock { entries in
             entries = entries.filter { model, entry in
                 Self.isRecent(entry, now: now) && running(model)?.allSatisfy(entry.latest.running.contains) == true
