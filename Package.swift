@@ -62,10 +62,23 @@ func module(
 
 /// A feature of the node. None depends on another.
 func capability(
-    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = []
+    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [], hasSettings: Bool = false,
+    builtWith settings: [SwiftSetting] = optimizedInReleases
 ) -> Target {
-    module(name, ["NodeCore"] + dependencies, exclude: exclude, optimizedInReleases)
+    guard hasSettings else { return module(name, ["NodeCore"] + dependencies, exclude: exclude, settings) }
+    let ownSettings = Target.Dependency.byName(name: "\(name)Settings")
+    return module(name, ["NodeCore", ownSettings] + dependencies, exclude: exclude + ["Settings"], settings)
 }
+
+/// A capability's folder `Settings` is a module of its own, so that commands can read a node's file without the node's code.
+func settingsModule(of capability: String, _ dependencies: [Target.Dependency] = []) -> Target {
+    .target(
+        name: "\(capability)Settings", dependencies: ["Configuration"] + dependencies,
+        path: "Sources/Capabilities/\(capability)/Settings", swiftSettings: unoptimized + keepingHops)
+}
+
+/// The commands of one subject. They wait for files and the network, so nobody would notice their optimization.
+func commands(_ name: String, _ dependencies: [Target.Dependency]) -> Target { module(name, dependencies, unoptimized) }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency] = [], data: [String] = []) -> Target {
     .testTarget(
@@ -103,7 +116,8 @@ let package = Package(
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
         module("Dialects", ["Base", "Transport", "CLinux"], optimizedForMeshes),
         module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
-        module("LocalModels", ["ServerProfiles", "Scaling", "Trust"], optimizedForMeshes + unchecked),
+        module("APITypes", ["Dialects", "Scaling", "Selection", "Trust"], optimizedForMeshes + unchecked),
+        module("LocalModels", ["APITypes", "ServerProfiles"], optimizedForMeshes + unchecked),
         module("Routing", ["LocalModels"], optimizedForMeshes + unchecked),
         .target(name: "Console", path: "Sources/Core/Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
@@ -114,30 +128,57 @@ let package = Package(
         module("OperatingSystem", ["Transport", "Storage"], optimizedInReleases),
         module("Configuration", ["Globus", "OperatingSystem", "Scaling", "Selection"], optimizedInReleases),
         module("API", ["Configuration", "Routing"], optimizedInReleases + unchecked),
-        module("NodeCore", ["API"], optimizedInReleases),
-        module("Findings", ["API"], optimizedInReleases),
-        module("ClientSetup", ["API"], optimizedInReleases),
-        module("Client", ["ClientSetup", "Findings"], optimizedInReleases),
-        module("SimulationCommands", ["Client", "Emulation", "Simulation"], optimizedInReleases),
+        module("Membership", ["Configuration"], optimizedInReleases),
+        module("NodeCore", ["API", "Membership"], optimizedInReleases),
+        module("Findings", ["APITypes", "Configuration", "ServerProfiles"], optimizedInReleases),
+        module("ClientSetup", ["APITypes", "Configuration"], unoptimized),
 
-        capability("Access"),
-        capability("Backends"),
-        capability("Batches"),
-        capability("Federation"),
+        settingsModule(of: "Access", ["APITypes"]),
+        settingsModule(of: "Backends", ["APITypes", "ServerProfiles"]),
+        settingsModule(of: "Batches"),
+        settingsModule(of: "Quotas"),
+        settingsModule(of: "Usage"),
+        settingsModule(of: "UserPage"),
+
+        capability("Access", hasSettings: true),
+        capability("Backends", hasSettings: true),
+        capability("Batches", hasSettings: true),
+        capability("Federation", builtWith: unoptimized),
         capability("FirstAPI"),
+        capability("Operations", ["Findings", "Console"]),
+        capability("Quotas", hasSettings: true),
         capability(
             "Schedulers", ["CJobFiles"],
             exclude: ["attach", "gpus", "background", "gpu_checks", "strays", "share"].map { "Attachment/\($0).py" }
                 + ["Launchers/jobs.py"]),
-        capability("Operations", ["Findings", "Console"]),
-        capability("Quotas"),
-        capability("Usage", ["CCurl"]),
-        capability("UserPage", ["ClientSetup", "Console"]),
+        capability("Usage", ["CCurl"], hasSettings: true),
+        capability("UserPage", ["ClientSetup", "Console"], hasSettings: true, builtWith: unoptimized),
+
+        commands("CommandLine", ["ClientSetup"]),
+        commands("ClientCommands", ["CommandLine", "Findings"]),
+        // `connect` handles each byte of its user's requests.
+        module("ToolCommands", ["ClientCommands"], optimizedInReleases),
+        commands(
+            "NodeFolder",
+            [
+                "ClientCommands", "Membership", "AccessSettings", "BackendsSettings", "BatchesSettings", "QuotasSettings",
+                "UsageSettings", "UserPageSettings",
+            ]),
+        commands("ModelCommands", ["NodeFolder"]),
+        commands("FederationCommands", ["NodeFolder"]),
+        commands("StateCommands", ["NodeFolder"]),
+        commands("DemoCommands", ["NodeFolder", "Emulation"]),
+        commands("SimulationCommands", ["CommandLine", "Emulation", "Simulation"]),
+        // These run parts of a node, so they alone depend on its code.
+        commands(
+            "DiagnosticCommands",
+            ["DemoCommands", "SimulationCommands", "Access", "Backends", "Federation", "Schedulers", "Usage"]),
+
         .executableTarget(
             name: "MeshNode",
             dependencies: [
-                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Schedulers", "Operations", "Quotas", "Usage",
-                "UserPage", "SimulationCommands",
+                "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas", "Schedulers", "Usage",
+                "UserPage", "DiagnosticCommands", "FederationCommands", "ModelCommands", "StateCommands", "ToolCommands",
             ],
             swiftSettings: optimizedInReleases + keepingHops),
 
@@ -154,18 +195,19 @@ let package = Package(
             name: "TestSupport", dependencies: ["TestEnvironment"], path: "Tests/Unit/Support", swiftSettings: unoptimized),
         tests("Transport", ["Trust"]),
         tests("Dialects", ["ServerProfiles"]),
+        tests("CommandLine", ["ClientCommands"]),
+        tests("ClientCommands", ["Routing"]),
+        tests("StateCommands", ["Federation", "Usage"]),
         tests("Globus", data: ["Wire/Golden", "Auth/Golden"]),
         .testTarget(
             name: "FuzzTests", dependencies: ["Batches", "Configuration", "TestSupport"], path: "Tests/Unit/Fuzz",
             exclude: ["Entry.swift", "corpus", "dictionaries"], swiftSettings: unoptimized),
     ]
         + [
-            "Base", "Trust", "Gossip", "Storage", "Logins", "ServerProfiles", "Routing", "Emulation", "Simulation",
-            "OperatingSystem",
-            "API",
-            "Configuration", "NodeCore", "Scaling", "Selection", "LocalModels", "Schedulers", "Findings", "ClientSetup",
-            "Client", "SimulationCommands", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations",
-            "Quotas", "Usage",
+            "Base", "Trust", "Storage", "Logins", "Emulation", "OperatingSystem", "Gossip", "Scaling", "Selection",
+            "Simulation", "ServerProfiles", "LocalModels", "Routing", "API", "Configuration", "Membership", "NodeCore",
+            "Findings", "ClientSetup", "Access", "Backends", "Batches", "Federation", "FirstAPI", "Operations", "Quotas",
+            "Schedulers", "Usage", "ModelCommands", "FederationCommands", "SimulationCommands", "DiagnosticCommands",
             "MeshNode",
         ].map { tests($0) },
     cLanguageStandard: .gnu2x

@@ -1,3 +1,4 @@
+import APITypes
 import Transport
 
 /// Answers plain HTTP at the API's TLS port: browsers are sent to the same page with HTTPS, and programs get an error that names the URL.

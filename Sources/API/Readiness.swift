@@ -1,3 +1,4 @@
+import APITypes
 import CLinux
 import Gossip
 import LocalModels

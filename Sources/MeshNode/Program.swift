@@ -1,10 +1,19 @@
-import Client
+import Batches
+import ClientCommands
 import ClientSetup
+import CommandLine
 import Configuration
+import DemoCommands
+import DiagnosticCommands
+import FederationCommands
 import Glibc
 import Gossip
+import ModelCommands
 import OperatingSystem
+import Routing
 import SimulationCommands
+import StateCommands
+import ToolCommands
 import Transport
 
 @main
@@ -30,7 +39,10 @@ struct Program {
         }
     }
 
+    /// Commands compile without the node's own code, and get the little that they need of it from here.
     private static func run(_ invocation: Invocation) {
+        let checks = NodeInspector()
+        let batchTransfer = BatchTransferCommand { try BatchTransfer(from: $0, to: $1, site: $2).run() }
         do throws(CommandFailure) {
             // `doctor` reports FIPS problems itself.
             if invocation.command != .doctor { try FIPSRequirement.applyFromEnvironment() }
@@ -41,14 +53,14 @@ struct Program {
             case .up: try UpCommand.run(invocation)
             case .simulate: try SimulateCommand.run(invocation)
             case .serve: try ServeCommand.run(invocation)
-            case .share: try ShareCommand.run(invocation)
-            case .add: try AddCommand.run(invocation)
-            case .remove: try RemoveCommand.run(invocation)
+            case .share: try ShareCommand.run(invocation, serve: ServeCommand.serve)
+            case .add: try AddCommand.run(invocation, checks: checks)
+            case .remove: try RemoveCommand.run(invocation, checks: checks)
             case .hostname: try HostnameCommand.run(invocation)
             case .reload: try ReloadCommand.run(invocation)
             case .status: try StatusCommand.run(invocation)
             case .history: try HistoryCommand.run(invocation)
-            case .connect: try ConnectCommand.run(invocation)
+            case .connect: try ConnectCommand.run(invocation, relayType: EventRelay.self)
             case .connectStatus: try ConnectCommand.status(invocation)
             case .connectStop: try ConnectCommand.stop()
             case .top: try TopCommand.run(invocation)
@@ -68,7 +80,7 @@ struct Program {
             case .login: try LoginCommand.run(invocation)
             case .token: try TokenCommand.run(invocation)
             case .logout: try LogoutCommand.run(invocation)
-            case .setup: try SetupCommand.run(invocation, allowEndUsers: EndUserAddition(invocation: invocation).allow)
+            case .setup: try SetupCommand.run(invocation, allowEndUsers: EndUserAddition(invocation, checks: checks).allow)
             case .keysCreate: try KeysCommand.create(invocation)
             case .keysList: try KeysCommand.list(invocation)
             case .keysExtend: try KeysCommand.extend(invocation)
@@ -78,7 +90,7 @@ struct Program {
             case .usersList: try UsersCommand.list(invocation)
             case .usersRemove: try UsersCommand.remove(invocation)
             case .federationCreate: try CreateCommand.run(invocation)
-            case .federationInvite: try InviteCommand.run(invocation)
+            case .federationInvite: try InviteCommand.run(invocation, checks: checks)
             case .federationInvites: try InviteCommand.list(invocation)
             case .federationJoin: try JoinCommand.run(invocation)
             case .federationLeave: try LeaveCommand.run(invocation)
@@ -104,8 +116,8 @@ struct Program {
             case .batchRetry: try BatchCommand.retry(invocation)
             case .batchAsk: try BatchCommand.ask(invocation)
             case .batchFetch: try BatchFetch.run(invocation)
-            case .batchExport: try BatchTransferCommand.exportBatches(invocation)
-            case .batchImport: try BatchTransferCommand.importBatches(invocation)
+            case .batchExport: try batchTransfer.exportBatches(invocation)
+            case .batchImport: try batchTransfer.importBatches(invocation)
             case .provenance: try ProvenanceCommand.run(invocation)
             case .verify: try VerifyCommand.run(invocation)
             case .purge: try PurgeCommand.run(invocation)
@@ -119,7 +131,7 @@ struct Program {
             case .federationRevoke: try RevokeCommand.run(invocation)
             case .federationRollover: try RolloverCommand.run(invocation)
             case .federationSiteRoot: try SiteRootCommand.run(invocation)
-            case .globusSetup: try GlobusSetupCommand.run(invocation)
+            case .globusSetup: try GlobusSetupCommand.run(invocation, checks: checks)
             case .globusRegister: try GlobusRegisterCommand.run(invocation)
             case .globusCheck: try GlobusCheckCommand.run(invocation)
             case .completions: try CompletionsCommand.run(invocation)

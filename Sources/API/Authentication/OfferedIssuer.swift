@@ -1,10 +1,7 @@
+import APITypes
+
 /// An OpenID provider as clients and the login page see it.
 package struct OfferedIssuer: Sendable {
-    /// The reserved name that selects Globus.
-    package static let globus = "globus"
-    /// Separates a provider's name from a token that is tagged with it.
-    package static let tagSeparator = "~"
-
     package var name: String
     /// The name on the login page.
     package var title: String
@@ -22,14 +19,6 @@ package struct OfferedIssuer: Sendable {
     package init(name: String, title: String, url: String) {
         (self.name, self.title, self.url) = (name, title, url)
     }
-}
-
-/// The host of the redirect URI that a provider allows `meshnode login`.
-package enum NativeRedirect: String, CaseIterable, Sendable {
-    case address = "127.0.0.1"
-    case localhost
-    /// It allows none, so users log in with a device code.
-    case unavailable = "none"
 }
 
 /// An identity provider at which users log in with a browser.

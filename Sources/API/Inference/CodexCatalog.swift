@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import Gossip
 import OperatingSystem
@@ -5,9 +6,7 @@ import Routing
 import Selection
 import Transport
 
-/// The list of models in the form that Codex reads. It offers its tool for patches only with a model that is in its catalog.
-package enum CodexCatalog {
-    package static let path = "/v1/codex/models"
+extension CodexCatalog {
     /// Codex ignores a catalog above 1 MiB.
     static let maxEntries = 300
     /// Codex cuts a tool's output to this size, as it does for a model that it does not know.

@@ -1,3 +1,4 @@
+import APITypes
 import Gossip
 import OperatingSystem
 import Routing

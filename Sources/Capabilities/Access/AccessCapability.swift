@@ -1,4 +1,6 @@
 import API
+import APITypes
+import AccessSettings
 import Base
 import Configuration
 import Dialects
@@ -149,7 +151,7 @@ package struct NodeAccess: Sendable {
             isProxy: { address in proxies.contains { $0.contains(address.host) } })
         if let flow = globus?.webLogin {
             identification.webLogins = [
-                OfferedLogin(name: OfferedIssuer.globus, title: "Globus", flow: loginCheck.checked(flow))
+                OfferedLogin(name: IssuerName.globus, title: "Globus", flow: loginCheck.checked(flow))
             ]
         }
         identification.webLogins += issuers.compactMap { issuer in

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import CLinux
 import Gossip
@@ -123,7 +124,7 @@ extension AccessCapability {
         guard let fields = JSONCoding.decode([String: Double?].self, body), fields.keys.allSatisfy({ $0 == field }) else {
             throw APIError(400, code: "invalid_json", "expected a JSON object, with no other field than the number \(field)")
         }
-        let seconds = try CreateKeyRequest.expiresInSecondsRange.seconds(fields[field, default: nil], of: field)
+        let seconds = try KeyLifetime.secondsRange.seconds(fields[field, default: nil], of: field)
         let name = call.route?.argument(in: call.path) ?? ""
         let now = wallSeconds()
         guard let id = try access.keys.id(of: name, owner: nil, nowSeconds: now),
@@ -256,7 +257,7 @@ extension Schema {
             ])
     }
 
-    fileprivate static let keyLifetime = Schema.optional(.maybe(.seconds(CreateKeyRequest.expiresInSecondsRange)))
+    fileprivate static let keyLifetime = Schema.optional(.maybe(.seconds(KeyLifetime.secondsRange)))
 
     fileprivate static let keyRequest: Schema = [
         "name": .line(64), "expiresInSeconds": .keyLifetime,

@@ -1,3 +1,4 @@
+import AccessSettings
 import Configuration
 import Glibc
 import OperatingSystem

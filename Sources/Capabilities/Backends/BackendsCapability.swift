@@ -1,4 +1,6 @@
 import API
+import APITypes
+import BackendsSettings
 import Base
 import CLinux
 import Configuration
@@ -8,6 +10,7 @@ import LocalModels
 import NodeCore
 import OperatingSystem
 import Routing
+import Scaling
 import Synchronization
 import Transport
 

@@ -1,7 +1,9 @@
+import BackendsSettings
 import Configuration
 import Gossip
 import LocalModels
 import OperatingSystem
+import Scaling
 import ServerProfiles
 import Transport
 
@@ -228,16 +230,6 @@ extension BackendConfiguration {
         }
     }
 
-    var upstreamModel: String? {
-        switch self {
-        case .openAI(let server): server.upstreamModel
-        case .job(let job): job.upstreamModel
-        case .globusCompute(let globus): globus.upstreamModel
-        case .first(let gateway): gateway.upstreamModel
-        case .simulated: nil
-        }
-    }
-
     var slots: Int? {
         switch self {
         case .openAI(let server): server.slots
@@ -245,6 +237,23 @@ extension BackendConfiguration {
         case .globusCompute(let globus): globus.slots
         case .first(let gateway): gateway.slots
         case .simulated: nil
+        }
+    }
+}
+
+extension Gate.Settings {
+    /// - Parameter measures: whether responses come directly from a server, so that the time to first token reflects its load.
+    package init(_ admission: AdmissionConfiguration, _ limits: LimitConfiguration, measures: Bool = false) {
+        self.init()
+        queueLimit = admission.queueRequests ?? limits.queueRequests
+        queueNanoseconds = nanoseconds(admission.queueSeconds ?? limits.queueSeconds)
+        batchShare = admission.batchShare ?? batchShare
+        (reserve, weights) = (admission.reserve, admission.weights)
+        mostSlots = admission.mostSlots ?? mostSlots
+        switch admission.feedback {
+        case true?: feedback = .on
+        case false?: feedback = .off
+        case nil: feedback = measures ? .whereUnknown : .off
         }
     }
 }

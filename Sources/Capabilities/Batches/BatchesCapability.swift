@@ -1,5 +1,6 @@
 import API
 import Base
+import BatchesSettings
 import Configuration
 import NodeCore
 import OperatingSystem
@@ -60,18 +61,12 @@ package struct BatchesCapability: Capability {
         page.gauge("meshnode_batch_lines_left", "Batch lines that have no result yet.", left)
     }
 
-    /// The directory of a node's files and batches. Several nodes may share the configured parent directory.
-    package static func folder(of configuration: NodeConfiguration) -> String {
-        configuration.batches.directory.map { "\($0)/\(configuration.firstName.site)_\(configuration.firstName.node)" }
-            ?? "\(configuration.stateDirectory)/batches"
-    }
-
     /// Opens the file and batch storage of this node's users, on its own thread so that uploads cannot delay the audit log. Returns nil if it is
     /// disabled or cannot be opened.
     private static func makeManager(_ configuration: NodeConfiguration, workers: [Worker], log: Logger) -> BatchManager? {
         let settings = configuration.batches
         guard settings.store else { return nil }
-        let directory = folder(of: configuration)
+        let directory = configuration.batchDirectory
         let thread = StorageThread()
         do throws(StorageError) {
             try thread.start()
@@ -84,5 +79,18 @@ package struct BatchesCapability: Capability {
             log.warning("files and batches are unavailable: \(error.message)")
             return nil
         }
+    }
+}
+
+extension BatchConfiguration {
+    var files: FileStore.Limits {
+        FileStore.Limits(fileBytes: fileBytes, bytesPerUser: bytesPerUser, countPerUser: filesPerUser)
+    }
+
+    /// - Parameter bodyBytes: the maximum size of a request's body.
+    func settings(bodyBytes: Int, responsesPerUser: Int) -> BatchManager.Settings {
+        BatchManager.Settings(
+            lines: lines, lineBytes: lineBytes ?? bodyBytes + 4096, keptDays: keptDays,
+            unfinished: BatchList.Limits(batchesPerUser: batchesPerUser, responsesPerUser: responsesPerUser))
     }
 }

@@ -1,5 +1,7 @@
 import API
+import APITypes
 import Configuration
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

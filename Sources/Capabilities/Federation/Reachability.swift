@@ -1,7 +1,9 @@
 import API
+import APITypes
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing
@@ -67,7 +69,7 @@ final class Reachability: Sendable {
             hasFailed.withLock { $0 = true }
             trustService.log.warnThrottled(
                 "unreachable",
-                "other nodes cannot reach this one, so they are not offered its models: \(DialBack.advice); peer=\(peer.id) address=\(Quoting.cut(dialBack.dialled))"
+                "other nodes cannot reach this one, so they are not offered its models: \(NodeHealth.adviceIfUnreachable); peer=\(peer.id) address=\(Quoting.cut(dialBack.dialled))"
             )
         }
     }

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import CLinux
 import Dialects
 import Gossip

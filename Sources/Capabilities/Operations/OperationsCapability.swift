@@ -1,5 +1,6 @@
 import API
 import Configuration
+import Membership
 import NodeCore
 
 /// Monitoring and control for operators: views of the mesh, health, events, metrics, the console, draining and purging.

@@ -1,10 +1,12 @@
 import API
+import APITypes
 import Base
 import CLinux
 import Configuration
 import Gossip
 import NodeCore
 import OperatingSystem
+import QuotasSettings
 import Routing
 import Selection
 import Transport

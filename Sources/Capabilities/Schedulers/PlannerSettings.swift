@@ -3,6 +3,7 @@ import Configuration
 import LocalModels
 import NodeCore
 import Scaling
+import Transport
 
 extension Planner.Settings {
     init(_ entry: JobModelEntry, endpointRecipe: RecipeSummary?) {

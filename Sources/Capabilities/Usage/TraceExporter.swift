@@ -6,6 +6,7 @@ import OperatingSystem
 import Routing
 import Transport
 import Trust
+import UsageSettings
 
 /// Sends traces to the collector, off the request path. A request only enqueues its trace; if the queue is full, the trace is dropped and
 /// counted.

@@ -7,6 +7,7 @@ import NodeCore
 import OperatingSystem
 import Routing
 import Storage
+import UsageSettings
 
 /// Records the usage and outcome of requests: accounts, receipts, signed records, traces, the request log, and metrics by model.
 package struct UsageCapability: Capability {

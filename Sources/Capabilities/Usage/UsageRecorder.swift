@@ -6,6 +6,7 @@ import Routing
 import Selection
 import Storage
 import Transport
+import UsageSettings
 
 /// Everything that is fed with the records of finished requests. It is opened before `RequestRecorder`, which writes them.
 package struct UsageRecorder: Sendable {

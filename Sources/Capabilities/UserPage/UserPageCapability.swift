@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import Configuration
 import Console
@@ -9,6 +10,7 @@ import Routing
 import Selection
 import Storage
 import Transport
+import UserPageSettings
 
 /// The page for users at the node's address. It reads `/v1/*` like any client; here is what only it needs.
 package struct UserPageCapability: Capability {

@@ -1,8 +1,7 @@
-import API
+import APITypes
 import Base
 import Configuration
 import Glibc
-import LocalModels
 import OperatingSystem
 import Storage
 import Trust

@@ -1,4 +1,4 @@
-import API
+import APITypes
 import Base
 import Configuration
 

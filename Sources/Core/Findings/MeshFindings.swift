@@ -1,7 +1,6 @@
-import API
+import APITypes
 import Base
 import OperatingSystem
-import Routing
 
 /// The problems in a federation as one node sees them, worst first.
 package struct MeshFindings {
@@ -132,7 +131,7 @@ package struct MeshFindings {
     }
 
     private var federationLinks: [Finding] {
-        (mesh.federationLinks ?? []).filter { $0.state == LinkStatus.State.down.rawValue }.map {
+        (mesh.federationLinks ?? []).filter { $0.state == FederationLinkState.down.rawValue }.map {
             .fail("link", "the link with \($0.federation) is down: \($0.reason ?? "no reason is known")", $0.advice)
         }
     }
@@ -160,7 +159,7 @@ package struct MeshFindings {
                 findings.append(
                     .fail(
                         "link", "other nodes cannot reach \(node.name), so its models serve its own users only",
-                        DialBack.advice))
+                        NodeHealth.adviceIfUnreachable))
             }
             if node.isolated == true {
                 findings.append(

@@ -1,7 +1,6 @@
-import API
+import APITypes
 import Configuration
 import Gossip
-import Routing
 import Scaling
 
 /// The fields of a node's topology response that findings and commands use. As in all these response types, unknown fields are ignored.

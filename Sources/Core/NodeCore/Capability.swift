@@ -1,5 +1,6 @@
 import API
 import Configuration
+import Membership
 import OperatingSystem
 import Routing
 import Storage

@@ -1,6 +1,8 @@
 import API
+import APITypes
 import Base
 import Configuration
+import NodeCore
 import OperatingSystem
 import Transport
 

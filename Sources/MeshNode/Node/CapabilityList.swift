@@ -15,11 +15,6 @@ import UserPage
 
 /// Every capability of a node. A new one is added here, and to Package.swift.
 struct CapabilityList: Sendable {
-    /// The settings that the capabilities add to `node.json5`, with their defaults.
-    static let settings: [any CapabilitySettings] = [
-        AccessSettings(), QuotaSettings(), UsageSettings(), BatchSettings(), PageSettings(), BackendSettings(),
-    ]
-
     let federation: FederationCapability
     let mesh: MeshCapability
     let backends: BackendsCapability
@@ -52,29 +47,5 @@ struct CapabilityList: Sendable {
         ]
         node.api.register(in: &registry)
         for capability in all { capability.register(in: &registry) }
-    }
-}
-
-/// A node's whole file: the settings of the core and of every capability.
-extension NodeConfiguration {
-    static var initial: Self { initial(with: CapabilityList.settings) }
-
-    static func decode(_ fields: ConfigurationFields) -> Self { decode(fields, with: CapabilityList.settings) }
-
-    /// Reads a node's configuration.
-    /// - Parameters:
-    ///   - path: the file. Relative paths in it are resolved against its directory.
-    ///   - validatingFiles: whether the files that it references must exist and be readable (`meshnode check`).
-    /// - Throws: all errors in the file.
-    static func load(path: String, validatingFiles: Bool = false) throws(ConfigurationErrors) -> NodeConfiguration {
-        try Decoding.decode(path: path, validatingFiles: validatingFiles, decode)
-    }
-
-    /// Like `load`, but also returns the absolute paths of all files that the configuration references.
-    static func loadWithFiles(path: String) throws(ConfigurationErrors) -> (node: NodeConfiguration, files: [String]) {
-        try Decoding.decode(path: path, validatingFiles: false) { fields in
-            let node = decode(fields)
-            return (node, fields.cursor.decoding.files)
-        }
     }
 }

@@ -2,16 +2,20 @@ import API
 import Backends
 import Base
 import CLinux
-import Client
+import ClientCommands
 import ClientSetup
+import CommandLine
 import Configuration
 import Federation
 import Glibc
 import Gossip
 import LocalModels
+import Membership
 import NodeCore
+import NodeFolder
 import OperatingSystem
 import Schedulers
+import StateCommands
 import Storage
 import Transport
 
@@ -19,7 +23,7 @@ import Transport
 enum ServeCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) {
         let path = invocation.text(.config) ?? ""
-        try serve(try load(path), from: path)
+        try serve(try ConfigurationLoader.load(path), from: path)
     }
 
     /// - Parameter onListening: called once the ports are open.
@@ -34,25 +38,6 @@ enum ServeCommand {
             onListening()
             try node.run(path, under: manager)
         }
-    }
-
-    /// Loads the configuration and enforces FIPS if it requires that. Call this before anything else uses OpenSSL.
-    ///
-    /// - Parameter localDirectory: where the node of `share` gets a new state, if it has lost its own.
-    static func load(_ path: String, localDirectory: String? = nil) throws(CommandFailure) -> NodeConfiguration {
-        let configuration = try read(path)
-        if configuration.fips == .required { try FIPSRequirement.enforce() }
-        guard let link = StateLink(ofFile: path) else { return configuration }
-        try LocalState.prepare(link, in: localDirectory)
-        // The link may lead somewhere else now.
-        let prepared = try read(path)
-        try LocalState.check(link, leadsTo: prepared.stateDirectory)
-        return prepared
-    }
-
-    /// Loads the configuration without enforcing FIPS.
-    static func read(_ path: String, validatingFiles: Bool = false) throws(CommandFailure) -> NodeConfiguration {
-        try orFail(exitCode: 2) { try NodeConfiguration.load(path: path, validatingFiles: validatingFiles) }
     }
 }
 
@@ -188,7 +173,7 @@ final class Node {
     /// Reads the configuration again and applies what needs no restart. An invalid file changes nothing.
     private func reload(_ path: String) -> Result<ReloadOutcome, CommandFailure> {
         do throws(CommandFailure) {
-            let file = try ServeCommand.read(path, validatingFiles: true)
+            let file = try ConfigurationLoader.read(path, validatingFiles: true)
             let change = ConfigurationChange(from: configuration, to: file)
             pendingRestart = PendingRestart(from: configuration, to: file, sockets: ports.sockets)
             guard pendingRestart == nil else {

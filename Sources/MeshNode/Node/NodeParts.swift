@@ -1,5 +1,6 @@
 import API
 import Access
+import AccessSettings
 import Backends
 import Base
 import CLinux
@@ -7,15 +8,18 @@ import Configuration
 import Federation
 import FirstAPI
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Quotas
+import QuotasSettings
 import Routing
 import Selection
 import Storage
 import Transport
 import Trust
 import Usage
+import UsageSettings
 
 /// The core of a node, and the parts of capabilities that the router needs before they exist.
 struct NodeParts {

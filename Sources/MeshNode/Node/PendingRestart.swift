@@ -1,7 +1,9 @@
 import CLinux
-import Client
+import CommandLine
 import Configuration
+import DiagnosticCommands
 import Glibc
+import NodeFolder
 import OperatingSystem
 import Transport
 
@@ -10,11 +12,10 @@ import Transport
 /// A stop gives requests only `timeouts.drainSeconds`, and takes no new ones meanwhile. So the node first goes on serving until its
 /// requests have ended.
 struct PendingRestart {
-    static let maxWaitSeconds = 600
     /// A busy node is never idle: it waits this many times for the requests that run, and then stops all the same.
     private static let maxRounds = 3
 
-    private let deadline = mesh_monotonic_ns() + UInt64(maxWaitSeconds) * 1_000_000_000
+    private let deadline = mesh_monotonic_ns() + UInt64(FederationChange.maxRestartWaitSeconds) * 1_000_000_000
     private var roundStartedAt = mesh_monotonic_ns()
     private var roundsLeft = maxRounds
 

@@ -1,6 +1,7 @@
 import API
+import APITypes
 import Base
-import Client
+import ClientCommands
 import ClientSetup
 import Glibc
 import OperatingSystem

@@ -1,4 +1,5 @@
 import Backends
+import BackendsSettings
 import Base
 import Configuration
 import FirstAPI

@@ -62,16 +62,6 @@ struct ListeningSockets: Sendable {
     }
 }
 
-extension ListenAddress {
-    /// Why a node cannot listen here; nil if it can.
-    var bindProblem: String? {
-        do throws(TransportError) {
-            try ListeningSocket.bind(try socketAddress, count: 1).close()
-            return nil
-        } catch { return error.message }
-    }
-}
-
 /// Listening sockets inherited through systemd's socket activation (sd_listen_fds(3)). They outlive this process.
 struct SocketActivation: Equatable {
     /// The valid socket names, in the order in which they are assigned to unnamed sockets.

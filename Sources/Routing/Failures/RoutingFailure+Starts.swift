@@ -1,3 +1,4 @@
+import APITypes
 import Gossip
 
 extension RoutingFailure {
@@ -18,7 +19,7 @@ extension RoutingFailure {
                 .noneRunning, status: 503, "\(model) is being started at site \(site): \(reason)",
                 retryAfterSeconds: unknownStartRetrySeconds)
             failure.site = site
-            failure.start = Start(typicalSeconds: typicalSeconds)
+            failure.start = ModelStart(typicalSeconds: typicalSeconds)
             return failure
         }
         let wholeSeconds = Int(min(seconds.rounded(.up), StartOffer.secondsRange.upperBound))
@@ -27,7 +28,7 @@ extension RoutingFailure {
             retryAfterSeconds: max(1, min(wholeSeconds, 600)))
         failure.etaSeconds = seconds.rounded(.up)
         failure.site = site
-        failure.start = Start(typicalSeconds: typicalSeconds)
+        failure.start = ModelStart(typicalSeconds: typicalSeconds)
         return failure
     }
 

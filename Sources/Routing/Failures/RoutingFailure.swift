@@ -1,3 +1,4 @@
+import APITypes
 import CLinux
 import Gossip
 import Selection
@@ -45,11 +46,6 @@ public struct RoutingFailure: Error, Sendable {
         }
     }
 
-    public struct Start: Sendable {
-        /// How long a whole start of the model takes; nil if unknown.
-        public var typicalSeconds: Double?
-    }
-
     public struct Facts: Sendable {
         public var kind: Kind
         /// Whether the candidate was unreachable, so that it never saw the request.
@@ -74,7 +70,7 @@ public struct RoutingFailure: Error, Sendable {
         /// Seconds until the model is expected to run, or nil if unknown.
         public var etaSeconds: Double?
         /// Set if the model is being started.
-        public var start: Start?
+        public var start: ModelStart?
         /// A backend's error response, which is relayed unchanged if this failure is final.
         public var upstreamResponse: (status: Int, contentType: String, body: [UInt8])?
     }

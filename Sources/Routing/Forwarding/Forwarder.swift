@@ -1,3 +1,4 @@
+import APITypes
 import Gossip
 import LocalModels
 import Selection

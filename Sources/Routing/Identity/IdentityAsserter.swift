@@ -5,18 +5,6 @@ import Selection
 import Synchronization
 import Trust
 
-/// The key that signs identity assertions.
-public struct IdentityKey: Sendable {
-    public let key: PrivateKey
-    /// Thumbprint of its certificate, in hexadecimal.
-    public let keyID: String
-
-    public init(key: PrivateKey, certificate: Certificate) {
-        self.key = key
-        keyID = Digest.hex(certificate.thumbprint)
-    }
-}
-
 /// Signs this node's assertions of a user's identity for a serving site. Each is cached per user and site for up to a minute.
 public final class IdentityAsserter: Sendable {
     private struct Key: Hashable {

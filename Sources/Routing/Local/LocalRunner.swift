@@ -1,3 +1,4 @@
+import APITypes
 import Gossip
 import LocalModels
 import Scaling
@@ -277,7 +278,7 @@ extension InferenceRequest {
     /// The request as a gate sees it.
     ///
     /// - Parameter entry: the entry site.
-    fileprivate func admission(at entry: String, weights: Gate.Weights) -> AdmissionRequest {
+    fileprivate func admission(at entry: String, weights: QueueWeights) -> AdmissionRequest {
         var admission = AdmissionRequest(
             priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
             tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)

@@ -1,5 +1,6 @@
 import Base
 import Transport
+import Trust
 
 /// The service for clients that are not nodes yet: fetching the federation's trust bundle, and joining. They connect to the mesh port with a
 /// separate application protocol and no certificate. Only these routes are served on that protocol, and on no other.
@@ -28,20 +29,6 @@ public struct EnrolmentResponse: Sendable {
         let body = errorBody(message, type: type, code: code)
         return EnrolmentResponse(status: status, body: Array(body.utf8))
     }
-}
-
-/// The protocol name, paths and limits of enrolment.
-public enum EnrolmentRoutes {
-    /// The application protocol (ALPN) on the mesh port for clients that are not nodes yet.
-    public static let applicationProtocol = "meshnode-join/1"
-    public static let bundlePath: StaticString = "/meshnode/v1/join/bundle"
-    public static let joinPath: StaticString = "/meshnode/v1/join"
-    /// For nodes whose certificate has expired, or whose clock is far off.
-    public static let recoveryPath: StaticString = "/meshnode/v1/recover"
-    /// Maximum size of a join request, in bytes.
-    public static let bodyBytes = 65_536
-    /// Maximum size of a join response, in bytes.
-    public static let maxResponseBytes = 1 << 20
 }
 
 /// Rate-limits enrolment requests with one token bucket per address and one for all addresses.

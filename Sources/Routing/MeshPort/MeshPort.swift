@@ -1,9 +1,11 @@
+import APITypes
 import Base
-import Gossip
 import Glibc
+import Gossip
 import LocalModels
 import Selection
 import Transport
+import Trust
 
 /// The HTTP handler for requests from other nodes. A request is run here or rejected, never forwarded. The single hop rules out loops.
 public final class MeshPort: HTTPHandler {
@@ -100,7 +102,7 @@ public final class MeshPort: HTTPHandler {
             if let enrolment, exchange.stream.applicationProtocol == EnrolmentRoutes.applicationProtocol {
                 return await enrol(exchange, enrolment)
             }
-            if let attachments, exchange.stream.applicationProtocol == MeshWire.attachmentProtocol {
+            if let attachments, exchange.stream.applicationProtocol == AttachmentProtocol.name {
                 return await attachments.handle(exchange)
             }
             exchange.closesAfter = true

@@ -1,5 +1,7 @@
+import APITypes
 import Base
 import LocalModels
+import Selection
 import Transport
 
 extension RequestRecorder {

@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import Dialects
 import Gossip
@@ -5,10 +6,8 @@ import LocalModels
 import Selection
 import Transport
 
-/// Relays a stream from entry nodes to a client, for `meshnode connect`. It passes on only complete events, and presents one response even if
-/// another node continues it.
-public final class EventRelay {
-    /// The number of data events delivered to the client.
+/// The relay of `meshnode connect`. It continues a stream by the same rules as a node.
+public final class EventRelay: StreamRelay {
     public private(set) var events = 0
     private let partial: PartialResponse?
     private let dialect: Dialect
@@ -16,20 +15,16 @@ public final class EventRelay {
     private var boundaries = EventBoundaryScanner()
     private var hasFailed = false
 
-    /// - Parameter resumable: The body of a chat request that has `Mesh-Resume: continue`.
     public init(_ dialect: Dialect, resumable: UnsafeRawBufferPointer?) {
         self.dialect = dialect
         partial = resumable.flatMap { PartialResponse(of: $0) }
     }
 
-    /// Whether the client is known to have the last event.
     public var isOver: Bool { hasFailed || partial?.isFinished == true }
     public var canResume: Bool { !hasFailed && partial?.canResume == true }
 
-    /// Discards a partial event from the previous node.
     public func begin() { (buffer, boundaries) = ([], EventBoundaryScanner()) }
 
-    /// - Returns: The bytes to send to the client.
     public func take(_ part: UnsafeRawBufferPointer) throws(TransportError) -> [UInt8] {
         guard !hasFailed else { return [] }
         buffer += part
@@ -50,16 +45,12 @@ public final class EventRelay {
         return output + (fault.map { lastEvent(code: $0.code, $0.message) } ?? [])
     }
 
-    /// The request body for the rest of the response.
-    ///
-    /// - Parameter style: The `continuation` of `site` in `GET /v1/models/ID?continues=…`.
     public func continuation(of body: UnsafeRawBufferPointer, style: String, site: String) -> [UInt8]? {
         guard let partial, let style = PrefixStyle(rawValue: style) else { return nil }
         defer { partial.switchSite(at: site) }
         return partial.splices(style).applied(in: body)
     }
 
-    /// The final event of a stream that cannot continue.
     public func lastEvent(code: String, _ message: String) -> [UInt8] {
         hasFailed = true
         let error =

@@ -1,20 +1,10 @@
+import APITypes
 import Base
 import Gossip
 import Selection
 
 /// What this node knows of its link with another federation.
 package struct LinkStatus: Sendable {
-    package enum State: String, CaseIterable, Sendable {
-        /// The first poll has not ended yet.
-        case connecting
-        case up
-        /// The last poll failed, but the offers from before it are still used.
-        case suspect
-        case down
-        /// It has no gateways, so only the other side connects.
-        case passive
-    }
-
     package struct Problem: Sendable {
         package let reason: String
         package let advice: String
@@ -26,10 +16,10 @@ package struct LinkStatus: Sendable {
     }
 
     package let link: LinkedFederation
-    package let state: State
+    package let state: FederationLinkState
     package let problem: Problem?
 
-    package init(link: LinkedFederation, state: State, problem: Problem?) {
+    package init(link: LinkedFederation, state: FederationLinkState, problem: Problem?) {
         self.link = link
         self.state = state
         self.problem = problem

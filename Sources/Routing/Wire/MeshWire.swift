@@ -2,8 +2,6 @@ import Glibc
 
 /// The names that both ends of a connection to a mesh port use.
 public enum MeshWire {
-    /// The application protocol (ALPN) of jobs that attach their servers. They have a token instead of a certificate.
-    public static let attachmentProtocol = "meshnode-attach/1"
     /// The gossip path for nodes that support only version 1.
     public static let gossipPath: StaticString = "/meshnode/v1/gossip"
     /// The gossip path for all other nodes. It uses minimal headers, and `204` for a bare `ack`.

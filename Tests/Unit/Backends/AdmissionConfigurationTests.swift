@@ -1,3 +1,4 @@
+import BackendsSettings
 import LocalModels
 import Testing
 

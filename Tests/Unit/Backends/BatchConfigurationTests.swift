@@ -1,3 +1,4 @@
+import BackendsSettings
 import Testing
 
 @testable import Backends

@@ -4,6 +4,7 @@ import Testing
 import Trust
 
 @testable import Backends
+@testable import BackendsSettings
 
 private typealias Function = FunctionStore.Function
 

@@ -2,6 +2,7 @@ import ServerProfiles
 import Testing
 
 @testable import Backends
+@testable import BackendsSettings
 
 @Suite struct ServerListsTests {
     private static let url = "http://127.0.0.1:11434/v1"

@@ -4,6 +4,7 @@ import Globus
 import Testing
 
 @testable import Backends
+@testable import BackendsSettings
 @testable import Configuration
 @testable import OperatingSystem
 

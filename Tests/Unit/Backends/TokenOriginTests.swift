@@ -5,6 +5,7 @@ import Testing
 
 @testable import Backends
 @testable import LocalModels
+@testable import OperatingSystem
 
 /// A temporary directory, removed on deinit.
 private final class Folder: Sendable {
@@ -142,7 +143,7 @@ private final class Folder: Sendable {
         let folder = try Folder()
         let script = "echo $$ > \(folder.path)/token; \(script)"
         let limits = ProgramRun.Limits(seconds: 3)
-        let failure = #expect(throws: TokenFailure.self) { try ProgramRun.run(["sh", "-c", script], limits: limits) }
+        let failure = #expect(throws: ProgramRun.Failure.self) { try ProgramRun.run(["sh", "-c", script], limits: limits) }
         #expect(failure?.description == "sh took longer than 3.0 s")
         // The program was reaped. Other tests have children too: only this one is asked for.
         let output = try String(contentsOfFile: "\(folder.path)/token", encoding: .utf8)

@@ -1,3 +1,4 @@
+import APITypes
 import FoundationEssentials
 import Gossip
 import Storage

@@ -1,3 +1,4 @@
+import APITypes
 import LocalModels
 import Storage
 import Testing

@@ -1,3 +1,4 @@
+import APITypes
 import OperatingSystem
 import Selection
 import Storage

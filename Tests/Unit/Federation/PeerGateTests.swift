@@ -6,7 +6,7 @@ import Trust
 @testable import Configuration
 @testable import Federation
 @testable import Gossip
-@testable import NodeCore
+@testable import Membership
 @testable import OperatingSystem
 
 /// Which peers are admitted as the ledger changes.

@@ -1,5 +1,5 @@
+import APITypes
 import FoundationEssentials
-import Routing
 import TestSupport
 import Testing
 

@@ -1,3 +1,4 @@
+import APITypes
 import Dialects
 import LocalModels
 import Testing

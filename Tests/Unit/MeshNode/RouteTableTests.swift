@@ -1,6 +1,8 @@
+import APITypes
 import Base
 import Globus
 import LocalModels
+import NodeFolder
 import TestSupport
 import Testing
 import Transport

@@ -1,3 +1,4 @@
+import Membership
 import OperatingSystem
 import Routing
 import Storage

@@ -1,5 +1,6 @@
 import Glibc
 import Gossip
+import QuotasSettings
 import TestSupport
 import Testing
 

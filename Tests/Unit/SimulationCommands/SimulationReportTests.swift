@@ -1,7 +1,6 @@
+import CommandLine
 import Testing
 
-@testable import Client
-@testable import ClientSetup
 @testable import Simulation
 @testable import SimulationCommands
 

@@ -10,6 +10,7 @@ import Testing
 @testable import Selection
 @testable import Storage
 @testable import Usage
+@testable import UsageSettings
 
 @Suite struct ReceiptWriterTests {
     private let choice = Choice()

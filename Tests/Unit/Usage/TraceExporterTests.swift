@@ -5,6 +5,7 @@ import Testing
 @testable import Configuration
 @testable import Routing
 @testable import Usage
+@testable import UsageSettings
 
 @Suite("Trace export")
 struct TraceExporterTests {

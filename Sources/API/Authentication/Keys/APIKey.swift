@@ -1,3 +1,4 @@
+import APITypes
 import Base
 import FoundationEssentials
 import Gossip
@@ -131,8 +132,6 @@ extension CreateKeyRequest {
     /// Maximum size of the request body.
     package static let bodyBytes = 32_768
     private static let maxNameCharacters = 64
-    package static let expiresInSecondsRange: ClosedRange<UInt64> = 60...31_536_000
-
     private struct Body: Decodable {
         var name: String
         var expiresInSeconds: Double?
@@ -174,7 +173,7 @@ extension CreateKeyRequest {
         }
         self.init(
             name: body.name,
-            expiresInSeconds: try Self.expiresInSecondsRange.seconds(body.expiresInSeconds, of: "expiresInSeconds"),
+            expiresInSeconds: try KeyLifetime.secondsRange.seconds(body.expiresInSeconds, of: "expiresInSeconds"),
             limits: KeyLimits(
                 models: body.models, project: body.project, tokensPerDay: body.tokensPerDay, networks: body.networks))
         try check()

@@ -1,4 +1,5 @@
 import API
+import AccessSettings
 import Base
 import Configuration
 import Globus

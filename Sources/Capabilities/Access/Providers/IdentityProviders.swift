@@ -1,4 +1,6 @@
 import API
+import APITypes
+import AccessSettings
 import Configuration
 import Globus
 import Gossip
@@ -29,7 +31,7 @@ struct IdentityProviders: Sendable {
             let web = services.webSettings(try configuration.proxy?.httpProxy())
             issuers.append(
                 (
-                    configured, Array((configured.name + OfferedIssuer.tagSeparator).utf8),
+                    configured, Array((configured.name + IssuerName.tagSeparator).utf8),
                     OpenIDIssuer(settings, web: WebClient(web))
                 ))
         }
@@ -68,7 +70,7 @@ struct IdentityProviders: Sendable {
     }
 
     private func refusal(_ message: String) -> UserIntrospection {
-        let names = (globus == nil ? [] : [OfferedIssuer.globus]) + issuers.map(\.configured.name)
+        let names = (globus == nil ? [] : [IssuerName.globus]) + issuers.map(\.configured.name)
         return .refused(
             AuthenticationRefusal(code: "invalid_token", "\(message); issuers here: \(names.joined(separator: ", "))"))
     }

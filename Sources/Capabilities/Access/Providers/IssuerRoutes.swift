@@ -1,7 +1,10 @@
 import API
+import APITypes
+import AccessSettings
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

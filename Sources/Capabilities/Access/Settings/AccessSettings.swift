@@ -6,7 +6,7 @@ import Logins
 /// The settings of the `Access` capability: how callers prove who they are. The rules on what they may use belong to the node's core.
 package struct AccessSettings: CapabilitySettings {
     var tokens: [TokenConfiguration] = []
-    var authentication = AuthenticationConfiguration()
+    package var authentication = AuthenticationConfiguration()
     var keys = KeyConfiguration()
     var endUsers: [EndUserConfiguration] = []
 
@@ -89,7 +89,7 @@ package struct GlobusConfiguration: Equatable, Sendable {
     /// The scope that users consent to; nil for the client's `action_all`.
     package var scope: String?
     /// Whether other sites of the federation use the same client.
-    var isShared = false
+    package var isShared = false
     /// UUID of the public client that `meshnode login` uses.
     package var nativeClientID: String?
     /// Authentication policies that are evaluated with each token.
@@ -97,15 +97,15 @@ package struct GlobusConfiguration: Equatable, Sendable {
     /// Whether groups are looked up.
     package var groups = true
     /// How long a token's introspection result is cached.
-    var cacheSeconds = 300.0
+    package var cacheSeconds = 300.0
     /// How much longer a cached result is used while Globus is unreachable.
-    var staleSeconds = 3600.0
+    package var staleSeconds = 3600.0
     /// `services` in the file: the URLs of the Globus services, and how to connect to them.
     package var reach = GlobusServicesConfiguration.initial
     /// For a user with several linked identities, the domains whose identity is preferred.
-    var preferredDomains: [String] = []
+    package var preferredDomains: [String] = []
     /// The login page's redirect URL: this node's `/login/callback` as registered. Nil disables the page.
-    var redirectURL: String?
+    package var redirectURL: String?
 
     /// The URLs of the Globus services: the hosted ones unless overridden.
     package var services: (auth: String, groups: String) { (reach.services.auth, reach.services.groups) }
@@ -148,11 +148,11 @@ extension GlobusConfiguration: ConfigurationSection {
 
 /// API keys.
 package struct KeyConfiguration: Equatable, Sendable {
-    var maximumDays = 90
-    var reauthenticationDays = 30
-    var unseenDays = 30
-    var recheckSeconds = 600.0
-    var perUser = 50
+    package var maximumDays = 90
+    package var reauthenticationDays = 30
+    package var unseenDays = 30
+    package var recheckSeconds = 600.0
+    package var perUser = 50
 }
 
 extension KeyConfiguration: ConfigurationSection {
@@ -187,7 +187,9 @@ package struct TokenConfiguration: Equatable, Sendable {
         self.sha256 = sha256
     }
 
-    func policy(as role: TokenRole) -> PolicyText { PolicyText("token \(name)") { $0.field(sha256, .text(role.rawValue)) } }
+    package func policy(as role: TokenRole) -> PolicyText {
+        PolicyText("token \(name)") { $0.field(sha256, .text(role.rawValue)) }
+    }
 }
 
 extension TokenConfiguration {

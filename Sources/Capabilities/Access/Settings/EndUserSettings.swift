@@ -28,7 +28,7 @@ extension NodeConfiguration {
     package var endUsers: [EndUserConfiguration] { capabilities[AccessSettings.self].endUsers }
 
     /// Reads the secret of each key that may name end users.
-    func endUserSecrets() throws(CommandFailure) -> [String: [UInt8]] {
+    package func endUserSecrets() throws(CommandFailure) -> [String: [UInt8]] {
         var secrets: [String: [UInt8]] = [:]
         for entry in endUsers {
             secrets[entry.key] = try orFail { Array(try SecretSource(file: entry.secretFile, environment: nil).read().utf8) }

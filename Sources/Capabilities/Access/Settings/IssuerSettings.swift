@@ -1,4 +1,4 @@
-import API
+import APITypes
 import Configuration
 import Gossip
 import Logins
@@ -9,25 +9,25 @@ package struct IssuerConfiguration: Equatable, Sendable {
     static let defaultScopes = ["openid", "profile", "email"]
 
     package var name: String
-    var title: String?
+    package var title: String?
     package var rules: ClaimRules
     package var clientID: String?
     package var secretFile: String?
     package var secretEnvironment: String?
-    var nativeClientID: String?
-    var nativePort: Int?
-    var nativeRedirect = NativeRedirect.address
-    var scopes = defaultScopes
-    var queriesUserinfo = false
-    var hasLoginPage = false
+    package var nativeClientID: String?
+    package var nativePort: Int?
+    package var nativeRedirect = NativeRedirect.address
+    package var scopes = defaultScopes
+    package var queriesUserinfo = false
+    package var hasLoginPage = false
     /// This node's `/login/callback` as browsers reach it; nil for that of `advertise.api`.
-    var redirectURL: String?
-    var sharedWith: [String] = []
+    package var redirectURL: String?
+    package var sharedWith: [String] = []
     package var caFile: String?
-    var cacheSeconds = 300.0
-    var staleSeconds = 3600.0
+    package var cacheSeconds = 300.0
+    package var staleSeconds = 3600.0
 
-    var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
+    package var hasSecret: Bool { secretFile != nil || secretEnvironment != nil }
 
     static func visit(_ issuers: inout [IssuerConfiguration], _ table: SettingsTable) {
         let (names, urls, domains) = (UniqueNames(), UniqueNames(), UniqueNames())
@@ -63,7 +63,7 @@ package struct IssuerConfiguration: Equatable, Sendable {
     }
 
     private func check(_ fields: ConfigurationFields) {
-        if name == OfferedIssuer.globus {
+        if name == IssuerName.globus {
             fields["name"].fail("found \"globus\", which stands for Globus Auth; allowed: another name")
         }
         if secretFile != nil, secretEnvironment != nil {

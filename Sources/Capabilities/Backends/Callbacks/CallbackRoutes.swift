@@ -1,4 +1,5 @@
 import API
+import BackendsSettings
 import Base
 import Globus
 import OperatingSystem

@@ -1,3 +1,4 @@
+import BackendsSettings
 import Base
 import Configuration
 import Globus

@@ -1,4 +1,6 @@
 import API
+import APITypes
+import BackendsSettings
 import Configuration
 
 /// The functions that a configuration uses as an earlier release has registered them, and what does not work because of that.

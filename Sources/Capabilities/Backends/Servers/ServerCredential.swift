@@ -1,3 +1,4 @@
+import BackendsSettings
 import Configuration
 import Globus
 import LocalModels

@@ -4,6 +4,7 @@ import Glibc
 import Globus
 import LocalModels
 import Logins
+import OperatingSystem
 import Transport
 import Trust
 
@@ -91,7 +92,9 @@ final class TokenProgram: TokenOrigin {
 
     func read(refused: String?) async throws(TokenFailure) -> TokenReading {
         let output = try await runBlocking { () throws(TokenFailure) in
-            try ProgramRun.run(self.arguments, passing: self.secretVariables, limits: ProgramRun.Limits())
+            do throws(ProgramRun.Failure) {
+                return try ProgramRun.run(self.arguments, passing: self.secretVariables, limits: ProgramRun.Limits())
+            } catch { throw TokenFailure(error.description) }
         }
         let program = arguments.first ?? ""
         let errorOutput = String(decoding: output.errors, as: UTF8.self)

@@ -105,10 +105,10 @@ extension NodeConfiguration {
 
 /// The interval and timeout of server health checks, in seconds.
 package struct HealthConfiguration: Equatable, Sendable {
-    var intervalSeconds = 2.0
-    var timeoutSeconds = 5.0
+    package var intervalSeconds = 2.0
+    package var timeoutSeconds = 5.0
     /// Whether a model is probed once after its server has come up.
-    var probes = true
+    package var probes = true
 }
 
 extension HealthConfiguration: ConfigurationSection {

@@ -11,16 +11,16 @@ package struct GlobusComputeConfiguration: Equatable, Sendable {
     /// Maximum requests in any ten seconds, counting submissions, polls and status checks. The service's limit is 20.
     package var requestsPerTenSeconds = 20
     /// How long an endpoint's status is cached. Each check uses a request from the budget.
-    var statusSeconds = 60.0
+    package var statusSeconds = 60.0
     /// The URL at which functions reach this node's API port, if it differs from `advertise.api`.
     package var callbackURL: String?
     /// The CA roots with which MeshNode's function verifies this node's certificate; nil for its system's.
-    var callbackCAFile: String?
+    package var callbackCAFile: String?
     /// The proxy between the compute nodes and this node.
     package var callbackProxy: String?
     /// The source of the secret that FIRST's functions authenticate with (their `INTERNAL_STREAMING_SECRET`).
     package var internalSecretFile: String?
-    var internalSecretEnvironment: String?
+    package var internalSecretEnvironment: String?
     /// Other sites' endpoints that this node may submit to while their nodes are offline, if those sites offer it.
     package var direct: [DirectPeer] = []
 
@@ -86,17 +86,17 @@ package struct GlobusComputeBackend: Equatable, Sendable {
     /// The inference server as seen from where the function runs; `unix:/path` too. For `style: "meshnode"`.
     package var serverURL: String?
     /// The environment variable on the endpoint that holds the server's key.
-    var serverKeyEnvironment: String?
+    package var serverKeyEnvironment: String?
     /// The path on the endpoint of the CA roots for the server's certificate.
-    var serverCAFile: String?
+    package var serverCAFile: String?
     /// For `style: "first"`: the server's port on its own machine.
     package var apiPort: Int?
     package var upstreamModel: String?
     package var slots: Int?
     package var deadlineSeconds = 3600.0
     /// How long a submitted task may take to reach an idle worker.
-    var startSeconds = 5.0
-    static let startSecondsRange = 1.0...600
+    package var startSeconds = 5.0
+    package static let startSecondsRange = 1.0...600
     /// The endpoint's `max_idletime`.
     package var jobIdleSeconds = 120.0
     /// JSON objects for templated endpoints and engines.
@@ -117,7 +117,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
         package var isOn = false
         /// The function's arguments as JSON: scheduler, servers, jobs.
         package var order: String?
-        var intervalSeconds = 60.0
+        package var intervalSeconds = 60.0
     }
 
     /// Permission for other sites' nodes to submit directly to the endpoint while this site's nodes are unreachable.
@@ -125,7 +125,7 @@ package struct GlobusComputeBackend: Equatable, Sendable {
         /// The sites whose nodes may submit.
         package var entrySites: [String]
         /// Maximum age of those nodes' copy of this site's rules.
-        var maxAgeSeconds = 300.0
+        package var maxAgeSeconds = 300.0
     }
 
     package static let deadlineSecondsRange = 1.0...86_400.0

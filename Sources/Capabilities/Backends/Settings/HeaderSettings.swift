@@ -60,7 +60,7 @@ package struct HeaderSettings: Equatable, Sendable {
     /// Nil if there is nothing to add.
     ///
     /// - Parameter isHosted: the firewalls of such services may reject a request without `User-Agent`.
-    func fixed(isHosted: Bool) -> FixedHeaders? {
+    package func fixed(isHosted: Bool) -> FixedHeaders? {
         var all = fields
         if isHosted, !all.keys.contains(where: { $0.lowercased() == "user-agent" }) { all["User-Agent"] = "meshnode" }
         return all.isEmpty && keyHeader == nil ? nil : FixedHeaders(all, keyHeader: keyHeader)

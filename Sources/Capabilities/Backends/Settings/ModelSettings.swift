@@ -1,7 +1,7 @@
+import APITypes
 import Base
 import Configuration
 import Gossip
-import LocalModels
 import OperatingSystem
 import Scaling
 import Selection
@@ -328,17 +328,17 @@ extension Retirement {
 /// A model's concurrency and queueing limits, and its priorities.
 package struct AdmissionConfiguration: Equatable, Sendable {
     /// Maximum queue length and queue time; nil for the values in `limits`.
-    var queueRequests: Int?
-    var queueSeconds: Double?
+    package var queueRequests: Int?
+    package var queueSeconds: Double?
     /// The share of all tokens that batch requests get while interactive ones are queued.
-    var batchShare: Double?
+    package var batchShare: Double?
     /// The share of the slots that other sites' users never hold.
-    var reserve: Double?
-    var weights = Gate.Weights()
+    package var reserve: Double?
+    package var weights = QueueWeights()
     /// Whether concurrency adapts to the time to first token. If nil, it adapts only when the slot count is unknown.
-    var feedback: Bool?
+    package var feedback: Bool?
     /// Upper bound on adaptive concurrency when neither `slots` nor the server gives a slot count.
-    var mostSlots: Int?
+    package var mostSlots: Int?
 }
 
 extension AdmissionConfiguration: ConfigurationSection {
@@ -349,7 +349,7 @@ extension AdmissionConfiguration: ConfigurationSection {
         table.seconds("queueSeconds", &queueSeconds, in: LimitConfiguration.queueSecondsRange)
         table.number("batchShare", &batchShare, in: 0...0.9)
         table.number("reserve", &reserve, in: 0...0.9)
-        table.written(if: weights != Gate.Weights()).object("weights") { table in
+        table.written(if: weights != QueueWeights()).object("weights") { table in
             Self.visit(&weights.sites, "sites", table) {
                 $0.split(separator: ":", maxSplits: 1).last.map { Names.isLabel(String($0)) } ?? false
             }
@@ -367,23 +367,6 @@ extension AdmissionConfiguration: ConfigurationSection {
                 isName($0) ? nil : "has the invalid name \(Quoting.excerpt($0)); allowed: the names of \(key)"
             }
             for name in names { table.written(if: true).number(name, &weights[name, default: 1], in: 0.01...1000) }
-        }
-    }
-}
-
-extension Gate.Settings {
-    /// - Parameter measures: whether responses come directly from a server, so that the time to first token reflects its load.
-    package init(_ admission: AdmissionConfiguration, _ limits: LimitConfiguration, measures: Bool = false) {
-        self.init()
-        queueLimit = admission.queueRequests ?? limits.queueRequests
-        queueNanoseconds = nanoseconds(admission.queueSeconds ?? limits.queueSeconds)
-        batchShare = admission.batchShare ?? batchShare
-        (reserve, weights) = (admission.reserve, admission.weights)
-        mostSlots = admission.mostSlots ?? mostSlots
-        switch admission.feedback {
-        case true?: feedback = .on
-        case false?: feedback = .off
-        case nil: feedback = measures ? .whereUnknown : .off
         }
     }
 }
@@ -437,18 +420,9 @@ extension StartSettings: ConfigurationSection {
     }
 }
 
-extension ModelConfiguration {
-    /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
-    /// server must be started externally, unless a command is given.
-    var singleServer: SingleServer? {
-        if backend.kind.startsOnDemand { return SingleServer(start ?? StartSettings(), isConfigured: start != nil) }
-        return start.flatMap { $0.command == nil ? nil : SingleServer($0) }
-    }
-}
-
 extension BackendKind {
     /// Whether a first request to the backend makes a scheduler start it.
-    var startsOnDemand: Bool { self == .globusCompute || self == .first }
+    package var startsOnDemand: Bool { self == .globusCompute || self == .first }
 }
 
 extension ServerCount {

@@ -1,6 +1,5 @@
 import Configuration
 import Gossip
-import LocalModels
 import Scaling
 import ServerProfiles
 
@@ -33,7 +32,7 @@ extension BackendConfiguration {
         }
     }
 
-    var isHosted: Bool { if case .openAI(let server) = self { server.isHosted } else { false } }
+    package var isHosted: Bool { if case .openAI(let server) = self { server.isHosted } else { false } }
 
     var takesTasks: Bool {
         if case .first(let gateway) = self { gateway.version == 2 } else { kind == .openai || kind == .job }
@@ -101,6 +100,16 @@ extension BackendConfiguration {
         if kind == .globusCompute, path != .globusCloud {
             fields["path"].fail(
                 "found \(fields["path"].found), but every task goes through Globus Compute; allowed: \"globusCloud\"")
+        }
+    }
+
+    package var upstreamModel: String? {
+        switch self {
+        case .openAI(let server): server.upstreamModel
+        case .job(let job): job.upstreamModel
+        case .globusCompute(let globus): globus.upstreamModel
+        case .first(let gateway): gateway.upstreamModel
+        case .simulated: nil
         }
     }
 }
@@ -255,7 +264,7 @@ extension FirstBackend: ConfigurationSection {
         }
     }
 
-    var gatewayVersion: FirstGateway.Version {
+    package var gatewayVersion: FirstGateway.Version {
         guard version == 1 else { return .two(deployment: deployment) }
         return .one(FirstGateway.Cluster(name: cluster, framework: framework, walltimeSeconds: walltimeSeconds))
     }
@@ -281,7 +290,7 @@ package struct TokenClientConfiguration: Equatable, Sendable {
 
     /// The service that a scope belongs to, as Globus Auth names it in its responses: `ID` in
     /// `https://auth.globus.org/scopes/ID/NAME` and in `urn:globus:auth:scope:ID:NAME`; nil for other scopes.
-    static func resourceServer(ofScope scope: String) -> String? {
+    package static func resourceServer(ofScope scope: String) -> String? {
         guard !scope.contains(where: { $0 == " " || $0 == "[" }) else { return nil }
         if scope.hasPrefix("urn:globus:auth:scope:") {
             let parts = scope.split(separator: ":", omittingEmptySubsequences: false)

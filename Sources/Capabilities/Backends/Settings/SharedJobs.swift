@@ -1,5 +1,4 @@
 import Configuration
-import LocalModels
 import Scaling
 
 /// Something whose jobs this node submits: a model with jobs of its own, or a shared job.

@@ -72,7 +72,7 @@ extension ServerDriver {
     static func run(_ command: [String], passing: [String]) async -> String? {
         await onThread { () -> String? in
             let program = command.first ?? ""
-            do throws(TokenFailure) {
+            do throws(ProgramRun.Failure) {
                 let limits = ProgramRun.Limits(seconds: commandSeconds, discardsOutput: true)
                 let output = try ProgramRun.run(command, passing: passing, limits: limits)
                 if output.status == 0 { return nil }

@@ -1,3 +1,4 @@
+import BackendsSettings
 import Base
 import Gossip
 import LocalModels
@@ -244,4 +245,13 @@ extension StartSettings {
         settings.expectedSeconds = 20
         return settings
     }()
+}
+
+extension ModelConfiguration {
+    /// A model behind Globus Compute or a FIRST gateway is started by its first request, which the site's own users may always send. Any other
+    /// server must be started externally, unless a command is given.
+    var singleServer: SingleServer? {
+        if backend.kind.startsOnDemand { return SingleServer(start ?? StartSettings(), isConfigured: start != nil) }
+        return start.flatMap { $0.command == nil ? nil : SingleServer($0) }
+    }
 }

@@ -1,3 +1,4 @@
+import BatchesSettings
 import Glibc
 import OperatingSystem
 import Storage
@@ -15,13 +16,6 @@ package struct BatchTransfer: Sendable {
     private let target: String
     private let site: String
 
-    package struct Outcome: Sendable, Equatable {
-        package var files = 0
-        package var batches = 0
-        /// One message for each item that was not moved, with the reason.
-        package var left: [String] = []
-    }
-
     /// - Parameter site: the site of both nodes. An item's ID names the site where users request it.
     package init(from source: String, to target: String, site: String) {
         self.source = source
@@ -30,8 +24,8 @@ package struct BatchTransfer: Sendable {
     }
 
     /// - Throws: if nothing can be moved at all. Failures of individual items are in the outcome.
-    package func run() throws(StorageError) -> Outcome {
-        var outcome = Outcome()
+    package func run() throws(StorageError) -> BatchTransferOutcome {
+        var outcome = BatchTransferOutcome()
         guard Self.kinds.contains(where: { access("\(source)/\($0.name)", R_OK | X_OK) == 0 }) else {
             throw StorageError(.file, "\(source) holds neither files nor batches that this user can read")
         }

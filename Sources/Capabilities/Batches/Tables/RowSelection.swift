@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 
 /// The rows of a table that a batch takes: all, the first ones, or those with certain numbers.

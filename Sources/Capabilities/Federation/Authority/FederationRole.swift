@@ -1,6 +1,7 @@
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

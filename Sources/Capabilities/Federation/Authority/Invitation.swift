@@ -1,4 +1,5 @@
 import API
+import APITypes
 import OperatingSystem
 
 /// A request to invite a site.

@@ -1,7 +1,9 @@
 import API
+import APITypes
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

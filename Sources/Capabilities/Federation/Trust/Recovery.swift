@@ -1,6 +1,7 @@
 import Configuration
 import Gossip
 import LocalModels
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing
@@ -175,15 +176,5 @@ package struct Recovery: Sendable {
                 == nil,
             "\(node) was revoked")
         return try trustService.issue(CertificateRequest(der: Base64.decode(request)), like: leaf, of: node, by: issuer)
-    }
-}
-
-extension TLSContext {
-    /// Accepts any certificate in the handshake and saves it. It is verified once the federation's roots are known.
-    package static func enrolment() throws(TransportError) -> TLSContext {
-        var settings = TLSContext.Settings(role: .client, verification: .custom { $0 })
-        settings.applicationProtocols = [EnrolmentRoutes.applicationProtocol]
-        settings.requiresTLS13 = true
-        return try TLSContext(settings)
     }
 }

@@ -1,6 +1,7 @@
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Trust
@@ -72,13 +73,6 @@ package final class RegistrationAuthority: Sendable {
 
     /// An issuer's abbreviated thumbprint.
     package static func name(_ issuer: Issuer) -> String { String(Digest.hex(issuer.certificate.thumbprint).prefix(16)) }
-}
-
-extension FileStamp {
-    /// The stamps of a certificate file and its key file.
-    package static func of(_ files: CertificateConfiguration) -> [FileStamp?] {
-        [FileStamp(files.certificateFile), FileStamp(files.keyFile)]
-    }
 }
 
 /// Limits how often a node may renew its certificate here, with one token bucket per node. Each renewal costs a signature and an audit log entry.

@@ -1,7 +1,9 @@
 import API
+import APITypes
 import Base
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing
@@ -63,13 +65,7 @@ extension TrustService {
     /// if a known certificate lasts longer. Uses the certificates themselves, because the expiry that nodes advertise could be any number.
     static func expiry(of identities: [Identity], now: Int64) -> Int64 {
         let known = identities.compactMap { PeerGate.decode($0.certificate)?.notAfter }
-        return expiry(ofCertificatesUntil: known.max() ?? 0, now: now)
-    }
-
-    static func expiry(ofCertificatesUntil notAfter: Int64, now: Int64) -> Int64 {
-        let latest = min(notAfter, now + Int64(Issuer.maximumValidSeconds))
-        return max(now + Int64(Issuer.validSeconds), latest) + Int64(TrustConfiguration.maximumRenewalDays) * 86_400
-            + TrustLedger.leewaySeconds
+        return Revocation.expiry(ofCertificatesUntil: known.max() ?? 0, now: now)
     }
 
     func renewCertificate() async throws(APIError) -> (issuedBy: String, expires: UInt64) {

@@ -1,6 +1,7 @@
 import CLinux
 import FoundationEssentials
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing
@@ -63,7 +64,7 @@ extension TrustService {
         // Collect the peers first, including the revoked ones: afterwards they can no longer be notified.
         let revoked = Self.revocations(result.newStatements)
         let addresses = peers()
-        push(newStatements, except: peer, to: addresses.filter { !Self.isRevoked($0.id, by: revoked) })
+        push(newStatements, except: peer, to: addresses.filter { !revoked.includes($0.id) })
         Task(executorPreference: loop) { await self.applyRevocations(revoked, newStatements, addresses) }
         return result
     }
@@ -84,12 +85,6 @@ extension TrustService {
         statements.compactMap { if case .revocation(let revocation) = $0.body { revocation } else { nil } }
     }
 
-    static func isRevoked(_ node: NodeID, by revocations: [Revocation]) -> Bool {
-        // Another federation's nodes are governed by its own operator.
-        guard node.federation == nil else { return false }
-        return revocations.contains { $0.site == node.site && ($0.node == nil || $0.node == node.node) }
-    }
-
     /// Applies revocations: drops the revoked nodes' records and offers, notifies them, and closes their links.
     private func applyRevocations(_ revoked: [Revocation], _ newStatements: [[UInt8]], _ peers: [(id: NodeID, mesh: String)])
         async
@@ -97,7 +92,7 @@ extension TrustService {
         let gate = trust.gate
         await mesh.forgetNodes(withdrawnBy: gate)
         guard !revoked.isEmpty else { return }
-        let revokedPeers = peers.filter { Self.isRevoked($0.id, by: revoked) }
+        let revokedPeers = peers.filter { revoked.includes($0.id) }
         gate.beginRevocationNotice(to: revokedPeers.map(\.id))
         let body = StatementExchange(of: ledger.held, newStatements: newStatements).encode()
         await withTaskGroup(of: Void.self) { group in
@@ -114,7 +109,7 @@ extension TrustService {
         for worker in workers {
             ended += await worker.endConnections(
                 TransportError(.revoked, "the federation's operator revoked the node at its other end")
-            ) { identity in (identity as? NodeID).map { Self.isRevoked($0, by: revoked) } ?? false }
+            ) { identity in (identity as? NodeID).map { revoked.includes($0) } ?? false }
         }
         if ended > 0 { log.warning("\(ended) connections with revoked nodes were ended") }
     }
@@ -214,15 +209,6 @@ extension Trust.Statement {
             "\(revocation.node.map { "node \(revocation.site)/\($0)" } ?? "site \(revocation.site)") is revoked: \(revocation.reason)"
         }
     }
-
-    /// Whether the statement admits or revokes `site` or one of its nodes.
-    package func isAbout(site: String) -> Bool {
-        switch body {
-        case .admission(let admission): admission.site == site
-        case .revocation(let revocation): revocation.site == site
-        case .bundle: false
-        }
-    }
 }
 
 extension TrustService {
@@ -291,13 +277,6 @@ struct StatementExchange: Codable, Sendable, Equatable {
     }
 
     var tokenData: [[UInt8]] { tokens.map { Array($0.utf8) } }
-}
-
-extension TrustLedger {
-    /// The highest serial of the statements about a site; 0 if there are none.
-    func highestSerial(about site: String) -> UInt64 {
-        held.map(\.statement).filter { $0.isAbout(site: site) }.map(\.serial).max() ?? 0
-    }
 }
 
 extension TrustLedger.Held {

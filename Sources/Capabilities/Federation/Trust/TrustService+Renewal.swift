@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Configuration
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

@@ -1,6 +1,7 @@
 import API
 import CLinux
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

@@ -1,9 +1,11 @@
 import API
+import APITypes
 import Base
 import CLinux
 import Findings
 import FoundationEssentials
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

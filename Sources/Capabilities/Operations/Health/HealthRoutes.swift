@@ -1,8 +1,10 @@
 import API
+import APITypes
 import Base
 import CLinux
 import Findings
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Base
 import Gossip
 import LocalModels
@@ -161,7 +162,7 @@ extension Schema {
         "linked": [.anything],
         "federationLinks": [
             [
-                "federation": .text, "state": .enumeration(LinkStatus.State.self), "reason": .maybe(.text),
+                "federation": .text, "state": .enumeration(FederationLinkState.self), "reason": .maybe(.text),
                 "advice": .maybe(.text), "takes": [.text], "offers": [.text],
             ]
         ],

@@ -1,5 +1,6 @@
 import Base
 import LocalModels
+import OperatingSystem
 import Scaling
 
 /// Runs commands on a cluster's login node.
@@ -21,7 +22,7 @@ struct LoginShell: Sendable {
     func run(_ commands: String) throws(LaunchError) -> String {
         let input = "{\nprintf %s \(shellQuoted(Self.marker))\ncd 2>/dev/null\n\(setup)\n\(commands)\n} </dev/null\n"
         let output: ProgramRun.Output
-        do throws(TokenFailure) {
+        do throws(ProgramRun.Failure) {
             output = try ProgramRun.run(prefix + ["sh"], passing: environment, input: input, limits: Self.limits)
         } catch { throw LaunchError(error.description) }
         guard output.status == 0 else {

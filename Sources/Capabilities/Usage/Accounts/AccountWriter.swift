@@ -6,6 +6,7 @@ import Gossip
 import OperatingSystem
 import Routing
 import Storage
+import UsageSettings
 
 /// Writes a node's usage accounts, off the request path.
 ///

@@ -1,4 +1,5 @@
 import API
+import APITypes
 import Gossip
 import NodeCore
 import Selection

@@ -1,5 +1,7 @@
+import APITypes
 import CLinux
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing

@@ -7,6 +7,7 @@ import OperatingSystem
 import Selection
 import Storage
 import Synchronization
+import UsageSettings
 
 /// Writes receipts to disk off the request path: a request pays only for an enqueue.
 ///

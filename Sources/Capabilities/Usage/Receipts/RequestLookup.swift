@@ -1,4 +1,5 @@
 import API
+import APITypes
 import FoundationEssentials
 import Gossip
 import NodeCore

@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Dialects
 import Gossip
+import Membership
 import NodeCore
 import OperatingSystem
 import Routing
@@ -9,6 +10,7 @@ import Selection
 import Storage
 import Transport
 import Trust
+import UsageSettings
 
 /// Reconciles the accounts of two nodes that took part in a request, by exchanging their rows for it.
 final class AccountReconciler: Sendable {

@@ -1,6 +1,5 @@
 import Base
-import Client
-import ClientSetup
+import CommandLine
 import Configuration
 import Simulation
 

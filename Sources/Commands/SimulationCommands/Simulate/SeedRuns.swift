@@ -1,7 +1,6 @@
 import Base
 import CLinux
-import Client
-import ClientSetup
+import CommandLine
 import Glibc
 import Simulation
 import Synchronization

@@ -1,5 +1,4 @@
-import Client
-import ClientSetup
+import CommandLine
 import Configuration
 import OperatingSystem
 import Simulation

@@ -57,7 +57,7 @@ extension RoutingStudy {
 }
 
 extension RoutingStudy.Sites {
-    static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Sites {
+    package static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Sites {
         cursor.object { fields in
             var sites = RoutingStudy.Sites(count: fields["count"].integer(in: 1...RoutingStudy.maxSites))
             sites.slots = fields["slots"].span(in: 1...10_000, default: sites.slots)
@@ -72,7 +72,7 @@ extension RoutingStudy.Sites {
 }
 
 extension RoutingStudy.Deaths {
-    static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Deaths {
+    package static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Deaths {
         cursor.object { fields in
             var deaths = RoutingStudy.Deaths(
                 share: fields["share"].number(in: 0...0.9),
@@ -87,7 +87,7 @@ extension RoutingStudy.Deaths {
 }
 
 extension RoutingStudy.Walltimes {
-    static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Walltimes {
+    package static func decode(_ cursor: ConfigurationCursor) -> RoutingStudy.Walltimes {
         cursor.object { fields in
             RoutingStudy.Walltimes(
                 jobSeconds: fields["jobSeconds"].requiredSpan(in: 10...1e7),

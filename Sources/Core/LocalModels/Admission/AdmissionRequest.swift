@@ -1,4 +1,5 @@
 import Scaling
+import Selection
 
 /// Determines which requests are served first when not all can run at once.
 public enum Priority: String, Sendable, CaseIterable {
@@ -46,19 +47,8 @@ public struct AdmissionRequest: Sendable {
     }
 }
 
-extension Gate {
-    /// The shares of sites, and of projects within a site, while requests queue. Any other has a weight of one.
-    public struct Weights: Sendable, Equatable {
-        public var sites: [String: Double] = [:]
-        /// The projects that are not listed have a weight of one together.
-        public var projects: [String: Double] = [:]
-
-        public init() {}
-    }
-}
-
 extension AdmissionRequest {
-    public mutating func weigh(site: String, project name: String?, by weights: Gate.Weights) {
+    public mutating func weigh(site: String, project name: String?, by weights: QueueWeights) {
         func price(_ weight: Double?, among all: [String: Double]) -> Double {
             max(all.values.max() ?? 1, 1) / (weight ?? 1)
         }

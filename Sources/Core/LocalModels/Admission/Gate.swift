@@ -131,7 +131,7 @@ public final class Gate: Sendable {
         queue.batchShare = settings.batchShare
         let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
         let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
-        queue.leavesRoom = settings.weights != Weights()
+        queue.leavesRoom = settings.weights != QueueWeights()
         state = Locked(
             State(
                 cap: cap, isMeasured: isMeasured, queue: FairQueue(settings: queue),
@@ -422,7 +422,7 @@ extension Gate {
         public var reserve: Double?
         /// Whether the site starts the model for other sites too.
         public var isLending = false
-        public var weights = Weights()
+        public var weights = QueueWeights()
         public var feedback = Feedback.off
         /// Concurrency limit if none is given or measured: what a small vLLM handles comfortably.
         public var assumedSlots = 32

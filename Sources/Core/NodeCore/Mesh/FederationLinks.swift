@@ -1,7 +1,9 @@
+import APITypes
 import Base
 import CLinux
 import Configuration
 import Gossip
+import Membership
 import OperatingSystem
 import Routing
 import Selection
@@ -28,7 +30,7 @@ actor FederationLinks {
         var problem: LinkStatus.Problem?
 
         var status: LinkStatus {
-            let state: LinkStatus.State =
+            let state: FederationLinkState =
                 if lastContactAt != nil {
                     problem == nil ? .up : .suspect
                 } else if problem != nil {

@@ -1,6 +1,7 @@
 import Base
 import Configuration
 import Gossip
+import Membership
 import OperatingSystem
 import Routing
 import Storage
@@ -19,7 +20,6 @@ package final class KnownPeerWriter {
     private var nextSaveAt: UInt64 = 0
     private var lastView: RoutingView?
 
-    package static let fileName = "mesh.db"
     private static let saveIntervalSeconds: UInt64 = 30
     /// Interval between checks that find nothing to write. A check reads all nodes, so a large mesh gets a second for each ten.
     private static let checkIntervalSeconds: UInt64 = 5
@@ -61,7 +61,8 @@ package final class KnownPeerWriter {
         directory: String, me: NodeID, ledger: TrustLedger, thread: StorageThread, log: Logger
     ) -> (writer: KnownPeerWriter?, peers: KnownPeers) {
         do throws(StorageError) {
-            let opened = try KnownPeerStore.open(directory + "/" + fileName, thread: thread, now: Int64(wallSeconds()))
+            let opened = try KnownPeerStore.open(
+                directory + "/" + KnownPeerStore.fileName, thread: thread, now: Int64(wallSeconds()))
             if let aside = opened.damagedFile {
                 log.warning("the last known mesh was damaged; it is set aside as \(aside)")
             }

@@ -1,5 +1,6 @@
 import CLinux
 import Gossip
+import Membership
 import OperatingSystem
 import Routing
 import Selection

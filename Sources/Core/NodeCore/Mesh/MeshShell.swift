@@ -2,6 +2,7 @@ import Base
 import CLinux
 import Gossip
 import LocalModels
+import Membership
 import OperatingSystem
 import Routing
 import Scaling

@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Gossip
+import Membership
 import Routing
 import Trust
 

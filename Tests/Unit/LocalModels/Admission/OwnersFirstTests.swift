@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import Scaling
+import Selection
 import Testing
 import Transport
 
@@ -99,7 +100,7 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
     }
 
     @Test(arguments: seeds) func tokensFollowTheWeightsEvenIfTheLightestFloodsTheQueue(seed: UInt64) {
-        var (weights, random) = (Gate.Weights(), SeededGenerator(seed: seed))
+        var (weights, random) = (QueueWeights(), SeededGenerator(seed: seed))
         (weights.sites, weights.projects) = (["a": 3, "b": 0.5], ["climate": 2])
         let senders: [(site: String, project: String?, share: Double)] = [
             ("b", nil, 0.5 / 4.5), ("a", "climate", 2 / 4.5), ("a", "other", 1 / 4.5), ("c", nil, 1 / 4.5),

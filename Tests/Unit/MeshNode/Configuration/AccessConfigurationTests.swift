@@ -1,5 +1,7 @@
 @testable import Backends
 @testable import Access
+import AccessSettings
+import BackendsSettings
 import Gossip
 import Testing
 

@@ -1,3 +1,4 @@
+import NodeFolder
 import Testing
 
 @testable import Configuration

@@ -1,4 +1,5 @@
 import Glibc
+import NodeFolder
 import Testing
 
 @testable import Configuration

@@ -3,6 +3,7 @@ import Testing
 import Transport
 
 @testable import Configuration
+@testable import DemoCommands
 @testable import MeshNode
 
 private func topology(_ site: String) throws(ConfigurationErrors) -> Topology {

@@ -1,10 +1,16 @@
-@testable import Usage
-@testable import Backends
 @testable import Access
+@testable import AccessSettings
+@testable import Backends
+@testable import BackendsSettings
+@testable import DiagnosticCommands
+@testable import Usage
+@testable import UsageSettings
 import Glibc
 import Gossip
 import LocalModels
+import NodeFolder
 import Routing
+import Scaling
 import Selection
 import TestSupport
 import Testing
@@ -186,5 +192,13 @@ import Transport
         expected.capabilities = CapabilitySettingsList()
         #expect(core == expected)
         #expect(core != Self.full && Self.full != core)
+    }
+}
+
+extension ServerTLS {
+    fileprivate init(caFile: String, clientCertificate: CertificateConfiguration? = nil) {
+        self.init()
+        self.caFile = caFile
+        self.clientCertificate = clientCertificate
     }
 }

@@ -1,4 +1,6 @@
 @testable import Backends
+import BackendsSettings
+import NodeFolder
 import Testing
 
 @testable import Configuration

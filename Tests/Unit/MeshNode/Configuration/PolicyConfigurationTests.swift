@@ -1,4 +1,5 @@
 @testable import Backends
+import BackendsSettings
 import Gossip
 import Testing
 

@@ -1,10 +1,13 @@
+import BackendsSettings
 import FoundationEssentials
 import Gossip
+import NodeFolder
 import Storage
 import Testing
 import Trust
 
 @testable import Access
+@testable import AccessSettings
 @testable import Backends
 @testable import Configuration
 @testable import MeshNode

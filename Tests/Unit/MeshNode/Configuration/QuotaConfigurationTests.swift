@@ -1,6 +1,8 @@
 @testable import Quotas
 import Gossip
+import QuotasSettings
 import Routing
+import Selection
 import Testing
 
 @testable import Configuration

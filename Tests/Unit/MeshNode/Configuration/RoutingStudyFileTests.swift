@@ -2,6 +2,7 @@ import Simulation
 import Testing
 
 @testable import Configuration
+@testable import DiagnosticCommands
 @testable import MeshNode
 @testable import SimulationCommands
 

@@ -1,10 +1,11 @@
+import CommandLine
 import Gossip
 import Simulation
 import Testing
 
-@testable import Client
 @testable import ClientSetup
 @testable import Configuration
+@testable import DiagnosticCommands
 @testable import MeshNode
 @testable import SimulationCommands
 

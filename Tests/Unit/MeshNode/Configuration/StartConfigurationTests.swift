@@ -1,6 +1,10 @@
 @testable import Backends
+@testable import DemoCommands
+import BackendsSettings
 import Base
 import LocalModels
+import NodeFolder
+import Scaling
 import Testing
 
 @testable import Configuration

@@ -1,8 +1,11 @@
 @testable import Backends
+@testable import BackendsSettings
+@testable import DemoCommands
+@testable import DiagnosticCommands
+import CommandLine
 import Selection
 import Testing
 
-@testable import Client
 @testable import ClientSetup
 @testable import Configuration
 @testable import MeshNode

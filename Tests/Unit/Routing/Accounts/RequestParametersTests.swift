@@ -1,6 +1,7 @@
 import Base
 import Testing
 
+@testable import APITypes
 @testable import Routing
 
 @Suite struct RequestParametersTests {

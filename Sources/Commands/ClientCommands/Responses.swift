@@ -1,0 +1,76 @@
+import Findings
+import OperatingSystem
+import Selection
+
+package struct ModelsResponse: Decodable {
+    /// The caller's role. Present only with `all=true`.
+    var role: String?
+    package struct Site: Decodable {
+        package var site: String
+        var state: String
+        var maintenance: AnnouncedMaintenance?
+        // The name in the JSON response.
+        // swift-format-ignore: AlwaysUseLowerCamelCase
+        package var data_paths: [String]?
+    }
+    package struct Model: Decodable {
+        package var id: String
+        var state: String
+        package var sites: [Site]
+        package var capabilities: [String]
+        var retires: String?
+        var successor: String?
+        // The name in the JSON response.
+        // swift-format-ignore: AlwaysUseLowerCamelCase
+        package var context_tokens: Int?
+    }
+    package var data: [Model]
+}
+
+struct RouteResponse: Decodable {
+    struct Candidate: Decodable {
+        var site: String
+        var score: Double?
+        var state: String
+        var ageSeconds: Double?
+        var excluded: String?
+        var node: String?
+        var local: Bool?
+        var slots: Int?
+        var running: Int?
+        var waiting: Int?
+        var sentSince: Int?
+        var roundTripSeconds: Double?
+        var failedSecondsAgo: Double?
+        var expectedSeconds: Double?
+        var wait: ExpectedWait?
+    }
+    var model: String
+    var chosen: String?
+    var node: String?
+    var reason: String?
+    var queues: Bool?
+    struct Start: Decodable {
+        var site: String
+        var underWay: Bool
+        var etaSeconds: Double?
+    }
+    var start: Start?
+    var scaling: String?
+    var candidates: [Candidate]
+}
+
+/// Encodes a value as one line of JSON.
+package func encode(_ value: some Encodable) throws(CommandFailure) -> String {
+    guard let data = JSONCoding.encode(value) else {
+        throw CommandFailure(exitCode: 1, message: "cannot encode the value as JSON")
+    }
+    return String(decoding: data, as: UTF8.self) + "\n"
+}
+
+package func decode<Value: Decodable>(_ type: Value.Type, _ body: [UInt8]) throws(CommandFailure) -> Value {
+    guard let value = JSONCoding.decode(type, body) else {
+        throw CommandFailure(exitCode: 1, message: "cannot parse the node's response: is it a MeshNode of this version?")
+    }
+    return value
+}

@@ -1,0 +1,103 @@
+/// Commands for one kind of work, as `meshnode --help` lists them. Each command is in one row of one group.
+struct CommandGroup {
+    /// Related commands that share a line.
+    struct Row {
+        let commands: [CommandName]
+        let summary: String
+
+        init(_ commands: [CommandName], _ summary: String) {
+            self.commands = commands
+            self.summary = summary
+        }
+
+        /// The commands in short: `keys` for all commands that start with that word, `federation create, join` for some of them.
+        var label: String {
+            var names: [String] = []
+            var previousWord = ""
+            for command in commands {
+                let word = command.words[0]
+                let hasAll = CommandName.allCases.allSatisfy { $0.words[0] != word || commands.contains($0) }
+                if word != previousWord {
+                    names.append(hasAll ? word : command.rawValue)
+                } else if !hasAll {
+                    names += command.words.dropFirst()
+                }
+                previousWord = word
+            }
+            return names.joined(separator: ", ")
+        }
+    }
+
+    let title: String
+    let rows: [Row]
+
+    var commands: [CommandSpecification] {
+        rows.flatMap(\.commands).compactMap { name in CommandSpecification.all.first { $0.name == name } }
+    }
+
+    fileprivate static let usersTitle = "Use models"
+
+    static let all = [
+        CommandGroup(
+            title: usersTitle,
+            rows: [
+                Row(
+                    [.login, .logout, .token, .keysCreate, .keysList, .keysExtend, .keysRevoke],
+                    "log in, and get a token or an API key"),
+                Row(
+                    [.models, .setup, .connect, .connectStatus, .connectStop],
+                    "list the models, and point your tools at them"),
+                Row(
+                    [
+                        .batchSubmit, .batchStatus, .batchList, .batchWatch, .batchCancel, .batchFetch, .batchRetry,
+                        .batchAsk, .batchExport, .batchImport,
+                    ],
+                    "run a table or many requests wherever there is room"),
+                Row([.provenance, .verify], "show which site answered, and what it claimed to run"),
+            ]),
+        CommandGroup(
+            title: "Run a node",
+            rows: [
+                Row([.serve, .reload, .check, .doctor, .logLevel], "run it, check its configuration, find its problems"),
+                Row(
+                    [.add, .remove, .jobs, .jobsLog, .jobsCancel, .jobsAttach, .globusSetup, .globusRegister, .globusCheck],
+                    "offer models of services, jobs or Globus Compute"),
+                Row([.drain, .undrain, .pin, .probe], "take it out of service; keep or test a model"),
+                Row([.block, .unblock, .blocks, .isolate, .issuers], "decide whom it trusts and whom it shuts out"),
+                Row([.backup, .restore, .purge, .auditList, .auditVerify], "look after its stored data and its audit log"),
+            ]),
+        CommandGroup(
+            title: "Run a federation",
+            rows: [
+                Row(
+                    [.share, .hostname, .usersAdd, .usersLink, .usersList, .usersRemove],
+                    "share one machine's models, and let people in"),
+                Row([.federationCreate, .federationJoin, .federationLeave], "start, join or leave a federation"),
+                Row([.federationInvite, .federationInvites, .federationSign], "admit sites"),
+                Row([.federationMembers, .federationRevoke], "list and remove members"),
+                Row([.federationRenew, .federationRollover, .federationSiteRoot], "manage certificates and roots"),
+            ]),
+        CommandGroup(
+            title: "Look at the mesh",
+            rows: [
+                Row([.status, .top, .peers], "problems, load and connections now"),
+                Row([.events, .history], "what has changed"),
+                Row([.route, .why, .receipts], "where requests go, and why"),
+                Row([.usage, .usageReport, .usageSites, .usageDisputes, .usageStatements], "who used how much"),
+            ]),
+        CommandGroup(
+            title: "Try it out",
+            rows: [
+                Row([.demo, .up], "run a federation on this machine"),
+                Row([.simulate, .emulateInference, .emulateGlobus], "run scenarios, or stand-ins for servers and Globus"),
+                Row([.manual, .completions], "manual pages, and completions for your shell"),
+            ]),
+    ]
+}
+
+extension CommandName {
+    /// Whether the command is for those who use models, and not for operators.
+    package var isForUsers: Bool {
+        CommandGroup.all.contains { $0.title == CommandGroup.usersTitle && $0.rows.contains { $0.commands.contains(self) } }
+    }
+}

@@ -1,0 +1,499 @@
+import ClientSetup
+
+/// A positional argument.
+package struct PositionalSpecification: Hashable, Sendable {
+    /// The name shown in help, such as `TOPOLOGY`.
+    var name: String
+    package var summary: String
+    /// The allowed values. Empty means any value.
+    var choices: [String] = []
+}
+
+/// The declaration of a command, from which both help and parsing are derived.
+package struct CommandSpecification: Sendable {
+    package var name: CommandName
+    package var summary: String
+    var discussion = ""
+    /// Positional arguments. All are required, except the last if `lastIsOptional` is set.
+    var positionals: [PositionalSpecification] = []
+    var lastIsOptional = false
+    /// Whether the last positional argument may be repeated.
+    var lastRepeats = false
+    package var options: [OptionSpecification] = []
+    /// Whether this is an emulator for tests and demos, which error messages do not suggest.
+    var isEmulator = false
+}
+
+extension CommandSpecification {
+    package static let topology = PositionalSpecification(
+        name: "TOPOLOGY", summary: "a topology file, such as topology/demo.json5")
+    package static let scenario = PositionalSpecification(
+        name: "SCENARIO", summary: "a scenario or a study, such as topology/scenarios/ghost.json5")
+    package static let model = PositionalSpecification(
+        name: "MODEL", summary: "a model's id or alias, as the models command lists it")
+    package static let receipt = PositionalSpecification(
+        name: "ID", summary: "a receipt's id, or its request's id (X-Request-Id)")
+    package static let requestID = PositionalSpecification(
+        name: "ID", summary: "the request's id, from the response header X-Request-Id")
+    package static let recordFile = PositionalSpecification(
+        name: "FILE", summary: "the output of provenance; - for standard input")
+    package static let file = PositionalSpecification(
+        name: "FILE", summary: "a node's configuration, a topology, a scenario or a study")
+
+    package static let batchInput = PositionalSpecification(
+        name: "FILE", summary: "a table, a text, or requests (JSONL); - for standard input")
+    package static let batch = PositionalSpecification(name: "ID", summary: "the batch's id, as batch submit printed it")
+    package static let job = PositionalSpecification(
+        name: "JOB", summary: "a job's id or name, as the jobs command lists it")
+    package static let keyName = PositionalSpecification(name: "NAME", summary: "a name that describes what the key is for")
+    package static let client = PositionalSpecification(
+        name: "CLIENT", summary: "the program or library", choices: Client.all.map(\.name))
+    package static let keyID = PositionalSpecification(name: "ID", summary: "the key's id or name, as keys list shows them")
+
+    package static let hostName = PositionalSpecification(name: "NAME", summary: "a host name or an address of this machine")
+    package static let userName = PositionalSpecification(
+        name: "NAME", summary: "the person's name at this node, such as alice or jose.garcia")
+
+    package static let federationName = PositionalSpecification(
+        name: "NAME", summary: "the federation's name; permanent, as it appears in every certificate")
+    package static let invitedSite = PositionalSpecification(name: "SITE", summary: "the name that the site will have")
+    package static let invitation = PositionalSpecification(
+        name: "TOKEN", summary: "the invitation; - reads it from standard input, where ps does not show it")
+    package static let request = PositionalSpecification(
+        name: "FILE", summary: "the request written by join --csr-out; - for standard input")
+    package static let blockKind = PositionalSpecification(
+        name: "KIND", summary: "peer, user, key or model", choices: ["peer", "user", "key", "model"])
+    package static let blockSubject = PositionalSpecification(
+        name: "SUBJECT",
+        summary: "SITE or SITE/NODE, a user's name or subject, a key's id or name, a token's name, a model's id")
+    package static let blockOrKind = PositionalSpecification(
+        name: "ID", summary: "a block's id, as blocks lists it, or its kind")
+    package static let unblockSubject = PositionalSpecification(name: "SUBJECT", summary: "after KIND: the blocked subject")
+    package static let logLevel = PositionalSpecification(
+        name: "LEVEL", summary: "debug, info, warning or error; omit it to show the current level")
+    package static let backupTarget = PositionalSpecification(
+        name: "DIR", summary: "the directory to write; must not exist yet")
+    package static let exportedBatches = PositionalSpecification(
+        name: "DIR", summary: "the directory to export the batches to")
+    package static let importedBatches = PositionalSpecification(
+        name: "DIR", summary: "the output of batch export, or the lost node's directory SITE_NODE in its batches.directory")
+    package static let backupSource = PositionalSpecification(
+        name: "BACKUP", summary: "the output of backup, or a copy left by an upgrade, such as keys.db.version1-1766083678")
+    package static let member = PositionalSpecification(name: "MEMBER", summary: "SITE, or one of its nodes: SITE/NODE")
+    package static let ownedSite = PositionalSpecification(
+        name: "SITE", summary: "a site that has its own certificate authority")
+    package static let rolloverPhase = PositionalSpecification(
+        name: "PHASE", summary: "start, status, switch or finish, in this order",
+        choices: ["start", "status", "switch", "finish"])
+    static let shell = PositionalSpecification(
+        name: "SHELL", summary: "bash, zsh or fish", choices: Shell.allCases.map(\.rawValue))
+    static let manualCommand = PositionalSpecification(
+        name: "COMMAND", summary: "a command, such as status or \"usage report\" (default: the program)")
+
+    private static let clientOptions: [OptionSpecification] = [.node, .tokenFile, .json, .wide]
+    private static let needsViewer = "Needs the role viewer."
+    private static let needsOperator = "Needs the role operator."
+
+    /// All commands. `CommandGroup` arranges them for help.
+    package static let all: [CommandSpecification] = [
+        CommandSpecification(
+            name: .demo, summary: "three sites on this machine, ready to use",
+            discussion: "Starts three sites on free ports and suggests what to try. Ctrl-C stops everything."),
+        CommandSpecification(
+            name: .up, summary: "run a federation described in a file, one process per node",
+            discussion:
+                "Ready when all nodes know each other's models; gives up after 60 s without progress. The nodes stop when it exits.",
+            positionals: [topology], options: [.state, .readyFile, .restart]),
+        CommandSpecification(
+            name: .simulate, summary: "run scenarios and studies, and check their expectations",
+            discussion: """
+                Runs real gossip on a virtual network, or real routing or scaling at virtual sites, in virtual time; the same \
+                seed gives identical output. Exit 1 if an expectation fails: the last line names it, the step \
+                and the seed. docs/reference/simulation-files.md explains the files.
+                """,
+            positionals: [scenario], lastRepeats: true,
+            options: [.simulationSeed, .simulationSeeds, .recordedRequests, .json, .trace]),
+        CommandSpecification(
+            name: .share, summary: "serve this machine's models to your network",
+            discussion:
+                "Finds Ollama, vLLM or llama.cpp, except on a login node; add offers other models. "
+                + "The first time, it founds a federation of one in ~/.local/state/meshnode, where "
+                + "your other commands find it. Nobody gets in before users add. See docs/serve/lab.md.",
+            options: [
+                .server, .sharedAPI, .advertiseAPI, .sharedMesh, .advertiseMesh, .sharedSite, .localDirectory, .systemd,
+            ]),
+        CommandSpecification(
+            name: .hostname, summary: "give a shared node another host name or address",
+            discussion:
+                "New login links use this name. Clients must trust a new root certificate for it. Earlier names keep working.",
+            positionals: [hostName], options: [.config]),
+        AddOptions.specification, AddOptions.removal,
+        CommandSpecification(
+            name: .serve, summary: "run one node",
+            discussion: "docs/reference/configuration.md explains the file; check tests it.", options: [.config]),
+        CommandSpecification(
+            name: .reload, summary: "make a running node apply its changed configuration",
+            discussion:
+                "Prints what is applied, and what needs a restart. Exit 2 if the file has errors: nothing changes then. "
+                + needsOperator,
+            options: clientOptions),
+        CommandSpecification(
+            name: .status, summary: "show problems, then a summary of sites and models",
+            discussion:
+                "Shows one node's view of the federation; it queries the others for clock and disk status. \(needsViewer)",
+            options: [.withoutSite] + clientOptions),
+        CommandSpecification(
+            name: .top, summary: "watch requests, tokens and queues by model and site",
+            discussion:
+                "Requests and tokens cover the node's own users; slots cover the whole mesh. Press q to quit. \(needsViewer)",
+            options: [.once, .pause] + clientOptions),
+        CommandSpecification(
+            name: .events, summary: "show mesh events, one per line",
+            discussion:
+                "Shows the node's latest 1024 events. --follow streams new ones, across node restarts. \(needsViewer)",
+            options: [.follow, .eventsSince, .eventKind, .afterEvent] + clientOptions),
+        CommandSpecification(
+            name: .history, summary: "show when nodes and models changed their state",
+            discussion: "Covers the last week, as seen by one node. \(needsViewer)",
+            options: [.historySite, .historyModel] + clientOptions),
+        CommandSpecification(
+            name: .models, summary: "list the models and where they are", options: clientOptions),
+        CommandSpecification(
+            name: .route, summary: "show where a request for a model would go, and why", discussion: needsViewer,
+            positionals: [model], options: [.routedUser, .routedTokens, .explain] + clientOptions),
+        CommandSpecification(
+            name: .why, summary: "trace one request across the sites that handled it",
+            discussion:
+                "Shows its route and the reason, attempts, timings and outcome. Ask its entry node (X-Mesh-Entry), or "
+                + "one that ran it. \(needsViewer)",
+            positionals: [requestID], options: clientOptions),
+        CommandSpecification(
+            name: .receipts, summary: "show where requests went, and why",
+            discussion:
+                "Lists recent and stored receipts; with ID, shows one in detail. See docs/operate/troubleshooting.md. \(needsViewer)",
+            positionals: [receipt], lastIsOptional: true,
+            options: [.receiptLimit, .receiptModel, .receiptSite, .receiptReason, .receiptOutcome, .receiptSince, .replay]
+                + clientOptions),
+        CommandSpecification(
+            name: .usage, summary: "show usage by user, model and site",
+            discussion:
+                "Based on one node's records; see docs/rules/usage.md. Every user may ask with --own. \(needsViewer)",
+            options: [.usageParts, .usageScope, .usageSince, .usageUntil, .ownUsage, .csv] + clientOptions),
+        CommandSpecification(
+            name: .usageReport, summary: "show a month's usage by institution and project", discussion: needsViewer,
+            options: [.month, .usageScope, .csv] + clientOptions),
+        CommandSpecification(
+            name: .usageSites, summary: "show what this site served for each other site and received, by day",
+            discussion: "Counts all nodes of the site, and whole days in UTC: by default the last 30. \(needsViewer)",
+            options: [.usageSince, .usageUntil, .csv] + clientOptions),
+        CommandSpecification(
+            name: .usageDisputes, summary: "list requests on which a node and a peer disagree",
+            discussion: "docs/rules/usage.md explains the causes. \(needsViewer)", options: [.limit] + clientOptions),
+        CommandSpecification(
+            name: .usageStatements, summary: "list the usage statements that a node's peers have signed",
+            discussion: needsViewer, options: [.limit] + clientOptions),
+        CommandSpecification(
+            name: .batchSubmit, summary: "submit a table or a file of requests, to run wherever there is capacity",
+            discussion:
+                "With --model, the file is a table, such as CSV or RIS, or a list of prompts; see docs/use/tables.md. Otherwise it has one "
+                + "request per line, in OpenAI's batch format; see docs/use/batches.md.",
+            positionals: [batchInput],
+            options: OptionSpecification.tableOptions + [.dataClass, .project, .batchEndpoint, .batchMetadata, .watch]
+                + clientOptions),
+        CommandSpecification(
+            name: .batchStatus, summary: "show a batch's progress, and what it asked of a table", positionals: [batch],
+            options: clientOptions),
+        CommandSpecification(
+            name: .batchList, summary: "list your batches, the newest first", options: [.batchLimit] + clientOptions),
+        CommandSpecification(
+            name: .batchWatch, summary: "follow a batch until it finishes",
+            discussion: "Exit 0 if every line succeeded, 1 otherwise. Waits for a node that is temporarily unreachable.",
+            positionals: [batch], options: clientOptions),
+        CommandSpecification(
+            name: .batchCancel, summary: "cancel a batch; completed results are kept", positionals: [batch],
+            options: clientOptions
+        ),
+        CommandSpecification(
+            name: .batchFetch, summary: "download a batch's results",
+            discussion:
+                "A table comes as CSV, with the answers that it has so far. Other downloads resume if you run this again.",
+            positionals: [batch], options: [.batchOutput, .batchErrors, .overwrite] + clientOptions),
+        CommandSpecification(
+            name: .batchRetry, summary: "run a table's failed rows again",
+            discussion: "Prints the id of a new batch, whose table also has the earlier answers.", positionals: [batch],
+            options: [.tableModel] + OptionSpecification.sampling.map(\.option) + [.watch] + clientOptions),
+        CommandSpecification(
+            name: .batchAsk, summary: "ask a new question about the table of an earlier batch",
+            discussion:
+                "Prints the id of a new batch. It keeps the rows and their data label, but no options.",
+            positionals: [batch],
+            options: OptionSpecification.questionOptions + [.firstRows, .dataClass, .project, .watch] + clientOptions),
+        CommandSpecification(
+            name: .batchExport, summary: "export a lost node's batches to a directory, for batch import",
+            discussion:
+                "Run it where the node's disk is, as the node's user. If the node is still running, it stops processing them.",
+            positionals: [exportedBatches], options: [.config]),
+        CommandSpecification(
+            name: .batchImport, summary: "resume the batches of another node of the same site",
+            discussion: "Run it on the node that takes over, as its user. Results and ids are preserved.",
+            positionals: [importedBatches], options: [.config]),
+        CommandSpecification(
+            name: .provenance, summary: "print the signed record of your request",
+            discussion:
+                "It shows which site answered and what it claimed to run. Save it to a file; verify checks it offline. "
+                + "See docs/use/provenance.md.",
+            positionals: [requestID], options: [.node, .tokenFile]),
+        CommandSpecification(
+            name: .verify, summary: "check the record of a request, offline",
+            discussion:
+                "Prints which site answered and what it claimed to run, or reports the problem and exits with 1. "
+                + "Nothing checks that the site's claim is true.",
+            positionals: [recordFile],
+            options: [.rootFile, .requestBody, .json]),
+        CommandSpecification(
+            name: .peers, summary: "list the other nodes and the connections to them", discussion: needsViewer,
+            options: clientOptions),
+        CommandSpecification(
+            name: .check, summary: "validate a configuration, topology, scenario or study",
+            discussion: """
+                Exit 0 if it is valid, 2 otherwise. Files that it refers to must be readable.
+
+                With --policy it shows instead where a user's requests for a model may run and why not elsewhere: as a running \
+                node sees it (role viewer), or for the models of FILE alone. Exit 1 if they may run nowhere.
+                """,
+            positionals: [file], lastIsOptional: true,
+            options: [.json, .fields, .policy, .asUser, .policyModel, .domain, .groups, .dataClass, .node, .tokenFile]),
+        CommandSpecification(
+            name: .doctor, summary: "diagnose a node's problems and suggest fixes",
+            discussion: "Works whether or not the node is running. Exit 1 if a check fails.",
+            options: [.doctorConfig, .firewall, .submitJobs, .json, .wide]),
+        CommandSpecification(
+            name: .login, summary: "log in to a federation in your browser",
+            discussion: "Requests consent for all sites at once; tokens are stored in ~/.config/meshnode/tokens.json.",
+            options: [.node, .loginIssuer, .device, .local, .noBrowser, .force]),
+        CommandSpecification(
+            name: .token, summary: "print an access token: MESHNODE_KEY=$(meshnode token)",
+            discussion:
+                "Refreshes the token if less than 10 minutes are left. Its remaining lifetime is printed on standard error.",
+            options: [.node, .federation, .json, .force]),
+        CommandSpecification(
+            name: .logout, summary: "revoke and delete the tokens of your logins", options: [.federation]),
+        CommandSpecification(
+            name: .connect, summary: "one local address for your tools, through the nearest node",
+            discussion:
+                "Uses your login and fails over between nodes. While it runs, setup configures clients for it.",
+            options: [.node, .tokenFile, .readyFile, .background]),
+        CommandSpecification(
+            name: .connectStatus, summary: "show the proxy's node, login and recent requests", options: [.json, .wide]),
+        CommandSpecification(name: .connectStop, summary: "stop the proxy and remove its service"),
+        CommandSpecification(
+            name: .setup, summary: "configure a coding agent or another client for a model",
+            discussion:
+                "Preserves the client's existing settings and saves a backup of them. The key is stored in "
+                + "~/.config/meshnode/clients.env. docs/use/clients.md says what each client needs.",
+            positionals: [client], options: [.clientModel, .embeddingModel, .show, .node, .tokenFile]),
+        CommandSpecification(
+            name: .keysCreate, summary: "create an API key, for tools that need a fixed key",
+            discussion: "The key is printed only once.", positionals: [keyName],
+            options: [.days, .keyModel, .project, .tokensPerDay, .network] + clientOptions),
+        CommandSpecification(
+            name: .keysList, summary: "list your API keys", options: [.all] + clientOptions),
+        CommandSpecification(
+            name: .keysExtend, summary: "give an API key a new lifetime",
+            discussion: "The key itself stays the same. \(needsOperator)", positionals: [keyID],
+            options: [.days] + clientOptions),
+        CommandSpecification(
+            name: .keysRevoke, summary: "revoke an API key immediately", positionals: [keyID],
+            options: [.node, .tokenFile]),
+        CommandSpecification(
+            name: .usersAdd, summary: "add a person, without an identity provider",
+            discussion:
+                "Prints a login link for the users' page. It works once, and logs that browser in for a year. See docs/serve/lab.md. "
+                + needsOperator,
+            positionals: [userName], options: [.withKey, .linkLifetime] + clientOptions),
+        CommandSpecification(
+            name: .usersLink, summary: "make another login link or API key for a person",
+            discussion: "A new login link replaces an unused one. \(needsOperator)", positionals: [userName],
+            options: [.withKey, .linkLifetime, .logOut] + clientOptions),
+        CommandSpecification(
+            name: .usersList, summary: "list the people who were added", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .usersRemove, summary: "remove a person, immediately",
+            discussion: "Their keys, logins, requests and batches end. purge deletes their data. \(needsOperator)",
+            positionals: [userName], options: clientOptions),
+        CommandSpecification(
+            name: .federationCreate, summary: "create a federation: its root, issuer and trust bundle",
+            discussion:
+                "With --site it also sets up the first node, which admits the others. The root key is encrypted with the "
+                + "passphrase in MESHNODE_PASSPHRASE or --passphrase-file, or entered at a prompt. See docs/operate/federation.md.",
+            positionals: [federationName],
+            options: [
+                .foundingDirectory, .validDays, .passphraseFile, .keyURI, .caCertificate, .caKey, .requestOut,
+                .certificateIn,
+                .firstSite, .nodeName, .nodeDirectory, .vouchedDomain,
+            ] + OptionSpecification.nodeSetupOptions + [.json]),
+        CommandSpecification(
+            name: .federationInvite, summary: "invite a site: prints the token for its facility",
+            discussion: "Asks a registration authority (--node). Needs the role operator.", positionals: [invitedSite],
+            options: [.nodes, .expires, .vouchedDomain, .addNodes, .inviteAddress] + clientOptions),
+        CommandSpecification(
+            name: .federationInvites, summary: "list open invitations",
+            discussion: "Asks a registration authority (--node). \(needsOperator)", options: [.withdrawn] + clientOptions),
+        CommandSpecification(
+            name: .federationJoin, summary: "join a federation with an invitation",
+            discussion:
+                "Generates the key locally, obtains a certificate, writes node.json5 from what it detects on this machine, and checks it. "
+                + "A node in use keeps its settings, users and data. If interrupted, run it again to resume. With an offline authority, use --csr-out, then --cert-in.",
+            positionals: [invitation], lastIsOptional: true,
+            options: [.nodeName, .joinDirectory, .offerModels] + OptionSpecification.nodeSetupOptions + [
+                .requestOut, .certificateIn, .pin, .joiningSite, .joiningFederation, .json,
+            ]),
+        CommandSpecification(
+            name: .federationLeave, summary: "leave a federation, and go on alone",
+            discussion: "Reverses join: the node keeps its settings, users and data. If interrupted, run it again.",
+            options: [AddOptions.config, .leavingDirectory, .leaveMembers, .json]),
+        CommandSpecification(
+            name: .federationSign, summary: "sign a node's certificate manually, with an offline issuer",
+            discussion: "Writes the file that the facility passes to join --cert-in.", positionals: [request],
+            options: [.signingDirectory, .signedSite, .signedNode, .vouchedDomain, .nodes, .seedNode, .out]),
+        CommandSpecification(
+            name: .drain, summary: "stop other nodes from sending requests to a node",
+            discussion:
+                "Other sites serve its users until you run meshnode undrain. With --from or --until it is announced maintenance: "
+                + "other sites start its models in time, and its jobs are released. \(needsOperator)",
+            options: [.drainFrom, .drainUntil, .waitUntilDrained, .drainTimeout] + clientOptions),
+        CommandSpecification(
+            name: .undrain, summary: "let a node accept requests again", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .block, summary: "block a peer, user, key or model at one node, immediately",
+            discussion:
+                "In-flight requests fail within 5 s with an error that names the cause. Persists across restarts. \(needsOperator)",
+            positionals: [blockKind, blockSubject], options: [.requiredBlockReason, .duration] + clientOptions),
+        CommandSpecification(
+            name: .unblock, summary: "lift a block: unblock ID, or unblock KIND SUBJECT", discussion: needsOperator,
+            positionals: [blockOrKind, unblockSubject], lastIsOptional: true, options: clientOptions),
+        CommandSpecification(
+            name: .blocks, summary: "list what is blocked at a node", discussion: needsOperator, options: clientOptions),
+        CommandSpecification(
+            name: .issuers, summary: "show which OpenID providers speak for which domains", discussion: needsViewer,
+            options: clientOptions),
+        CommandSpecification(
+            name: .isolate, summary: "restrict a node to its own users and its own models",
+            discussion:
+                "It neither accepts requests from other nodes nor sends them any. Persists across restarts. \(needsOperator)",
+            options: [.blockReason, .duration, .off] + clientOptions),
+        CommandSpecification(
+            name: .pin, summary: "keep one of a node's models running",
+            discussion: "The model is started if necessary and never released. Persists across restarts. \(needsOperator)",
+            positionals: [model], options: [.off] + clientOptions),
+        CommandSpecification(
+            name: .probe, summary: "check the answers of the servers of one of a node's models",
+            discussion: "Asks a few fixed questions, and exits with 1 if a server fails or is not probed. \(needsOperator)",
+            positionals: [model], options: clientOptions),
+        CommandSpecification(
+            name: .jobs, summary: "list the scheduler jobs of a node's models",
+            discussion: "Shows why each job runs or has ended; see docs/serve/jobs.md. \(needsViewer)",
+            options: clientOptions),
+        CommandSpecification(
+            name: .jobsLog, summary: "show the end of a job's log", discussion: needsOperator, positionals: [job],
+            options: clientOptions),
+        CommandSpecification(
+            name: .jobsCancel, summary: "end a job after its last request",
+            discussion: "Another job takes its place if one is needed. \(needsOperator)", positionals: [job],
+            options: clientOptions),
+        CommandSpecification(
+            name: .jobsAttach, summary: "write a script that attaches a server by hand",
+            discussion: "The script runs on any machine that reaches the node's mesh port. \(needsOperator)",
+            positionals: [model], options: [.attachScript] + clientOptions),
+        CommandSpecification(
+            name: .purge, summary: "delete a user's receipts, records and keys from a node",
+            discussion:
+                "Affects one node. The audit log is kept and records the purge; see docs/rules/data.md. \(needsOperator)",
+            options: [.purgedUser] + clientOptions),
+        CommandSpecification(
+            name: .logLevel, summary: "show or set a running node's log level",
+            discussion: "Lasts until the node stops; at startup, log.level in its configuration applies. \(needsOperator)",
+            positionals: [logLevel], lastIsOptional: true, options: clientOptions),
+        CommandSpecification(
+            name: .backup, summary: "back up a node's state while it runs",
+            discussion:
+                "--config adds that file and all files it refers to, including keys and certificates: protect the backup like the "
+                + "node. For meshnode share, the backup also has the root key. docs/operate/backup.md lists the contents.",
+            positionals: [backupTarget], options: [.stateConfig, .stateDirectory]),
+        CommandSpecification(
+            name: .restore, summary: "replace a node's state with a backup",
+            discussion:
+                "The previous state is moved to a separate directory. Generation, audit log and revocations are not rolled back. "
+                + "On a new machine, it brings back the whole node of meshnode share.",
+            positionals: [backupSource], options: [.stateConfig, .stateDirectory, .localDirectory]),
+        CommandSpecification(
+            name: .auditList, summary: "show the newest entries of a node's audit log", discussion: needsOperator,
+            options: [.limit, .after] + clientOptions),
+        CommandSpecification(
+            name: .auditVerify, summary: "verify the audit log's integrity and its witnessed heads",
+            discussion:
+                "Reads the files on the node's own machine. If an entry is invalid, it reports the first and exits with 1. "
+                + "--witness needs the role viewer at that node.",
+            options: [.config, .witness, .tokenFile, .json]),
+        CommandSpecification(
+            name: .federationMembers, summary: "list the federation's members and revocations", discussion: needsViewer,
+            options: clientOptions),
+        CommandSpecification(
+            name: .federationRenew, summary: "renew a node's certificate now",
+            discussion: "Nodes renew automatically halfway through the certificate's lifetime. Needs the role operator.",
+            options: clientOptions),
+        CommandSpecification(
+            name: .federationRevoke, summary: "revoke a site's or a node's membership",
+            discussion:
+                "Through a registration authority (--node); or signed here by the federation's issuer (--directory) and "
+                + "submitted to any node. Needs the role operator.", positionals: [member],
+            options: [.reason, .directory] + clientOptions),
+        CommandSpecification(
+            name: .federationRollover, summary: "replace the federation's root with a new one",
+            discussion:
+                "start: trust both roots; switch: issue certificates under the new one; finish: drop the old root. Each is "
+                + "refused until every live node has completed the previous one. See docs/operate/roots.md. Needs the role operator.",
+            positionals: [rolloverPhase],
+            options: [.directory, .passphraseFile, .keyURI, .nextKeyURI, .waitSeconds] + clientOptions),
+        CommandSpecification(
+            name: .federationSiteRoot, summary: "let a site's own authority certify its nodes",
+            discussion:
+                "Issues a new bundle, signed by the federation's root, that trusts this authority for the nodes of SITE only. "
+                + "Needs the role operator.",
+            positionals: [ownedSite],
+            options: [.siteRoot, .removed, .directory, .passphraseFile, .keyURI] + clientOptions),
+        GlobusSetupOptions.specification,
+        CommandSpecification(
+            name: .globusRegister, summary: "register MeshNode's functions with Globus Compute, once",
+            discussion: "Their ids are stored in the node's state directory; a second run registers nothing new.",
+            options: [.config, .isPublic, .group, .oldWorkers, .force, .json]),
+        CommandSpecification(
+            name: .globusCheck, summary: "test each step of a login or a request through Globus",
+            discussion:
+                "Checks token, logins, endpoints, recipes, every function, and one response from each model through the running node's callback. "
+                + "Starts a job if none is running. Exit 1 if a step fails.",
+            options: [.config, .taskTimeout, .json, .wide]),
+        CommandSpecification(
+            name: .completions, summary: "print a shell's completions: bash, zsh or fish",
+            discussion:
+                "bash: source <(meshnode completions bash). zsh: put them into a file _meshnode in a folder of $fpath. fish: into "
+                + "~/.config/fish/completions/meshnode.fish.", positionals: [shell]),
+        CommandSpecification(
+            name: .manual, summary: "print or write the manual pages",
+            discussion: "To read one: meshnode manual status | man -l -", positionals: [manualCommand], lastIsOptional: true,
+            options: [.manualDirectory]),
+        CommandSpecification(
+            name: .emulateInference, summary: "a simulated inference server, as used by topologies",
+            discussion: "Returns generated text and marks every response as simulated.",
+            options: [
+                .address, .port, .readyFile, .model, .initialState, .timeToFirstToken, .tokensPerSecond, .slots, .startup,
+                .failureRate, .contextTokens,
+            ],
+            isEmulator: true),
+        CommandSpecification(
+            name: .emulateGlobus, summary: "an emulation of Globus Auth, Groups and Compute",
+            discussion:
+                "Serves their wire formats on one address and runs functions in real Python. Every response is marked as emulated.",
+            options: [.address, .port, .readyFile, .emulationConfig, .seed], isEmulator: true),
+    ]
+}

@@ -1,0 +1,52 @@
+import AccessSettings
+import Base
+import ClientCommands
+import CommandLine
+import Configuration
+import NodeFolder
+import OperatingSystem
+import Trust
+
+/// Who may use the models that `add` offers.
+struct Audience {
+    enum Scope: String {
+        case me, site, federation
+    }
+
+    let scope: Scope
+    /// Empty if everybody within the scope may.
+    private let users: [String]
+
+    /// Reads `--offer` and `--user`.
+    init(_ change: NodeFileChange, default fallback: Scope) throws(CommandFailure) {
+        let named = change.invocation.list(AddOptions.user) ?? []
+        scope = change.invocation.text(AddOptions.offer).flatMap(Scope.init) ?? (named.isEmpty ? fallback : .me)
+        let isLimited = scope == .me || !named.isEmpty
+        users = isLimited ? ([Self.operatorName(change)].compactMap(\.self) + named).uniqued : []
+        guard isLimited, users.isEmpty else { return }
+        throw CommandFailure(
+            exitCode: 2,
+            message: "\(change.path) does not show who you are: name who may use this with --user NAME, or give --offer site"
+        )
+    }
+
+    /// The holder of the token beside the file, or else the only operator.
+    private static func operatorName(_ change: NodeFileChange) -> String? {
+        let operators = change.configuration.tokens.filter { $0.role == .operator }
+        guard operators.count > 1 else { return operators.first?.name }
+        guard let bytes = try? SecretFile.read(change.folder.operatorTokenFile) else { return nil }
+        let digest = Digest.hex(Digest.sha256(Array(SecretText.token(in: bytes).utf8)))
+        return operators.first { $0.sha256 == digest }?.name
+    }
+
+    /// Its part of an entry.
+    var settings: [Setting] {
+        let policy = scope == .federation ? [] : [Setting("policy", "local")]
+        return policy + (users.isEmpty ? [] : [Setting("access", ["users": .texts(users)])])
+    }
+
+    var summary: String {
+        let everybody = scope == .site ? "this site's users" : "the users of this site and of its federation"
+        return "it is for \(users.isEmpty ? everybody : "\(Quoting.list(users)) alone"); --offer and --user change that"
+    }
+}
