@@ -80,27 +80,33 @@ package final class FieldSurvey {
         }
         var fields: [String: Field] = [:]
         for run in runs { fields.merge(run.found) { first, _ in first } }
-        for path in fields.keys { fields[path]?.conditions = conditions(of: path, in: runs) }
+        for choice in known.sorted() { addConditions(on: choice, to: &fields, from: runs) }
         let requestedPaths = runs.reduce(into: Set<String>()) { $0.formUnion($1.requestedPaths) }
-        let unexplained = requestedPaths.filter { path in
-            fields[path] == nil && !fields.keys.contains { $0.hasPrefix("\(path).") || $0.hasPrefix("\(path)[]") }
-        }
+        let unexplained = requestedPaths.subtracting(fields.keys).subtracting(fields.keys.flatMap(parents))
         return (folded(fields).sorted { $0.path < $1.path }, unexplained.sorted())
     }
 
-    private static func conditions(of path: String, in runs: [FieldSurvey]) -> [String] {
-        var conditions: [String] = []
-        for choice in Set(runs.flatMap(\.choices.keys)).sorted() {
-            let matching = runs.filter { $0.assumed[choice] != nil }
-            let values = Set(matching.filter { $0.found[path] != nil }.compactMap { $0.assumed[choice] })
-            guard !values.isEmpty, values != Set(matching.compactMap { $0.assumed[choice] }) else { continue }
-            let name = choice.split(separator: ".").last.map(String.init) ?? choice
+    /// The objects and lists that contain a field: `a` and `a[]` for `a[].b`.
+    private static func parents(of path: String) -> [String] {
+        path.indices.filter { path[$0] == "." || path[$0] == "[" }.map { String(path[..<$0]) }
+    }
+
+    /// Adds a condition to each field that exists only with some values of the field `choice`.
+    private static func addConditions(on choice: String, to fields: inout [String: Field], from runs: [FieldSurvey]) {
+        var allValues: Set<String> = []
+        var valuesByField: [String: Set<String>] = [:]
+        for run in runs {
+            guard let value = run.assumed[choice] else { continue }
+            allValues.insert(value)
+            for path in run.found.keys { valuesByField[path, default: []].insert(value) }
+        }
+        let name = choice.split(separator: ".").last.map(String.init) ?? choice
+        for (path, values) in valuesByField where values != allValues {
             // The field may also belong to objects that do not have this choice.
             let isElsewhere = runs.contains { $0.found[path] != nil && $0.choices[choice] == nil }
             let list = values.sorted().map { Quoting.json($0) }.joined(separator: ", ")
-            conditions.append("\(name): \(list)\(isElsewhere ? " or none" : "")")
+            fields[path]?.conditions.append("\(name): \(list)\(isElsewhere ? " or none" : "")")
         }
-        return conditions
     }
 
     /// Merges each list's item description into the list, and drops required objects, which add no information.
