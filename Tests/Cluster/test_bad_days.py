@@ -8,12 +8,14 @@ import subprocess
 import pytest
 
 from testkit.processes import wait_for
-from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.harness import PROGRAM, ROOT, run
 from testkit.rigs.job_sites import OPERATOR, SECONDS, Sites, Traffic, model
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 KEPT = {"min": 1}
-RELEASES_WITH_JOBS = ["f4750146", "28bc51b4"]
+RELEASES_WITH_JOBS = [
+    fields.parent.name for fields in sorted(ROOT.glob("Tests/Compatibility/*/configuration.txt"))
+    if 'kind: "job"' in fields.read_text()]
 
 
 def entry_for(cluster, *arguments, options=(), **settings):

@@ -1,17 +1,26 @@
 """The nodes of the federation `heritage`, in which a release writes the state that the tests open."""
 
+import datetime
+import hashlib
 import json
+import pathlib
 
 import httpx
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 from federations import Member
 
 from testkit.inference.stub import CHAT_MODEL, MEDIA_MODEL
 from testkit.rigs.harness import run
 
 SECONDS = 120
+TEN_YEARS_DAYS = 3650
 ROLES = {"olga": "operator", "vera": "viewer", **dict.fromkeys(["alice", "bob", "carol", "dave", "mallory"], "user")}
+TOKEN_HOLDERS = [
+    {"name": user, "role": role, "sha256": hashlib.sha256(f"heritage-token-of-{user}".encode()).hexdigest()}
+    for user, role in ROLES.items()]
 # These addresses are part of the stored data, so a restored node dials them. No test listens below port 12000.
-MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402"}
+MESH_ADDRESSES = {"site-a": "127.0.0.1:11401", "site-b": "127.0.0.1:11402", "delta": "127.0.0.1:11404"}
 ISSUER_PORT = 11403
 #: A model that a start command has loaded, and that its server still has when the state is opened.
 STARTED_MODEL = "started"
@@ -54,6 +63,18 @@ def command(*arguments: object, token: str | None = None) -> str:
     done = run(*arguments, token=token, environment={"MESHNODE_PASSPHRASE": "the passphrase of heritage"})
     assert done.returncode == 0, done
     return done.stdout.strip()
+
+
+def extend_certificate(folder: pathlib.Path, federation: str) -> None:
+    """A node's certificate lasts a week. Signs the same one for ten years, with the federation's issuer."""
+    leaf, *chain = x509.load_pem_x509_certificates((folder / "node.pem").read_bytes())
+    begin = leaf.not_valid_before_utc
+    builder = x509.CertificateBuilder(
+        leaf.issuer, leaf.subject, leaf.public_key(), x509.random_serial_number(), begin.replace(tzinfo=None),
+        begin.replace(tzinfo=None) + datetime.timedelta(days=TEN_YEARS_DAYS), list(leaf.extensions))
+    key = serialization.load_pem_private_key(pathlib.Path(federation, "issuer.key").read_bytes(), None)
+    certificates = [builder.sign(key, hashes.SHA256()), *chain]
+    (folder / "node.pem").write_bytes(b"".join(one.public_bytes(serialization.Encoding.PEM) for one in certificates))
 
 
 def backend(server: str, upstream: str = CHAT_MODEL) -> dict:

@@ -19,7 +19,6 @@ from federations import Member, federation, know_each_other, start_together
 
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.processes import wait_for
-from testkit.rigs.harness import ROOT
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 
 STATE_ARCHIVE = pathlib.Path(__file__).parent / "ce80511/state.tar.gz"
@@ -36,7 +35,7 @@ def ask(program: pathlib.Path, *arguments: object, **options: object) -> subproc
 
 # No program has this option. A command that gets it does nothing, and complains of what stands before it first.
 UNKNOWN = "--unknown-on-purpose"
-# What may stand for a placeholder of the help texts. Any other takes any text, or one of a few words.
+# What may stand for a placeholder of the help texts. Any other takes any text, a number, or one of a few words.
 EXAMPLES = {
     "A..B": "1..2", "ADDRESS": "127.0.0.1", "ADDRESS:PORT": "127.0.0.1:8101", "CIDR": "10.0.0.0/8", "COMMAND": "status",
     "GROUP": "facd7ccc-c5f4-42aa-916b-a0e270e2c2a9", "HEX": "ab" * 32, "HOST:PORT": "127.0.0.1:8101", "ID": "1",
@@ -69,8 +68,10 @@ def commands(program: pathlib.Path) -> list[str]:
         value = EXAMPLES.get(placeholder, "example")
         if not (message := complaint(program, line + value)):
             return [line + value]
+        if lowest := re.search(r"allowed: an? (?:integer|number) from ([\d.]+)", message):
+            return [line + lowest[1]]
         words = message.rpartition("; allowed: ")[2].split(", ")
-        assert all(re.fullmatch("[a-z][A-Za-z-]*", word) for word in words), f"no example of {placeholder}: {message}"
+        assert all(re.fullmatch("[a-z][A-Za-z-]*", word) for word in words), f"EXAMPLES lacks {placeholder}: {message}"
         return [line + word for word in words]
 
     lines = []
@@ -148,6 +149,8 @@ def exit_codes(program: pathlib.Path, folder: pathlib.Path) -> list[str]:
 
 # Fields of a node's configuration
 
+# The snapshot of each release is compared with it.
+@functools.cache
 def configuration(program: pathlib.Path) -> list[str]:
     """Every field of node.json5, for each kind of backend that has it, and each word of a choice."""
     lines = []
@@ -278,14 +281,14 @@ def busy(program: pathlib.Path, folder: pathlib.Path) -> Iterator[list[Member]]:
 
 # Environment variables
 
-def sources_text() -> str:
-    files = [path for path in sorted((ROOT / "Sources").rglob("*")) if path.suffix in (".swift", ".py")]
+def sources_text(sources: pathlib.Path) -> str:
+    files = [path for path in sorted(sources.rglob("*")) if path.suffix in (".swift", ".py")]
     return "\n".join(path.read_text() for path in files)
 
 
-def environment() -> list[str]:
+def environment(sources: pathlib.Path) -> list[str]:
     """Variables that the program and its functions at Globus Compute read."""
-    text = sources_text()
+    text = sources_text(sources)
     read = re.findall(r'(?:\b(?:getenv|value|variables?|environ\.get|environment)\(|\benviron\[)"([A-Z_]+)"', text)
     # Some are read by way of a list. The journal's fields and what a process hands to its child have such names, too.
     read += re.findall(r'"(MESHNODE_(?!AUDIT|NODE|PARENT)[A-Z_]+|GLOBUS_[A-Z_]*CLIENT_[A-Z]+|LANG|LC_[A-Z]+)"', text)

@@ -1,16 +1,24 @@
-"""The releases whose promises are tested, and their programs."""
+"""The releases whose promises are tested, and their programs. Each has a folder here, from scripts/add-release."""
 
 import functools
+import json
+import pathlib
 import subprocess
 
-from testkit.rigs.harness import ROOT
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
 
-# Oldest first. The first two are version 0.1.0, and the others are 0.2.0 and 0.3.0.
-RELEASES = ["ce80511", "7408211", "f4750146", "28bc51b4"]
+
+def commit_time(release: str) -> int:
+    return int(json.loads((HERE / release / "release.json").read_text())["committedAt"])
+
+
+#: Their commits, oldest first.
+RELEASES = sorted((archive.parent.name for archive in HERE.glob("*/state.tar.gz")), key=commit_time)
 
 
 @functools.cache
-def obtain_program(release: str) -> subprocess.CompletedProcess:
+def obtain_program(release: str) -> "subprocess.CompletedProcess[str]":
     """Its output is the program's path. The first call in a checkout may build the program, which takes minutes."""
     return subprocess.run([ROOT / "scripts/released-program", release], check=False, stdin=subprocess.DEVNULL,
                           capture_output=True, text=True)

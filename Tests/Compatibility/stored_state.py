@@ -15,6 +15,7 @@ import httpx
 import pytest
 from cluster import Cluster
 from heritage import ISSUER_PORT, MESH_ADDRESSES, STARTED_MODEL
+from write_service import keyed_service
 
 from testkit.inference.server_stand_in import StandIn
 from testkit.inference.stub import Stub
@@ -47,6 +48,10 @@ class Restored:
     environment: dict[str, str]
     server: Stub
     vllm: StandIn
+    #: The service that `meshnode add` has added.
+    service: Stub
+    #: Where the node looks for the linked federation. Nobody listens there until a test starts its node.
+    gateway: str
     peer: socket.socket
     cluster: Cluster
     process: subprocess.Popen
@@ -151,10 +156,13 @@ def resume_jobs(made: dict, cluster: Cluster, mesh_address: str, environment: di
 def restored(release: str, folder: pathlib.Path) -> Iterator[Restored]:
     """The node is started, and may not be ready yet."""
     with (contextlib.closing(Stub()) as server, closed_port() as nobody, closed_port(ISSUER_PORT),
-          contextlib.closing(StandIn()) as vllm, socket.create_server(("127.0.0.1", 0)) as peer):
+          contextlib.closing(StandIn()) as vllm, socket.create_server(("127.0.0.1", 0)) as peer,
+          contextlib.closing(keyed_service()) as service):
         vllm.cards.append({"id": STARTED_MODEL})
+        gateway = f"127.0.0.1:{free_port()}"
         directory, made = unpack(release, folder, server=f"127.0.0.1:{server.port}", nobody=nobody, globus=nobody,
-                                 vllm=f"127.0.0.1:{vllm.server.server_port}")
+                                 vllm=f"127.0.0.1:{vllm.server.server_port}", service=f"127.0.0.1:{service.port}",
+                                 linked=gateway)
         with contextlib.closing(sqlite3.connect(directory / "state/mesh.db")) as database, database:
             database.execute("UPDATE nodes SET address = ?", [f"127.0.0.1:{peer.getsockname()[1]}"])
         configuration = directory / "node.json5"
@@ -167,8 +175,8 @@ def restored(release: str, folder: pathlib.Path) -> Iterator[Restored]:
             with serving(configuration, environment | cluster.environment) as (process, log):
                 yield Restored(
                     folder=directory, client=client, made=made, shift_seconds=shift_seconds if environment else 0,
-                    environment=environment, server=server, vllm=vllm, peer=peer, cluster=cluster, process=process,
-                    log=log)
+                    environment=environment, server=server, vllm=vllm, service=service, gateway=gateway, peer=peer,
+                    cluster=cluster, process=process, log=log)
 
 
 @contextlib.contextmanager

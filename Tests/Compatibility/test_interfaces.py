@@ -11,7 +11,7 @@ import interfaces
 import pytest
 from federations import ROLES, Member
 
-from testkit.rigs.harness import PROGRAM, run
+from testkit.rigs.harness import PROGRAM, ROOT, run
 from testkit.rigs.nodes import TOKENS
 
 HERE = pathlib.Path(__file__).parent
@@ -107,7 +107,7 @@ def test_metrics(release: str, members: list[Member]):
 
 
 def test_environment_variables(release: str):
-    text = interfaces.sources_text()
+    text = interfaces.sources_text(ROOT / "Sources")
     expect_none(no_longer_read=[name for name in snapshot(release, "environment") if f'"{name}"' not in text])
 
 

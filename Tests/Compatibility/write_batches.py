@@ -14,10 +14,13 @@ from testkit.processes import wait_for
 HELD, REFUSED = "Hold this.", "Refuse this."
 PROJECTS = ("labelled-batch", "tied-batch", "key-batch", "labelled-table", "unfinished-table", "labelled-response",
             "tied-response")
+#: A model group with defaults, and its only member.
+GROUP, GROUP_MEMBER = "careful", "tuned"
+GROUP_DEFAULTS = {"temperature": 0.25, "chat_template_kwargs": {"enable_thinking": False}}
 SETTINGS = {
     "data": {"classes": {"phi": {"paths": ["onSite"]}}},
     # Only a label or a key's limit keeps a request from the first member.
-    "modelGroups": {"either": ["slow", "clinic"]},
+    "modelGroups": {"either": ["slow", "clinic"], GROUP: {"members": [GROUP_MEMBER], "defaults": GROUP_DEFAULTS}},
 }
 LABELLED = {"Mesh-Data-Class": "phi"}
 #: A model of both sites. A node that joins later offers it too, because its server lists this name.
@@ -31,11 +34,13 @@ def twin(server: str) -> dict:
 
 
 def models(server: str) -> list[dict]:
-    return [{"id": "clinic", "backend": backend(server), "dataClasses": ["phi"]}, twin(server)]
+    return [{"id": "clinic", "backend": backend(server), "dataClasses": ["phi"]}, twin(server),
+            {"id": GROUP_MEMBER, "backend": backend(server)}]
 
 
-def create(node: Node, user: str, content: str, headers: dict[str, str], **fields: object) -> str:
-    name, purpose = ("table.csv", "user_data") if "table" in fields else ("input.jsonl", "batch")
+def create(node: Node, user: str, content: str, headers: dict[str, str], table_name: str = "table.csv",
+           **fields: object) -> str:
+    name, purpose = (table_name, "user_data") if "table" in fields else ("input.jsonl", "batch")
     file = node.ask(user, "/v1/files", files={"file": (name, content)}, data={"purpose": purpose})
     return node.ask(user, "/v1/batches", headers=headers, json={
         "input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h", **fields})["id"]
@@ -63,6 +68,25 @@ def write_table(node: Node, project: str, last_cell: str) -> str:
                    LABELLED | {"OpenAI-Project": project}, table=table)
     await_counts(node, "carol", batch, completed=2)
     return batch
+
+
+def references(last_abstract: str) -> str:
+    """Two records in RIS."""
+    return ("TY  - JOUR\nTI  - Bees\nAU  - Doe, J\nAU  - Müller, R\nPY  - 2020\nAB  - On bees,\nand hives.\n"
+            f"DO  - 10.1/b\nER  - \n\nTY  - JOUR\nTI  - Ants\nAB  - {last_abstract}\nER  - \n")
+
+
+def write_references(node: Node) -> dict:
+    """Two tables from RIS files, which ask `GROUP`. One still waits for its last row. Returns its part of made.json."""
+    table = {"model": GROUP, "prompt": "Screen {title}: {abstract}"}
+    finished, unfinished = (create(node, "carol", references(abstract), {}, "search.ris", table=table)
+                            for abstract in ("On ants.", HELD))
+    await_counts(node, "carol", unfinished, completed=1)
+    path = f"/v1/batches/{finished}"
+    wait_for("the table is completed", lambda: node.ask("carol", path)["status"] == "completed", SECONDS)
+    result = node.call("carol", "GET", f"{path}/table").raise_for_status()
+    return {"references": {"unfinished": unfinished, "batch": node.ask("carol", path),
+                           "summary": node.ask("carol", f"{path}/summary"), "result": result.content.decode()}}
 
 
 def write_response(node: Node, model: str, text: str, status: str, headers: dict[str, str]) -> str:

@@ -1,9 +1,9 @@
 """Writes down what a release's interfaces are, one name a line.
 
-    PYTHONPATH=Tests .build-venv/bin/python Tests/Compatibility/write_snapshot.py PROGRAM FOLDER
+    MESHNODE=PROGRAM python write_snapshot.py SOURCES FOLDER
 
-Run it once for a release, in a checkout of its commit, with the released program. Environment variables are read from
-the sources, all else from the running program.
+scripts/add-release runs this. Environment variables are read from the release's folder `Sources`, all else from the
+running program.
 """
 
 import pathlib
@@ -12,22 +12,23 @@ import tempfile
 
 import interfaces
 
+from testkit.rigs.harness import PROGRAM
+
 
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    program, target = (pathlib.Path(argument).resolve() for argument in sys.argv[1:])
+    sources, target = (pathlib.Path(argument).resolve() for argument in sys.argv[1:])
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
-        with interfaces.busy(program, folder) as members:
+        with interfaces.busy(PROGRAM, folder) as members:
             api = interfaces.api(members[0].get("/openapi.json").json())
             metrics = interfaces.metrics([member.get("/metrics").text for member in members])
         snapshot = {
-            "api": api, "commands": interfaces.commands(program), "configuration": interfaces.configuration(program),
-            "environment": interfaces.environment(), "exit-codes": interfaces.exit_codes(program, folder),
+            "api": api, "commands": interfaces.commands(PROGRAM), "configuration": interfaces.configuration(PROGRAM),
+            "environment": interfaces.environment(sources), "exit-codes": interfaces.exit_codes(PROGRAM, folder),
             "metrics": metrics,
         }
-    target.mkdir(exist_ok=True)
     for name, lines in snapshot.items():
         (target / f"{name}.txt").write_text("".join(f"{line}\n" for line in lines))
 

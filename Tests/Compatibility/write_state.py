@@ -1,22 +1,21 @@
 """Lets a release write a state directory with some of everything that a node stores, for the tests `test_stored_*.py`.
 
-    export MESHNODE=$(scripts/released-program COMMIT)
-    PYTHONPATH=Tests .build-venv/bin/python Tests/Compatibility/write_state.py COMMIT
+    MESHNODE=PROGRAM python write_state.py FOLDER
 
-Writes COMMIT/state.tar.gz beside this file, in about two minutes. Run it once for a release, after adding here what
-that release is the first to store. It needs a C compiler and the loopback ports 11401 to 11403, and it uses
+scripts/add-release runs this. It writes state.tar.gz into a folder that has the commit's name. Add here what a version
+is the first to store, before its release. It needs a C compiler and the loopback ports 11401 to 11404, and it uses
 /tmp/heritage.
 """
 
 import contextlib
-import datetime
-import hashlib
 import json
 import os
 import pathlib
 import shutil
+import signal
 import socket
 import sqlite3
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -27,10 +26,22 @@ from unittest import mock
 import httpx
 import write_batches
 import write_jobs
+import write_link
+import write_service
 from cluster import SHARED_JOB, Cluster
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from heritage import DISCOVERED_MODEL, ISSUER_PORT, MESH_ADDRESSES, ROLES, SECONDS, Node, backend, command, question
+from heritage import (
+    DISCOVERED_MODEL,
+    ISSUER_PORT,
+    MESH_ADDRESSES,
+    SECONDS,
+    TEN_YEARS_DAYS,
+    TOKEN_HOLDERS,
+    Node,
+    backend,
+    command,
+    extend_certificate,
+    question,
+)
 
 from testkit.inference.server_stand_in import NAME, StandIn
 from testkit.inference.stub import CHAT_MODEL, Stub
@@ -40,7 +51,6 @@ from testkit.rigs.sites import DAY, Clock
 from testkit.stand_ins.globus_emulation import CLIENT, ENDPOINT, SECRET, emulation
 from testkit.stand_ins.issuer_stub import IssuerStub
 
-TEN_YEARS_DAYS = 3650
 # Batches on a site's own files are stored with their absolute paths, so the folder has one name on every machine.
 SITE_FILES = pathlib.Path("/tmp/heritage")
 SHARED_TOKENS = 200
@@ -48,6 +58,8 @@ MONTH_TOKENS = 100
 #: How far the node's clock is behind during its first requests.
 DAYS_BEHIND = 3
 FOLDER = pathlib.Path("node")
+#: Tells the second run of this script how far its clock is ahead of the real one, in seconds.
+SHIFT_VARIABLE = "HERITAGE_SHIFT_SECONDS"
 
 README = """\
 # What a node of release {commit} left on its disk
@@ -55,6 +67,7 @@ README = """\
 `node/` is the folder of `site-a/a1` in the federation `heritage` after a clean stop: configuration, certificates and
 state. `Tests/Compatibility/write_state.py` wrote it, and `test_stored_*.py` read it. `node/made.json` has the names
 and values to look for, and the scripts of the jobs that were running. The other node, `site-b/b1`, is not kept.
+`linked/` is the folder of the only node of the linked federation `south`.
 
 All keys and tokens are for this test alone. The static token of NAME is `heritage-token-of-NAME`.
 
@@ -106,18 +119,6 @@ def holding_server() -> Iterator[str]:
 
 # The two nodes
 
-def extend_certificate(folder: pathlib.Path) -> None:
-    """A node's certificate lasts a week. Signs the same one for ten years, with the federation's issuer."""
-    leaf, *chain = x509.load_pem_x509_certificates((folder / "node.pem").read_bytes())
-    begin = leaf.not_valid_before_utc
-    builder = x509.CertificateBuilder(
-        leaf.issuer, leaf.subject, leaf.public_key(), x509.random_serial_number(), begin.replace(tzinfo=None),
-        begin.replace(tzinfo=None) + datetime.timedelta(days=TEN_YEARS_DAYS), list(leaf.extensions))
-    key = serialization.load_pem_private_key(pathlib.Path("heritage/issuer.key").read_bytes(), None)
-    certificates = [builder.sign(key, hashes.SHA256()), *chain]
-    (folder / "node.pem").write_bytes(b"".join(one.public_bytes(serialization.Encoding.PEM) for one in certificates))
-
-
 def configured(folder: pathlib.Path, site: str, name: str, **fields: object) -> Node:
     """Replaces the configuration that `join` wrote. Both nodes are registration authorities."""
     for file in ("issuer.pem", "issuer.key"):
@@ -127,9 +128,7 @@ def configured(folder: pathlib.Path, site: str, name: str, **fields: object) -> 
         "listen": {"api": f"127.0.0.1:{free_port()}", "mesh": MESH_ADDRESSES[site]},
         "trust": {"caFile": "ca.pem", "certificateFile": "node.pem", "keyFile": "node.key",
                   "issuer": {"certificateFile": "issuer.pem", "keyFile": "issuer.key"}},
-        "tokens": [{"name": user, "role": role,
-                    "sha256": hashlib.sha256(f"heritage-token-of-{user}".encode()).hexdigest()}
-                   for user, role in ROLES.items()],
+        "tokens": TOKEN_HOLDERS,
         "quotas": [{"name": "daily", "each": "user", "tokensPerDay": 1_000_000},
                    {"name": "shared", "each": "user", "models": ["scarce"], "tokensPerDay": SHARED_TOKENS,
                     "shared": True},
@@ -149,14 +148,15 @@ def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
     command("federation", "create", "heritage", "--site", "site-a", "--node", "a1", "--node-directory", FOLDER,
             "--domain", "example.org", "--listen-api", f"127.0.0.1:{free_port()}",
             "--listen-mesh", MESH_ADDRESSES["site-a"], "--server", f"http://{server}/v1")
-    extend_certificate(FOLDER)
+    extend_certificate(FOLDER, "heritage")
     (FOLDER / "globus.secret").touch(0o600)
     (FOLDER / "globus.secret").write_text(SECRET)
     tasks = {"kind": "globusCompute", "endpoint": ENDPOINT, "upstreamModel": CHAT_MODEL,
              "server": {"url": f"http://{server}/v1"}, "batch": {"directories": [str(SITE_FILES)]}}
     return configured(
         FOLDER, "site-a", "a1",
-        models=[*({"id": model, "backend": backend(server)} for model in ("chat", "slow", "scarce", "rationed")),
+        models=[*({"id": model, "backend": backend(server)}
+                  for model in ("chat", "slow", "scarce", "rationed", write_link.OWN_MODEL)),
                 {"id": "tasks", "backend": tasks},
                 {"id": "late", "backend": backend(addresses["nobody"]),
                  "start": {"command": ["/bin/true"], "expectedSeconds": 5}},
@@ -164,7 +164,7 @@ def found(addresses: dict[str, str], issuer: IssuerStub) -> Node:
                 {"discover": DISCOVERED_MODEL,
                  "backend": {"kind": "openai", "url": f"http://{addresses['discovered']}/v1"}},
                 *write_jobs.models(addresses), *write_batches.models(server)],
-        sharedJobs=[SHARED_JOB], **write_batches.SETTINGS,
+        sharedJobs=[SHARED_JOB], links=[write_link.found(FOLDER, server)], **write_batches.SETTINGS,
         globusCompute={"clientId": CLIENT, "secretFile": "globus.secret",
                        "services": {"auth": globus, "compute": globus}},
         clusters={"sophia": "site-a"},
@@ -332,6 +332,12 @@ def write_decisions(node: Node, server: str) -> dict:
     return {"invitation": invitation, "maintenance": maintenance}
 
 
+def read_receipts(node: Node, requests: list[str]) -> dict:
+    return {"receipts": [
+        wait_for("the receipt", lambda request=request: node.ask("olga", f"/mesh/receipts/{request}"), SECONDS)
+        for request in requests]}
+
+
 def read_back(node: Node) -> dict:
     """What the release itself reports of its state."""
     return {
@@ -352,15 +358,20 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     issuer, server = stack.enter_context(FixedIssuer("example.org")), stack.enter_context(holding_server())
     vllm = stack.enter_context(contextlib.closing(StandIn()))
     discovered = stack.enter_context(contextlib.closing(Stub()))
+    service = stack.enter_context(contextlib.closing(write_service.keyed_service()))
     cluster = stack.enter_context(contextlib.closing(Cluster(pathlib.Path("cluster"))))
     cluster.fix_job_keys()
     addresses = {"server": server, "nobody": f"127.0.0.1:{nobody.getsockname()[1]}",
                  "vllm": f"127.0.0.1:{vllm.server.server_port}", "discovered": f"127.0.0.1:{discovered.port}",
+                 "service": f"127.0.0.1:{service.port}", "linked": MESH_ADDRESSES["delta"],
                  "globus": stack.enter_context(emulation(pathlib.Path.cwd())).url.removeprefix("http://")}
-    with mock.patch.dict(os.environ, Clock(pathlib.Path.cwd(), -DAYS_BEHIND * DAY).environment):
+    days_behind = Clock(pathlib.Path.cwd(), int(os.environ[SHIFT_VARIABLE]) - DAYS_BEHIND * DAY)
+    with mock.patch.dict(os.environ, days_behind.environment):
         node = stack.enter_context(contextlib.closing(found(addresses, issuer)))
         node.environment = cluster.environment
         node.start(PROGRAM)
+    linked = stack.enter_context(contextlib.closing(Node("delta", write_link.FOLDER / "node.json5")))
+    linked.start(PROGRAM)
     write_spent_month(node)
     write_daily_totals(node)
     peer = stack.enter_context(contextlib.closing(configured(
@@ -373,11 +384,13 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     made |= write_conversation(node) | write_cache_salt(node, vllm) | write_name(node, issuer) | write_people(node)
     requests = write_requests(node, peer, first_tokens=100)
     made["siteBatch"] = submit_at_site(node, "finished", batch_lines("tasks"), "completed")
+    made |= write_link.write_requests(node, linked)
     write_borrowed_quota(node)
     for what, path, field in (("a statement", "/mesh/usage/statements", "statements"),
                               ("a witnessed head", "/mesh/audit/witnesses?site=site-b", "heads")):
         wait_for(what, lambda path=path, field=field: node.ask("olga", path)[field], SECONDS)
     wait_for("the accounts are compared", lambda: count("usage.db", "accountGroups WHERE open > 0") == 0, SECONDS)
+    linked.stop()
 
     write_jobs.write_unpinned_models(node)
 
@@ -385,6 +398,7 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     for member in (peer, node):
         member.stop()
         member.configure(accounts=accounts(reconcile_seconds=3600))
+    write_service.add(node, addresses["service"])
     start(node, peer)
     write_jobs.write_starts(node, peer, vllm)
     write_jobs.write_jobs(node, peer, cluster)
@@ -396,7 +410,10 @@ def write_everything(commit: str, stack: contextlib.ExitStack) -> dict:
     made |= write_purged_user(node) | write_decisions(node, server)
     made["unfinishedBatch"] = submit(node, "carol", batch_lines("slow", held=3), completed=2)
     made["unfinishedSiteBatch"] = submit_at_site(node, "unfinished", batch_lines("tasks", held=3), "running")
-    made |= write_batches.write_work(node)
+    made |= write_batches.write_work(node) | write_batches.write_references(node)
+    hosted = wait_for("the added service answers", lambda: node.request_id("carol", write_service.MODEL), SECONDS)
+    made |= read_receipts(node, [made["request"], made["farRequest"], made["failedRequest"], hosted,
+                                 made["linkRequests"]["entered"], node.request_id("carol", write_batches.GROUP)])
     made |= read_back(node) | write_jobs.read_back(node, cluster)
     check_groups()
     node.stop()
@@ -417,7 +434,7 @@ def check_groups() -> None:
 
 
 def check_paths() -> None:
-    for path in FOLDER.rglob("*"):
+    for path in [*FOLDER.rglob("*"), *write_link.FOLDER.rglob("*")]:
         for local in (pathlib.Path.cwd(), ROOT, PROGRAM, pathlib.Path(sys.executable)):
             assert path.is_dir() or bytes(local) not in path.read_bytes(), f"{path} contains the local path {local}"
 
@@ -427,13 +444,31 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     return entry
 
 
-def main() -> None:
-    if len(sys.argv) != 2 or "MESHNODE" not in os.environ or not PROGRAM.is_absolute():
-        sys.exit(__doc__)
-    if time.gmtime().tm_mday <= DAYS_BEHIND:
-        sys.exit(f"the monthly quota needs requests of {DAYS_BEHIND} days ago: run this later in the month")
-    commit = sys.argv[1]
-    target = ROOT / "Tests/Compatibility" / commit / "state.tar.gz"
+def writing_time(now: int) -> int:
+    """The latest noon of UTC whose month began more than `DAYS_BEHIND` days before.
+
+    The monthly quota needs those days. Near midnight, the daily quotas would end while the tests read them.
+    """
+    noon = (now - DAY // 2) // DAY * DAY + DAY // 2
+    while time.gmtime(noon).tm_mday <= DAYS_BEHIND:
+        noon -= DAY
+    return noon
+
+
+def run_at_writing_time() -> int:
+    """Runs this script again with a shifted clock, which the stand-ins in its process need too."""
+    now = int(time.time())
+    shift_seconds = writing_time(now) - now
+    with tempfile.TemporaryDirectory() as folder:
+        environment = Clock(pathlib.Path(folder), shift_seconds).environment | {SHIFT_VARIABLE: str(shift_seconds)}
+        with subprocess.Popen([sys.executable, *sys.argv], env=os.environ | environment) as process:
+            # An interrupt reaches the whole process group, and the second run needs time to stop its nodes.
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
+            return process.wait()
+
+
+def write_archive(target: pathlib.Path) -> None:
+    commit = target.parent.name
     with tempfile.TemporaryDirectory() as scratch:
         # The nodes get relative paths, which are the same wherever the archive is unpacked.
         os.chdir(scratch)
@@ -441,14 +476,24 @@ def main() -> None:
             SITE_FILES.mkdir()
             stack.callback(shutil.rmtree, SITE_FILES)
             made = write_everything(commit, stack)
-        (FOLDER / "node.log").unlink()
+        for folder in (FOLDER, write_link.FOLDER):
+            (folder / "node.log").unlink()
         (FOLDER / "made.json").write_text(json.dumps(made, indent=2))
         pathlib.Path("README.md").write_text(README.format(commit=commit))
         check_paths()
-        target.parent.mkdir(exist_ok=True)
         with tarfile.open(target, "w:gz") as archive:
-            for name in ("README.md", FOLDER):
+            for name in ("README.md", FOLDER, write_link.FOLDER):
                 archive.add(name, f"state-{commit}/{name}", filter=without_owner)
+
+
+def main() -> None:
+    if len(sys.argv) != 2 or "MESHNODE" not in os.environ or not PROGRAM.is_absolute():
+        sys.exit(__doc__)
+    if SITE_FILES.exists():
+        sys.exit(f"{SITE_FILES} exists: remove it, unless another run is using it")
+    if SHIFT_VARIABLE not in os.environ:
+        sys.exit(run_at_writing_time())
+    write_archive(pathlib.Path(sys.argv[1]).resolve() / "state.tar.gz")
 
 
 if __name__ == "__main__":
