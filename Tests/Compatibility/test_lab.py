@@ -10,7 +10,7 @@ from testkit.rigs.lab import SECONDS, Lab, stand_in_ollama
 
 
 @pytest.mark.timeout(300)
-def test_a_person_uses_the_models_of_a_release(tmp_path, released):
+def test_a_person_uses_the_models_of_a_release(tmp_path, released, release):
     with Lab(tmp_path) as lab, stand_in_ollama(lab, "smol"):
         workstation = lab.workstation
         lab.start_facility(released)
@@ -23,11 +23,14 @@ def test_a_person_uses_the_models_of_a_release(tmp_path, released):
         lab.await_answer(key, "smol")
         wait_for("the release uses a discovered model", lambda: lab.ask_at_facility("smol").is_success, SECONDS)
 
-        # A release cannot be told of a departure, so its operator gets a command.
         printed = workstation.run("federation", "leave")
-        assert "it runs a release before" in printed
-        [command] = [line for line in printed.splitlines() if "federation revoke" in line]
-        assert "revoked physics" in lab.facility.run(*shlex.split(command)[1:])
+        if release in RELEASES[4:]:
+            assert "the other sites know" in printed and "federation revoke" not in printed
+        else:
+            # These releases cannot be told of a departure, so their operator gets a command.
+            assert "it runs a release before" in printed
+            [command] = [line for line in printed.splitlines() if "federation revoke" in line]
+            assert "revoked physics" in lab.facility.run(*shlex.split(command)[1:])
         assert lab.await_answer(key, "smol").headers["x-mesh-site"] == "gpu1"
 
 

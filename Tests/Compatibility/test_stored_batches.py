@@ -97,8 +97,11 @@ def test_the_retry_of_a_table_runs_its_failed_row_with_its_label(node: Restored)
     retry = node.post(f"/v1/batches/{batch}/retry", "carol", {})
     assert retry.status_code == 200, retry.text
     assert table(node, retry.json()["id"]) == answered_table(REFUSED)
-    kept, new = node.read(f"/v1/batches/{retry.json()['id']}/summary", "carol")["sources"]
-    assert (kept["rows"], kept["site"], new["rows"]) == (2, "site-a", 1) and new["variant"]
+    sources = node.read(f"/v1/batches/{retry.json()['id']}/summary", "carol")["sources"]
+    # Since 0.4.0 a row's variant is stored, so the kept rows and the new one have the same source.
+    rows = [3] if node.made["commit"] in RELEASES[4:] else [2, 1]
+    assert [(source["site"], source["rows"]) for source in sources] == [("site-a", count) for count in rows]
+    assert sources[-1]["variant"]
     assert REFUSED.encode() in node.server.request_with("labelled-table")["body"]
     expect_one_more_answer(node, "labelled-table", "clinic")
 

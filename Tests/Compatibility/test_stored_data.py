@@ -2,7 +2,8 @@
 
 One node is started on a copy of each. An archive holds some of everything that a node stores; `made.json` in it has the
 names and values to look for. `write_state.py` writes the archive of a new release. Jobs and model starts are in
-`test_stored_jobs.py`, and tables, background responses and the terms of batches in `test_stored_batches.py`.
+`test_stored_jobs.py`, background responses and the terms of batches and tables in `test_stored_batches.py`, and the
+link with another federation in `test_stored_link.py`.
 """
 
 import contextlib
@@ -13,11 +14,13 @@ import re
 from collections.abc import Iterator
 
 import pytest
+import write_service
 from heritage import DISCOVERED_MODEL, question
 from releases import RELEASES
 from stored_state import SECONDS, Restored, closed_port, one, restored, unpack
-from write_batches import TWIN
+from write_batches import GROUP, GROUP_DEFAULTS, GROUP_MEMBER, HELD, TWIN
 
+from testkit.clients.tables import rows_of
 from testkit.processes import wait_for
 from testkit.rigs.harness import ROOT, run
 from testkit.stand_ins.globus_emulation import emulation
@@ -25,11 +28,13 @@ from testkit.stand_ins.globus_emulation import emulation
 DAY_SECONDS = 86400
 NODES = {"site-a": "site-a/a1", "site-b": "site-b/b1"}
 # An unfinished batch, running jobs and some tests add to the accounts of these models.
-MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job", "clinic", TWIN, "rationed"}
+MODELS_IN_USE = {"slow", "salted", "pinned-job", "guest-job", "clinic", TWIN, "rationed", GROUP_MEMBER,
+                 write_service.MODEL}
 
 since_7408211 = pytest.mark.parametrize("release", RELEASES[1:])
 since_f4750146 = pytest.mark.parametrize("release", RELEASES[2:])
 since_28bc51b4 = pytest.mark.parametrize("release", RELEASES[3:])
+since_5c14c2cd = pytest.mark.parametrize("release", RELEASES[4:])
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +56,19 @@ def expect_rows(found: list[dict], expected: list[dict]) -> None:
     for row in expected:
         one(found, **row)
     assert len(found) == len(expected) > 0
+
+
+def expect_whole(found: object, stored: object, path: str = "") -> None:
+    """Every stored value is there, however deep. Objects may have more fields now."""
+    if isinstance(stored, dict) and isinstance(found, dict):
+        for name, value in stored.items():
+            assert name in found, f"{path}.{name} is lost"
+            expect_whole(found[name], value, f"{path}.{name}")
+    elif isinstance(stored, list) and isinstance(found, list) and len(found) == len(stored):
+        for index, value in enumerate(stored):
+            expect_whole(found[index], value, f"{path}[{index}]")
+    else:
+        assert found == stored, path
 
 
 def without_models_in_use(rows: list[dict]) -> list[dict]:
@@ -380,6 +398,77 @@ def test_spent_quota_of_the_month(node: Restored):
 def test_discovered_model(node: Restored):
     """Its server is away, so only the stored list has it."""
     wait_for("it is offered", lambda: node.offer(DISCOVERED_MODEL), SECONDS)
+
+
+@since_5c14c2cd
+def test_added_service(node: Restored):
+    """The service refuses every request without its key, and the entry admits only those whom `add` named."""
+    node.await_state(write_service.MODEL, "running")
+    answer = node.post("/v1/chat/completions", "carol", question(write_service.MODEL, "For the service."))
+    assert answer.status_code == 200, answer.text
+    assert node.service.request_with("For the service.")["headers"]["Authorization"] == f"Bearer {write_service.KEY}"
+    assert node.post("/v1/chat/completions", "vera", question(write_service.MODEL)).status_code == 403
+
+
+@since_5c14c2cd
+def test_added_service_is_removed_with_its_key(release: str, tmp_path: pathlib.Path):
+    with closed_port() as nobody:
+        directory, _ = unpack(release, tmp_path, nobody=nobody)
+        [key_file] = (directory / "added-keys").iterdir()
+        done = run("remove", write_service.MODEL, "--config", directory / "node.json5")
+    assert done.returncode == 0, done.stderr
+    assert not key_file.exists() and key_file.name not in (directory / "node.json5").read_text()
+
+
+@since_5c14c2cd
+@pytest.mark.parametrize("given", [{}, {"temperature": 1}])
+def test_group_with_defaults(node: Restored, given: dict):
+    node.await_state(GROUP_MEMBER, "running")
+    text = f"For the group, with {len(given)} fields."
+    answer = node.post("/v1/chat/completions", "carol", question(GROUP, text, **given))
+    assert answer.status_code == 200, answer.text
+    expect_whole(json.loads(node.server.request_with(text)["body"]), GROUP_DEFAULTS | given)
+
+
+@since_5c14c2cd
+def test_table_from_a_ris_file(node: Restored):
+    stored = node.made["references"]
+    path = f"/v1/batches/{stored['batch']['id']}"
+    expect_whole(node.read(path, "carol"), stored["batch"])
+    expect_whole(node.read(f"{path}/summary", "carol"), stored["summary"])
+    result = node.get(f"{path}/table", "carol").content
+    assert result.decode() == stored["result"]
+    names, first, _ = rows_of(result)
+    expect_whole(dict(zip(names, first)), {
+        "title": "Bees", "abstract": "On bees, and hives.", "authors": "Doe, J; Müller, R", "year": "2020",
+        "doi": "10.1/b", "answer": "from the stub"})
+
+
+@since_5c14c2cd
+def test_unfinished_table_from_a_ris_file(node: Restored):
+    """It continues with only the record that had no answer, and with the defaults of its group."""
+    node.expect_until(node.made["madeAt"] + DAY_SECONDS - 600)
+    path = f"/v1/batches/{node.made['references']['unfinished']}"
+    wait_for("the table is completed", lambda: node.read(path, "carol")["status"] == "completed", SECONDS)
+    finished = node.made["references"]["result"].replace("On ants.", HELD)
+    assert node.get(f"{path}/table", "carol").content.decode() == finished
+    sent = json.loads(node.server.request_with("Screen ")["body"])
+    expect_whole(sent, GROUP_DEFAULTS | {"messages": [{"content": f"Screen Ants: {HELD}"}]})
+
+
+@since_5c14c2cd
+def test_whole_receipts(node: Restored):
+    """Of a local, a forwarded and a failed request, and of one each to a service, over a link and to a group."""
+    assert len(node.made["receipts"]) == 6
+    for stored in node.made["receipts"]:
+        expect_whole(node.read(f"/mesh/receipts/{stored['id']}"), stored)
+
+
+@since_5c14c2cd
+def test_receipts_are_replayed(node: Restored):
+    for request in (node.made["farRequest"], node.made["linkRequests"]["entered"]):
+        said = node.run("receipts", request, "--replay", "--node", node.client.base_url, token="heritage-token-of-olga")
+        assert "the same" in said
 
 
 def test_no_file_was_set_aside(node: Restored):

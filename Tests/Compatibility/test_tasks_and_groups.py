@@ -1,9 +1,16 @@
 """Released nodes beside one that has tasks, groups, monthly quotas and background responses."""
 
 import contextlib
+import itertools
+import json
 
-from federations import federation, know_each_other, start_together
+import pytest
+from federations import ROLES, federation, know_each_other, start_together
+from heritage import backend as stub_backend
+from releases import RELEASES
+from write_batches import GROUP, GROUP_DEFAULTS, references
 
+from testkit.clients.tables import create, result_of, rows_of
 from testkit.inference.stub import CHAT_MODEL, Stub
 from testkit.inference.task_server import TaskServer
 from testkit.processes import wait_for
@@ -43,3 +50,21 @@ def test_a_release_gets_only_what_it_can_serve(released, tmp_path):
             ).json()
             path = f"/v1/responses/{queued['id']}"
             wait_for("it completes", lambda: new.get(path, "user").json()["status"] == "completed", SECONDS)
+
+
+@pytest.mark.parametrize("release", RELEASES[4:])
+def test_a_table_from_a_ris_file_reaches_the_other_node_with_its_groups_defaults(released, tmp_path):
+    with contextlib.closing(Stub()) as stub:
+        sites = {
+            site: {"models": [{"id": f"at-{site}", "backend": stub_backend(f"127.0.0.1:{stub.port}")}],
+                   "modelGroups": {GROUP: {"members": [f"at-{other}"], "defaults": GROUP_DEFAULTS}}}
+            for site, other in itertools.permutations(["old", "new"])}
+        with federation(tmp_path, sites) as (old, new):
+            start_together({old: released, new: PROGRAM})
+            know_each_other([old, new], {"old": "at-old", "new": "at-new"})
+            for entry in (old, new):
+                entry.client.headers.update(ROLES["user"])
+                abstract = f"Entered at {entry.site}."
+                created = create(entry.client, references(abstract), "search.ris", model=GROUP, prompt="{abstract}")
+                assert [row[-2] for row in rows_of(result_of(entry.client, created))[1:]] == ["from the stub"] * 2
+                assert GROUP_DEFAULTS.items() <= json.loads(stub.request_with(abstract)["body"]).items()
