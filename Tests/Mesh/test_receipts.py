@@ -1,12 +1,15 @@
 """Receipts: what a node tells of where it sent requests, and that the choice can be made again from them."""
 
 import contextlib
+import functools
 import http.server
 import json
 import pathlib
+import re
 import sqlite3
 import subprocess
 import threading
+from collections.abc import Iterator
 
 import httpx
 import pytest
@@ -23,6 +26,7 @@ from testkit.contracts.shapes import (
     texts,
     unknown_or,
 )
+from testkit.inference.server_stand_in import NAME, Handler, StandIn, completion
 from testkit.processes import wait_for
 from testkit.rigs.harness import Mesh, run
 
@@ -58,23 +62,36 @@ def command(mesh: Mesh, *arguments: object, site: str = "alpha") -> subprocess.C
     return run(*arguments, "--node", mesh.node(site).api, token=mesh.tokens["viewer"])
 
 
-def failover(mesh: Mesh) -> tuple[dict, str]:
-    """A request that was sent to a site which is dead and not known to be: its receipt, and the site."""
-    entry = mesh.node("alpha")
-    dead = mesh.chat(entry, "pair").headers["x-mesh-site"]
-    mesh.kill(mesh.node(dead))
-    for _ in range(40):
-        answer = mesh.chat(entry, "pair")
-        assert answer.status_code == 200, answer.text
-        receipt = mesh.receipt(answer, entry)
-        if receipt["tries"] > 1:
-            return receipt, dead
-    raise AssertionError("no request went to the dead site")
+@pytest.fixture
+def servers() -> Iterator[dict[str, StandIn]]:
+    with contextlib.closing(StandIn()) as beta, contextlib.closing(StandIn()) as gamma:
+        yield {"beta": beta, "gamma": gamma}
 
 
-def test_a_failover_is_told_whole_and_outlives_a_restart(start_mesh):
-    mesh = start_mesh("receipts.json5")
-    receipt, dead = failover(mesh)
+def failover(mesh: Mesh, servers: dict[str, StandIn]) -> tuple[dict, str]:
+    """The receipt of a request whose first site dies before it answers, and that site.
+
+    A site that is killed beforehand may never be tried: on a busy machine its first answer is slow, so the next
+    requests go elsewhere until gossip has found it dead."""
+    killed = []
+
+    def die_if_first(site: str, handler: Handler, _body: dict) -> None:
+        if killed:
+            handler.answer(200, completion())
+        else:
+            killed.append(site)
+            mesh.kill(mesh.node(site))
+
+    for site, server in servers.items():
+        server.script = functools.partial(die_if_first, site)
+    answer = mesh.chat(mesh.node("alpha"), "pair")
+    assert answer.status_code == 200, answer.text
+    return mesh.receipt(answer, mesh.node("alpha")), killed[0]
+
+
+def test_a_failover_is_told_whole_and_outlives_a_restart(servers, start_mesh):
+    mesh = start_mesh("failover.json5", BETA_URL=servers["beta"].url, GAMMA_URL=servers["gamma"].url, MODEL=NAME)
+    receipt, dead = failover(mesh, servers)
     assert_shape(receipt, {**RECEIPT, "decision": DECISION})
     assert receipt["outcome"] == "answered" and receipt["entry"].startswith("alpha/")
     steps = receipt["decision"]["steps"]
@@ -87,7 +104,9 @@ def test_a_failover_is_told_whole_and_outlives_a_restart(start_mesh):
 
     told = command(mesh, "receipts", receipt["id"])
     assert told.returncode == 0, told.stderr
-    assert f"1. after 0.000 s to {dead}/" in told.stdout and f"to {ELSEWHERE[dead]}/" in told.stdout
+    first_step = re.search(rf"1\. after (\d+\.\d+) s to {dead}/", told.stdout)
+    assert first_step and f"to {ELSEWHERE[dead]}/" in told.stdout, told.stdout
+    assert float(first_step[1]) == pytest.approx(steps[0]["afterSeconds"], abs=0.001)
     replayed = command(mesh, "receipts", receipt["id"], "--replay")
     assert replayed.returncode == 0, replayed.stderr
     assert "2 choices, the same" in replayed.stdout
