@@ -7,7 +7,6 @@ import openai
 import pydantic
 import pytest
 from conftest import REAL_MODEL
-from langchain_openai import ChatOpenAI
 
 from testkit.processes import wait_for
 from testkit.rigs.harness import REQUEST_SECONDS, Mesh
@@ -21,7 +20,10 @@ class Place(pydantic.BaseModel):
 
 
 @pytest.fixture
-def chain(real_mesh: Mesh, site: str) -> ChatOpenAI:
+def chain(real_mesh: Mesh, site: str):
+    # This takes seconds, which every worker would spend while it collects the tests.
+    from langchain_openai import ChatOpenAI
+
     return ChatOpenAI(
         model=REAL_MODEL, base_url=f"{real_mesh.node(site).api}/v1", api_key=real_mesh.tokens["user"], temperature=0,
         max_tokens=60, timeout=REQUEST_SECONDS, max_retries=0)
@@ -49,7 +51,7 @@ def test_many_at_once(real_mesh: Mesh):
     assert len(answers) == 12 and all("Paris" in answer for answer in answers), answers
 
 
-def test_langchain(chain: ChatOpenAI):
+def test_langchain(chain):
     answer = chain.invoke(QUESTION)
     assert "Paris" in answer.text and answer.usage_metadata["output_tokens"] > 0
     assert "Paris" in "".join(part.text for part in chain.stream(QUESTION))

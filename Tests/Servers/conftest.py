@@ -6,12 +6,10 @@ pytest in that server's network, with `-m "not destructive"` if the server is to
 """
 
 import contextlib
-import functools
 import os
 import signal
 from collections.abc import Callable, Iterator
 
-import httpx._transports.default
 import pytest
 
 pytest.register_assert_rewrite("federation")
@@ -21,9 +19,6 @@ from federation import Federation, model  # noqa: E402
 from testkit.inference.stub import Stub  # noqa: E402
 from testkit.levels import without_programs  # noqa: E402
 from testkit.real.programs import CHAT_OPTIONS, Vllm, vllm_serving  # noqa: E402
-
-# Each `httpx.get` would read all root certificates, with a processor that vLLM needs.
-httpx._transports.default.create_ssl_context = functools.cache(httpx.create_ssl_context)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -21,7 +21,7 @@ import pytest
 from testkit.levels import without_programs
 from testkit.processes import release_ports
 
-pytest_plugins = ["testkit.levels"]
+pytest_plugins = ["testkit.levels", "testkit.overhead"]
 
 KEPT_VARIABLES = [
     # Settings of the tests and their scripts.

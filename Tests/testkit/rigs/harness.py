@@ -8,12 +8,15 @@ import pathlib
 import re
 import signal
 import subprocess
+from typing import TYPE_CHECKING
 
 import httpx
-import openai
 import pytest
 
 from testkit.processes import descendants, is_running, listening_ports, reserve_port, wait_for, wait_until_gone
+
+if TYPE_CHECKING:
+    import openai
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 PROGRAM = pathlib.Path(os.environ.get("MESHNODE", ROOT / ".build/release/meshnode"))
@@ -128,7 +131,10 @@ class Mesh:
     def node(self, site: str) -> Node:
         return next(node for node in self.nodes if node.site == site)
 
-    def client(self, node: Node, token: str | None = None) -> openai.OpenAI:
+    def client(self, node: Node, token: str | None = None) -> "openai.OpenAI":
+        # This takes seconds, and most suites never need it.
+        import openai
+
         return openai.OpenAI(
             base_url=f"{node.api}/v1", api_key=token or self.tokens["user"], max_retries=0, timeout=REQUEST_SECONDS)
 
