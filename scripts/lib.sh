@@ -228,8 +228,7 @@ require() {
 build_needs="openssl libcurl sqlite pkg-config"
 # Of the first level of scripts/test. Its tests cannot find what other scripts install beyond this (Tests/testkit/levels.py).
 # shellcheck disable=SC2034
-test_needs="python node tsc curl ip nft openssl-command softhsm2-util chromium prometheus zsh fish groff mandoc git make
-    shellcheck nginx tzdata xz"
+test_needs="python node curl ip nft openssl-command tzdata"
 
 # Benchmarks and scripts import the package Tests/testkit. The suites get this path from their pytest.ini.
 export PYTHONPATH="$root/Tests${PYTHONPATH:+:$PYTHONPATH}"
@@ -238,7 +237,11 @@ unset PYTHONDONTWRITEBYTECODE
 
 # The tests' Python, with the packages that they need.
 venv=$root/.build-venv
-prepare_python() { prepare_environment "$venv" Tests/testkit/requirements.txt; }
+prepare_python() {
+    cmp -s Tests/testkit/requirements.txt "$venv/installed" && return 0
+    # The import writes the SDKs' bytecode. Otherwise all workers of pytest would compile them at the same time.
+    prepare_environment "$venv" Tests/testkit/requirements.txt && "$venv/bin/python" -c 'import anthropic, openai'
+}
 
 # Prints the system's Python if it can stand in for python3. One that a version manager has compiled takes about a fourth more time.
 fastest_python() {
@@ -265,6 +268,13 @@ prepare_smg() {
 
 # With huge pages for its heap, the compiler takes about a seventh less time in a virtual machine.
 swift_build() { GLIBC_TUNABLES=glibc.malloc.hugetlb=1${GLIBC_TUNABLES:+:$GLIBC_TUNABLES} swift build "$@"; }
+
+# The build in .build-demo, which is ready soonest. The demo and the first level of scripts/test share it, and any difference in their
+# options would compile everything again.
+unoptimized() { # command...
+    "$@" -c release --scratch-path .build-demo -debug-info-format none \
+        -Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xswiftc -enable-testing
+}
 
 # Builds a product in .build/release as packages have it: with Swift's runtime linked in, and checked for lost hops.
 build_release() { # product [argument...]

@@ -12,7 +12,22 @@ clear_logs() {
     : >"$times"
 }
 
-log_of() { printf '%s/%s.log' "$logs" "$(printf '%s' "$1" | tr ' ' '-')"; }
+log_of() { printf '%s/%s.log' "$logs" "$(printf '%s' "$1" | tr ' /' '--')"; }
+
+# Runs a command, and writes its wall time and CPU time beside its log. The kernel adds a process's CPU time to that of the parent that
+# waits for it, so a process that outlives its parent is not counted.
+timed() ( # log command...
+    usage=$1.usage
+    shift
+    from=$(date +%s)
+    status=0
+    ("$@") || status=$?
+    # The second line has the children's user and system time, as in `1m2.5s 0m3.1s`.
+    times >"$usage.times"
+    awk -F '[ms ]+' -v wall="$(($(date +%s) - from))" 'NR == 2 { printf "%d %.0f\n", wall, 60 * ($1 + $3) + $2 + $4 }' \
+        "$usage.times" >"$usage"
+    exit "$status"
+)
 
 # Runs a command under a name, shows its output, keeps it in a log, and notes the time taken. The run goes on if it fails.
 part() { # name command...
@@ -20,29 +35,23 @@ part() { # name command...
     shift
     say ""
     say "== $name"
-    from=$(date +%s)
     pipe=$logs/pipe
     mkfifo "$pipe"
     tee "$(log_of "$name")" <"$pipe" &
     copier=$!
     status=0
-    ("$@") >"$pipe" 2>&1 </dev/null || status=$?
+    timed "$(log_of "$name")" "$@" >"$pipe" 2>&1 </dev/null || status=$?
     wait "$copier"
     rm -f "$pipe"
-    record "$name" "$(($(date +%s) - from))" "$status"
+    record "$name" "$status"
 }
 
 # Starts a command beside the parts that follow. `finish` waits for it, and shows the end of its output.
 begin() { # name command...
     log=$(log_of "$1")
     shift
-    from=$(date +%s)
-    (
-        status=0
-        ("$@") || status=$?
-        echo "$(($(date +%s) - from))" >"$log.seconds"
-        exit "$status"
-    ) >"$log" 2>&1 </dev/null &
+    # shellcheck disable=SC2094
+    timed "$log" "$@" >"$log" 2>&1 </dev/null &
     echo "$!" >"$log.pid"
 }
 
@@ -53,19 +62,19 @@ finish() { # name
     status=0
     wait "$(cat "$log.pid")" || status=$?
     if [ "$status" -eq 0 ]; then tail -n 1 "$log" >&2; else tail -n 100 "$log" >&2; fi
-    record "$1" "$(cat "$log.seconds" 2>/dev/null || echo 0)" "$status"
+    record "$1" "$status"
 }
 
 # Runs a command on what all else leaves of the processors. (The compiler sets its own niceness, so `nice` does nothing.)
 when_idle() { # command...
-    # The parent of this `sh` is the subshell that `begin` has started.
+    # The parent of this `sh` is the subshell that `timed` has started.
     sh -c 'chrt --idle --pid 0 "$PPID"'
     "$@"
 }
 
-record() { # name seconds status
-    printf '%s\t%s\t%s\n' "$1" "$2" "$3" >>"$times"
-    [ "$3" -eq 0 ] || failed_parts="${failed_parts:+$failed_parts, }$1"
+record() { # name status
+    printf '%s\t%s\t%s\n' "$1" "$(cat "$(log_of "$1").usage" 2>/dev/null || echo 0 0)" "$2" >>"$times"
+    [ "$2" -eq 0 ] || failed_parts="${failed_parts:+$failed_parts, }$1"
 }
 
 has_failed() { case ", $failed_parts," in *", $1,"*) ;; *) return 1 ;; esac; }
@@ -80,16 +89,20 @@ require_parts() { # name...
     done
 }
 
-# Each part with its time, and its test runner's last word.
+# Each part with its wall time and CPU time, and its test runner's last word.
 print_results() {
     say ""
+    say "$(printf '%-32s %7s %7s' "" wall CPU)"
+    total_cpu_seconds=0
     while IFS='	' read -r name seconds status; do
+        cpu_seconds=${seconds#* }
+        total_cpu_seconds=$((total_cpu_seconds + cpu_seconds))
         counts=$(sed -nE 's/^(.*[0-9] (passed|failed|skipped).*) in [0-9.]+s.*/\1/p; s/.*Test run with ([0-9]+ tests).*/\1/p' \
             "$(log_of "$name")" | tail -n 1)
         [ "$status" -eq 0 ] || counts="FAILED  $counts"
-        say "$(printf '%-24s %5d s  %s' "$name" "$seconds" "$counts")"
+        say "$(printf '%-32s %5d s %5d s  %s' "$name" "${seconds% *}" "$cpu_seconds" "$counts")"
     done <"$times"
-    say "$(printf '%-24s %5d s' total "$(($(date +%s) - started))")"
+    say "$(printf '%-32s %5d s %5d s' total "$(($(date +%s) - started))" "$total_cpu_seconds")"
 }
 
 # The ten slowest tests of all parts, from pytest's output.

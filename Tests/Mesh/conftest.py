@@ -1,13 +1,12 @@
 """Fixtures: one federation for the tests that only ask, and fresh ones for those that break things."""
 
-import functools
 import signal
 import subprocess
 
-import httpx._transports.default
 import pytest
 
 from testkit.inference.stub import Stub
+from testkit.levels import FIRST_LEVEL_LIST, read_first_level
 from testkit.processes import free_port, wait_until_gone
 from testkit.rigs.harness import PROGRAM, ROOT, Mesh, write_topology
 
@@ -17,41 +16,37 @@ REAL_MODEL = "smollm2-135m-instruct"
 REAL_START_SECONDS = 90
 SITES = ["alpha", "beta", "gamma"]
 
-# Every `httpx.get` reads the certificates of the whole web: 20 ms of a processor that the nodes could use, thousands of
-# times.
-httpx._transports.default.create_ssl_context = functools.cache(httpx.create_ssl_context)
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--cell-seed", type=int, help="run only a random part of the table of test_ways_and_rules.py")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if not PROGRAM.exists():
         raise pytest.UsageError(f"{PROGRAM} is not built; scripts/test builds it")
-    config.addinivalue_line("markers", "slow: in one of SLOW_FILES")
     # What a shell starts in its background ignores Ctrl-C, and so would all that we start.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-# Files that take minutes, or much of a processor. Their tests have the marker `slow`, and only `scripts/test --all`
-# runs them.
-SLOW_FILES = [f"test_{name}.py" for name in """
+# The last file to begin decides when all workers are done. So these begin first: they take minutes, or much of a
+# processor.
+LONGEST_FILES = [f"test_{name}.py" for name in """
+    shared_jobs leave reloads soonest_site ejection shared_faults
     late_starts ways_and_rules memory continue openapi outbound real_model server_habits connect patience globus_faults
     owners_first simulate returning quoted_names joining batches user_page table_page snippets guides share join_in_use
     console ordinary_use setup observability distance globus_commands gossip_hosts globus_jobs rotation connect_network
     globus findings state revocation start_commands bad_days clients first_batches terminal trust proxy service
     provenance blocks variants vouching browser_calls tutorials""".split()]
-# The last file to begin decides when all workers are done. So these begin first: the longest of the other files, and
-# then the slow ones.
-FIRST_FILES = [
-    *(f"test_{name}.py" for name in "shared_jobs leave reloads soonest_site ejection shared_faults".split()),
-    *SLOW_FILES]
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    places = {name: place for place, name in enumerate(FIRST_FILES)}
-    items.sort(key=lambda item: places.get(item.path.name, len(FIRST_FILES)))
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    places = {name: place for place, name in enumerate(LONGEST_FILES)}
+    items.sort(key=lambda item: places.get(item.path.name, len(LONGEST_FILES)))
+    first_level = {test for tests in read_first_level(FIRST_LEVEL_LIST.read_text()).values() for test in tests}
     for item in items:
-        if item.path.name in SLOW_FILES:
-            item.add_marker("slow")
+        if f"{item.path.name}::{item.originalname}" in first_level:
+            item.add_marker("first_level")
 
 
 class RealServers:

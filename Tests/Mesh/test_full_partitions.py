@@ -2,8 +2,6 @@
 
 import re
 
-import pytest
-
 from testkit.processes import wait_for
 from testkit.rigs.facility import Facility, await_finding, refusal
 from testkit.rigs.job_sites import SECONDS, Traffic, model
@@ -16,7 +14,6 @@ def is_estimate_of_queue(message):
     return found is not None and int(found[1]) > QUEUE_SECONDS / 2
 
 
-@pytest.mark.slow
 def test_changed_models_run_by_their_old_commands_until_the_successor_runs(tmp_path):
     kept = tenant(tmp_path, "kept")
     with Facility(tmp_path, [kept, tenant(tmp_path, "changed"), tenant(tmp_path, "grown")], gpus=4) as sites:

@@ -15,6 +15,7 @@ import pytest
 from testkit.certificates import Authority
 from testkit.clients.user import User, page_of
 from testkit.inference.chat_server import ChatServer
+from testkit.levels import FIRST_LEVEL_LIST, read_first_level
 from testkit.manual.pages import PAGES
 from testkit.processes import free_port
 from testkit.rigs.harness import PROGRAM, ROOT, Mesh, run, write_topology
@@ -255,3 +256,43 @@ def test_the_generated_page_is_up_to_date(script: str, page: str):
     made = subprocess.run([sys.executable, ROOT / "scripts" / script, PROGRAM], capture_output=True, text=True, timeout=120)
     assert made.returncode == 0, made.stderr
     assert made.stdout == PAGES[f"docs/reference/{page}.md"].text
+
+
+# The first level of scripts/test
+
+
+def guides() -> list[str]:
+    """The manual's contents list the tutorials and the guides before the section "Assess"."""
+    contents = PAGES["docs/README.md"].text.partition("\n## Assess\n")[0]
+    listed = re.findall(r"^- \[.*?\]\((.*?)\)", contents, re.MULTILINE)
+    return [f"docs/{page}" for page in listed if page != "concepts.md"]
+
+
+def is_test(name: str) -> bool:
+    file, _, function = name.partition("::")
+    path = FIRST_LEVEL_LIST.with_name(file)
+    return path.is_file() and function in re.findall(r"^def (test_\w+)", path.read_text(), re.MULTILINE)
+
+
+def gaps_in_first_level(text: str) -> list[str]:
+    tests_by_page = read_first_level(text)
+    gaps = [f"{page} has no test" for page in guides() if not tests_by_page.get(page)]
+    for page, tests in tests_by_page.items():
+        if page not in PAGES:
+            gaps.append(f"{page} is no page")
+        gaps += [f"{name} is no test" for name in tests if not is_test(name)]
+    return gaps
+
+
+def test_every_guide_has_a_test_in_the_first_level():
+    assert gaps_in_first_level(FIRST_LEVEL_LIST.read_text()) == [], f"correct {FIRST_LEVEL_LIST}"
+
+
+@pytest.mark.parametrize(("text", "gap"), [
+    ("", "docs/start/first-request.md has no test"),
+    ("docs/operate/fips.md\n", "docs/operate/fips.md has no test"),
+    ("docs/gone.md\n", "docs/gone.md is no page"),
+    ("README.md\n    test_guides.py::test_gone\n", "test_guides.py::test_gone is no test"),
+    ("README.md\n    test_gone.py::test_examples\n", "test_gone.py::test_examples is no test")])
+def test_a_gap_in_the_first_level_is_noticed(text: str, gap: str):
+    assert gap in gaps_in_first_level(text)

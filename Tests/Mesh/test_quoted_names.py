@@ -127,7 +127,8 @@ class Vocabulary:
 
 @functools.cache
 def vocabulary(for_developers: bool) -> Vocabulary:
-    tools = ["Benchmarks/**/*", "scripts/*", "Tests/*/*.py", "Tests/testkit/*/*.py", "Makefile", "Package.swift"]
+    tools = ["Benchmarks/**/*", "scripts/*", "scripts/levels/*",
+             "Tests/*/*.py", "Tests/testkit/*/*.py", "Makefile", "Package.swift"]
     return Vocabulary("Sources/**/*", "deploy/**/*", "topology/*", *(tools if for_developers else []))
 
 

@@ -2,8 +2,6 @@
 
 import concurrent.futures
 
-import pytest
-
 from testkit.processes import wait_for
 from testkit.rigs.facility import Facility, await_finding, fallible_tenant, refusal
 from testkit.rigs.job_sites import SECONDS
@@ -27,7 +25,6 @@ def test_a_faulty_gpu_is_left_out_and_a_model_that_needs_it_gets_another_host(tm
         assert [start["job"] for start in sites.starts("large")] == ["2"]
 
 
-@pytest.mark.slow
 def test_models_that_fail_everywhere_condemn_no_gpu(tmp_path):
     broken = [fallible_tenant(tmp_path, name, 1, "--crash-if", str(tmp_path)) for name in "ab"]
     with Facility(tmp_path, [*broken, fallible_tenant(tmp_path, "large", 2)]) as sites:
@@ -60,7 +57,6 @@ def test_no_server_loads_or_stops_while_another_loads_on_its_gpu(tmp_path):
         wait_for("it stops after the loads", lambda: "old" not in sites.running(), SECONDS)
 
 
-@pytest.mark.slow
 def test_a_setup_has_as_long_as_the_site_says(tmp_path):
     with Facility(tmp_path, [fallible_tenant(tmp_path, "m", servers={"min": 1})], setup="sleep 3600",
                   setupSeconds=10) as sites:

@@ -171,7 +171,6 @@ def test_a_local_job_ends_before_the_next_and_goes_with_its_last_model(tmp_path)
         assert sites.running() == {}
 
 
-@pytest.mark.slow
 def test_a_changed_gpu_setting_replaces_the_job(tmp_path):
     with SharedSites(tmp_path, [tenant(tmp_path, "a", servers={"min": 1})]) as sites:
         sites.answer("a")
@@ -232,7 +231,6 @@ def test_a_successor_brings_the_models_up_before_it_takes_over(tmp_path, pbs):  
 
 # The planner's own waits take most of the default time limit.
 @pytest.mark.timeout(6 * SECONDS)
-@pytest.mark.slow
 def test_swapping_brings_a_second_job_which_goes_when_its_model_idles(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, name, start={"idleSeconds": 5}) for name in "abc"]
     environment = {"PATH": f"{pbs}:{os.environ['PATH']}", "HOME": str(tmp_path)}

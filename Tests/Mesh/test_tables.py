@@ -361,7 +361,6 @@ def test_requests_in_utf16(node, tmp_path, encoding):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_fifty_thousand_rows_over_two_sites_with_nodes_killed(tmp_path):
     rows = [

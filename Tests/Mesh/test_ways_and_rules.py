@@ -3,6 +3,7 @@
 import concurrent.futures
 import dataclasses
 import json
+import random
 
 import pytest
 
@@ -15,6 +16,8 @@ from testkit.ways.ways_in import WAYS
 #: Most of a cell's time is waiting, so several run at once. No cell changes what another one's user may do.
 CONCURRENT_CELLS = 12
 CELLS = {f"{rule.name}: {way.name}": (way, rule) for rule in RULES for way in WAYS if not rule.exemption(way)}
+#: The share of the cells that run with `--cell-seed`.
+DRAWN_SHARE = 0.15
 UNKNOWN_BATCH = f"/v1/batches/batch_{STORE}_n1_{'0' * 32}"
 
 #: The routes that need no row, because they neither run nor read what users send: prompts, answers and files.
@@ -54,6 +57,25 @@ OTHER_ROUTES = {
 }
 
 
+def draw_cells(seed: int) -> list[str]:
+    """A random share of the cells, and further ones until each way and each rule has one."""
+    shuffled = random.Random(seed).sample(list(CELLS), len(CELLS))
+    drawn, met_ways, met_rules = set(), set(), set()
+    for name in shuffled:
+        way, rule = CELLS[name]
+        if len(drawn) < DRAWN_SHARE * len(CELLS) or way.name not in met_ways or rule.name not in met_rules:
+            drawn.add(name)
+            met_ways.add(way.name)
+            met_rules.add(rule.name)
+    return [name for name in CELLS if name in drawn]
+
+
+def pytest_generate_tests(metafunc):
+    if metafunc.function is test_cell:
+        seed = metafunc.config.option.cell_seed
+        metafunc.parametrize("name", CELLS if seed is None else draw_cells(seed))
+
+
 @pytest.fixture(scope="module")
 def sites(tmp_path_factory):
     with RuledSites(tmp_path_factory.mktemp("rules")) as running:
@@ -86,7 +108,6 @@ def disks(sites, results):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("name", CELLS)
 def test_cell(results, disks, name):
     for trial in results[name].result().trials:
         trial.assert_disks(disks[trial.text.value])
@@ -105,6 +126,16 @@ def test_every_route_has_a_row(sites):
 def test_no_row_or_column_is_empty_or_hides_another():
     assert len({way.name for way, _ in CELLS.values()}) == len(WAYS)
     assert len({rule.name for _, rule in CELLS.values()}) == len(RULES)
+
+
+def test_each_draw_meets_every_row_and_column_and_any_cell_can_be_drawn():
+    draws = [draw_cells(seed) for seed in range(200)]
+    for drawn in draws:
+        assert len({CELLS[name][0].name for name in drawn}) == len(WAYS)
+        assert len({CELLS[name][1].name for name in drawn}) == len(RULES)
+        assert len(drawn) < 2 * DRAWN_SHARE * len(CELLS)
+    assert set().union(*draws) == set(CELLS)
+    assert draw_cells(0) == draws[0]
 
 
 @pytest.mark.parametrize("name", ["/v1/tasks", "/federated/v1/tasks"])

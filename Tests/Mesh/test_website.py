@@ -16,7 +16,7 @@ SECONDS = 120
 INDEX = "# Manual\n\n## Start\n\n- [One](one.md)\n"
 SEARCH = "[...document.querySelectorAll('*')].find(element => element.shadowRoot)?.shadowRoot"
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not PYTHON.exists(), reason="scripts/docs has not run")]
+pytestmark = pytest.mark.skipif(not PYTHON.exists(), reason="scripts/docs has not run")
 
 
 def build(project, output):

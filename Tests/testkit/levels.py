@@ -1,7 +1,7 @@
 """A pytest plugin that makes every machine look like a new one to the first level of scripts/test.
 
 CI installs the programs of all levels first, so by itself it would not notice a test that needs too much. Here a test
-of the first level finds no program that only another script installs. A test that calls an installer fails.
+with the marker `first_level` finds no program that only another level installs. A test that calls an installer fails.
 
 isolation.py imports this module before pytest loads it: PYTEST_DONT_REWRITE
 """
@@ -18,12 +18,13 @@ import pytest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 #: Only the scripts `check-*` run these suites. Their real programs see the machine's own PATH.
 HIGHER_SUITES = {"Agent", "Clients", "Cluster", "Packages", "Providers", "Servers"}
-HIGHER_MARKERS = ("slow", "releases")
+FIRST_LEVEL_LIST = ROOT / "Tests/Mesh/first_level.txt"
 INSTALLERS = ["apt", "apt-get", "conda", "dnf", "micromamba", "pip", "pip3", "sudo", "uv", "zypper"]
 #: Needs that come with Swift, with Linux or with a need of the first level.
 ALWAYS_PRESENT = {"cc", "python3", "readelf", "taskset"}
 #: The programs that a need of scripts/lib.sh brings, unless that is one program of its own name.
 PROGRAMS_OF_NEED = {
+    "chromium": ["chromium", "chromium-browser"],
     "lemonldap-ng": ["plackup"],
     "pgrep": ["free", "kill", "pgrep", "pkill", "ps", "sysctl", "top", "uptime", "vmstat", "watch"],
     "r-httr": ["R", "Rscript"],
@@ -31,6 +32,18 @@ PROGRAMS_OF_NEED = {
     "slurm": ["munge", "munged", "slurmctld", "slurmd"],
     "soffice": ["libreoffice", "localc", "soffice"],
 }
+
+
+def read_first_level(text: str) -> dict[str, list[str]]:
+    """The tests of each page, as `FILE::FUNCTION`."""
+    tests_by_page: dict[str, list[str]] = {}
+    tests: list[str] = []
+    for line in text.splitlines():
+        if line.startswith(" "):
+            tests.append(line.strip())
+        elif line and not line.startswith("#"):
+            tests = tests_by_page.setdefault(line, [])
+    return tests_by_page
 
 
 def first_level_needs() -> set[str]:
@@ -41,10 +54,10 @@ def first_level_needs() -> set[str]:
 def higher_needs() -> set[str]:
     """What any script installs beyond the first level. It is read from the scripts, so that a new need counts too."""
     needs: set[str] = set()
-    for script in [*ROOT.glob("scripts/*"), *ROOT.glob("Benchmarks/*")]:
+    for script in [*ROOT.glob("scripts/*"), *ROOT.glob("scripts/levels/*"), *ROOT.glob("Benchmarks/*")]:
         if script.is_file() and script.suffix in ("", ".sh"):
             text = script.read_text().replace("\\\n", "")
-            for words in re.findall(r"^[^#\n]*\b(?:require|try_install|install_test_needs) ([\w $-]+)", text, re.M):
+            for words in re.findall(r"^[^#\n]*\b(?:require|try_install|install_\w+_needs) ([\w $-]+)", text, re.M):
                 needs |= {word for word in words.split() if not word.startswith("$")}
     return needs - first_level_needs() - ALWAYS_PRESENT
 
@@ -110,8 +123,7 @@ def environment_of(item: pytest.Item) -> dict[str, str]:
     if item.path.parent.name in HIGHER_SUITES:
         return {}
     traps = item.config.stash[installer_traps]
-    is_higher = any(item.get_closest_marker(name) for name in HIGHER_MARKERS)
-    path = os.environ["PATH"] if is_higher else item.config.stash[first_level_path]
+    path = item.config.stash[first_level_path] if item.get_closest_marker("first_level") else os.environ["PATH"]
     return {"PATH": f"{traps.programs}:{path}", "PYTHONPATH": f"{traps.modules}:{os.environ['PYTHONPATH']}"}
 
 

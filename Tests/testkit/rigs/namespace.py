@@ -7,6 +7,8 @@ import os
 import subprocess
 from collections.abc import Iterator
 
+import pytest
+
 FIREWALL = """
 table inet meshnode {
   chain input {
@@ -132,6 +134,8 @@ def cut(one: Host, other: Host) -> None:
 @contextlib.contextmanager
 def hosts(count: int) -> Iterator[tuple[str, list[Host]]]:
     """This machine's address on a network, and as many hosts on it; each is a namespace on one bridge."""
+    if os.geteuid() != 0:
+        pytest.skip("only root can make networks")
     number = next(_numbers)
     tag = f"m{os.getpid() % 10000}b{number}"
     base = f"10.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
