@@ -9,9 +9,30 @@ permissions:
   contents: read
 
 jobs:
-  long:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: List the long parts
+        id: list
+        run: |
+          names=$(scripts/test --long --list)
+          echo "names=[$(echo "$names" | sed 's/.*/"&"/' | paste -sd ,)]" >>"$GITHUB_OUTPUT"
+
+  long:
+    name: ${{ matrix.name }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.list.outputs.names) }}
+    runs-on: ubuntu-24.04
+    # A part takes under an hour. The rest is for the builds.
+    timeout-minutes: 150
     container:
       image: swift:6.3.1-bookworm
       # Tests make network and mount namespaces, and need orphaned processes to be reaped.
@@ -20,13 +41,14 @@ jobs:
       CI: "true"
     steps:
       - name: Install what the actions need
-        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git zstd
       - uses: actions/checkout@v4
         with:
-          # The storms build the last release from the history.
+          # The storms and the lives of sites build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Fetch the source of OpenPBS
+        if: endsWith(matrix.name, 'pbs')
         uses: actions/checkout@v4
         with:
           repository: openpbs/openpbs
@@ -39,13 +61,19 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: scripts/test --long
+      # test.yml fills this cache.
+      - uses: actions/cache/restore@v4
+        with:
+          path: .build-releases
+          key: releases-x86-64-${{ hashFiles('Tests/Compatibility/*/api.txt') }}
+      - run: scripts/test --long "$NAME"
         env:
+          NAME: ${{ matrix.name }}
           OPENPBS: .build-openpbs-source
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs
+          name: logs-${{ strategy.job-index }}
           # With the inputs at which a fuzzer failed.
           path: |
             .build-logs

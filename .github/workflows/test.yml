@@ -13,16 +13,28 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: List the jobs of CI
+        id: list
+        run: |
+          names=$(.ci/run --list)
+          echo "names=[$(echo "$names" | sed 's/.*/"&"/' | paste -sd ,)]" >>"$GITHUB_OUTPUT"
+
   test:
-    name: ${{ matrix.machine }}
+    name: ${{ matrix.name }}
+    needs: list
     strategy:
       fail-fast: false
       matrix:
-        include:
-          # The budgets are counts of x86-64 instructions, and few of the real programs are packaged for arm64.
-          - { machine: x86-64, runner: ubuntu-24.04, command: .ci/run }
-          - { machine: arm64, runner: ubuntu-24.04-arm, command: scripts/test }
-    runs-on: ${{ matrix.runner }}
+        name: ${{ fromJSON(needs.list.outputs.names) }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
       image: swift:6.3.1-bookworm
@@ -41,19 +53,41 @@ jobs:
       - name: Trust the checkout, which belongs to another user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.machine == 'x86-64'
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - uses: actions/cache@v4
-        if: matrix.machine == 'x86-64'
+        if: matrix.name == 'release'
         with:
           path: .build-releases
-          key: releases-${{ matrix.machine }}-${{ hashFiles('Tests/Compatibility/*/api.txt') }}
-      - run: ${{ matrix.command }}
+          key: releases-x86-64-${{ hashFiles('Tests/Compatibility/*/api.txt') }}
+      - run: .ci/run --job "$NAME"
+        env:
+          NAME: ${{ matrix.name }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs-${{ matrix.machine }}
+          name: logs-${{ matrix.name }}
+          path: .build-logs
+          include-hidden-files: true
+
+  # Only the first level: the budgets are counts of x86-64 instructions, and few of the real programs are packaged for arm64.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 120
+    container:
+      image: swift:6.3.1-bookworm
+      options: --privileged --init
+    env:
+      CI: "true"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: scripts/test
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs-arm64
           path: .build-logs
           include-hidden-files: true
