@@ -60,7 +60,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: join
-          image: registry.example.org/meshnode:0.4.0 # CHANGE
+          image: registry.example.org/meshnode:0.5.0 # CHANGE
           # Joins once; the files it creates stay on the volume.
           command:
             - /bin/sh
@@ -78,7 +78,7 @@ spec:
             - { name: invitation, mountPath: /run/invitation, readOnly: true }
       containers:
         - name: meshnode
-          image: registry.example.org/meshnode:0.4.0 # CHANGE
+          image: registry.example.org/meshnode:0.5.0 # CHANGE
           args: [serve, --config, /etc/meshnode/node.json5]
           ports:
             - { name: api, containerPort: 8101 }
