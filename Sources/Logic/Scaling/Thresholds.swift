@@ -92,7 +92,7 @@ package enum Thresholds {
 
     /// How long before a job's end its successor is submitted: one and a half start times, and time to drain. With a start time of ten minutes
     /// and a walltime of four hours, that is 15 + 10 minutes.
-    static func successorLead(startSeconds: Double, walltimeSeconds: Double) -> Double {
+    package static func successorLead(startSeconds: Double, walltimeSeconds: Double) -> Double {
         let drainSeconds = min(max(walltimeSeconds / 10, 15), 600)
         return 1.5 * startSeconds + drainSeconds
     }

@@ -41,7 +41,7 @@ package struct Job: Codable, Sendable, Equatable {
         var isReporting = false
         var isAnswering = false
         /// Whether the run nears its end, or has outdated settings, so that another job takes its place.
-        var needsSuccessor = false
+        package internal(set) var needsSuccessor = false
         /// Set if that is because of its GPUs, such as `has too few sound GPUs`.
         var defect: String?
         /// For how long its server has not answered.

@@ -105,13 +105,13 @@ struct DayScript {
     var settings = Planner.Settings()
     /// The settings of the models that share the jobs; empty if the jobs are one model's.
     var tenants: [Planner.Settings] = []
-    let nodeCount: Int
+    var nodeCount: Int
     let nodesPerJob: Int
     /// Whether the scheduler lists jobs that have ended.
     let keepsHistory: Bool
     /// Sorted by their beginning.
-    private(set) var incidents: [Incident] = []
-    private(set) var sessions: [Session] = []
+    var incidents: [Incident] = []
+    var sessions: [Session] = []
 
     init(_ days: BadDays, seed: UInt64) {
         self.seed = seed

@@ -7,15 +7,17 @@ struct Invariants {
     /// How far a run's hours may be off.
     private static let hoursToleranceSeconds = 2 * SimulatedSite.longStepSeconds
     /// The longest start in which nothing goes wrong. Each of its three parts may end within a long step.
-    private static let longestStartSeconds =
+    static let longestStartSeconds =
         DayScript.queueSeconds.upperBound + DayScript.setupSeconds.upperBound + DayScript.loadSeconds.upperBound
         + 3 * SimulatedSite.longStepSeconds
     /// A model's load, its turn of twice that, and its end.
     static let longestTurnSeconds =
         3 * (DayScript.loadSeconds.upperBound + SimulatedSite.longStepSeconds) + reactionSeconds
     /// What the manual allows after a failed job, and after a rejected submission.
-    private static let longestPauseSeconds = 3600.0
+    static let longestPauseSeconds = 3600.0
     private static let rejectionPauseSeconds = 300.0
+    /// What the manual allows a server that does not answer.
+    static let silenceSeconds = 120.0
 
     /// Since when listings have been honest, and all nodes up and in touch.
     private var calmSince = 0.0
@@ -23,17 +25,18 @@ struct Invariants {
     private var failedAt = -Double.infinity
     private var rejectedAt = -Double.infinity
     private var limitedAt = -Double.infinity
-    /// Whether a node could not follow a start, and so may have measured it wrongly.
-    private var hasMissedStart = false
     /// Since when each condition has held that must not last.
     private var since: [String: Double] = [:]
-    /// For each node: the day of its budget, and the node-seconds that only guests have used on it.
-    private var guestUse: [(day: Int, seconds: Double)]
-    private var ownRequestAt = -Double.infinity
+    /// The ids of the jobs that were requeued while a node could not follow them. A scheduler forgets such a run.
+    private var forgottenRuns: Set<Int> = []
+    private var reportedFault = Excuse.reportedFault
+    private var replacements = EarlyReplacements()
+    private var estimates = EstimateRule()
+    private var budget: BudgetRules
     private var waits = WaitRules()
     private var gpus = GPURules()
 
-    init(nodes: Int) { guestUse = Array(repeating: (0, 0), count: nodes) }
+    init(nodes: Int) { budget = BudgetRules(nodes: nodes) }
 
     // MARK: Decisions
 
@@ -66,20 +69,20 @@ struct Invariants {
         guard job.isServing else { return false }
         if event == .failed || event == .ended { return true }
         guard event == .released, !site.isUseless(job) else { return false }
-        let others = site.scheduler.jobs.count { other in
+        let others = site.scheduler.jobs.filter { other in
             guard other.id != job.id, other.hasServed else { return false }
             // What the other node has published is a step old.
             return other.node == job.node ? other.isServing : !other.hasEnded
         }
-        let hasOtherOwner = others > 0 && site.nodes.count > 1
-        return others < neededServers(in: site) && !hasOtherOwner
+        let hasOtherOwner = others.contains { $0.node != job.node }
+        return others.count < neededServers(in: site) && !hasOtherOwner
     }
 
     /// The servers that the site needs in any case.
     private func neededServers(in site: SimulatedSite) -> Int {
-        let hasBudget = site.script.settings.guestBudget.nodeHours != nil
+        let servesGuests = !budget.mayRefuseGuests(in: site)
         let isUsed = site.sessions.contains {
-            ($0.requester == .own || !hasBudget) && !gpus.keepsFailing($0.model, in: site)
+            ($0.requester == .own || servesGuests) && !gpus.keepsFailing($0.model, in: site)
         }
         let isPinned = site.pinnedModels.contains { !gpus.keepsFailing($0, in: site) }
         return max(site.script.settings.servers.minimum(at: site.calendarTime), isUsed || isPinned ? 1 : 0)
@@ -88,10 +91,11 @@ struct Invariants {
     /// No job is submitted beside enough others that are good for a long time yet.
     private func doubling(at node: Int, in site: SimulatedSite) -> String? {
         guard let planner = site.nodes[node].planner else { return nil }
-        let isInTouch = isCalm(site) && site.now - calmSince > Self.reactionSeconds
+        let isInTouch = site.isCalm && site.now - calmSince > Self.reactionSeconds
         let good = site.scheduler.jobs.filter { job in
-            let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime && !hasMissedStart
-            guard job.isUsable, !job.servers.hasFailedStart, isYoung, job.node == node || isInTouch else { return false }
+            let isYoung = job.state == .queued || job.runSeconds < 0.45 * job.walltime
+            guard job.isUsable, isYoung, job.node == node || isInTouch else { return false }
+            if replacements.allow(job, in: site) { return false }
             // A job that the planner has given up is cancelled as soon as the scheduler allows.
             guard let record = site.nodes[job.node].job(named: job.name), record.release == nil else { return false }
             // Without an id, and missing from listings, a job cannot be told from one that never arrived.
@@ -114,31 +118,37 @@ struct Invariants {
 
     // MARK: States
 
-    private func isCalm(_ site: SimulatedSite) -> Bool {
-        site.scheduler.isHonest(now: site.now) && site.nodes.allSatisfy { $0.planner != nil }
-            && !site.scheduler.has(.partition, now: site.now)
-    }
-
     mutating func afterStep(of seconds: Double, in site: SimulatedSite) -> String? {
-        let isCalm = isCalm(site)
-        if !isCalm {
-            calmSince = site.now
-            if site.scheduler.jobs.contains(where: { !$0.hasEnded && !$0.hasServed }) { hasMissedStart = true }
-        }
-        // Nothing tells a wait for the site's own hosts from a long queue.
-        if site.scheduler.has(.fullPartition, now: site.now), site.scheduler.jobs.contains(where: { $0.state == .queued }) {
-            hasMissedStart = true
-        }
-        gpus.observe(site)
-        if let violation = waits.afterStep(in: site) { return violation }
+        observe(site)
+        if let violation = waits.afterStep(in: site) ?? budget.afterStep(of: seconds, in: site) { return violation }
         var conditions: [String: Double] = [:]
-        for (condition, limit) in isCalm ? lastingConditions(in: site) : [] {
+        for (condition, limit) in site.isCalm ? lastingConditions(in: site) : [] {
             let began = since[condition] ?? site.now
             if site.now - began > limit { return "for \(Int(site.now - began)) s, \(condition)" }
             conditions[condition] = began
         }
         since = conditions
-        return hours(in: site) ?? estimates(in: site) ?? budget(seconds: seconds, in: site) ?? overbooking(in: site)
+        return hours(in: site) ?? estimates.afterStep(in: site) ?? overbooking(in: site)
+    }
+
+    /// Follows the causes of the excuses.
+    private mutating func observe(_ site: SimulatedSite) {
+        if !site.isCalm {
+            calmSince = site.now
+            let requeued = site.scheduler.jobs.filter { site.now - ($0.requeuedAt ?? -.infinity) <= Self.reactionSeconds }
+            forgottenRuns.formUnion(requeued.map(\.id))
+        }
+        // A job that can never start is the one fault that outlasts the others.
+        let hasUnrunnableJob = site.scheduler.jobs.contains { $0.state == .queued && $0.cause == .unrunnable }
+        if site.now <= DayScript.calmAt || hasUnrunnableJob { reportedFault.renew(now: site.now) }
+        replacements.observe(site)
+        gpus.observe(site)
+    }
+
+    /// Whether the last fault is over, and no finding explains that users go without a server.
+    private func mustServe(_ site: SimulatedSite) -> Bool {
+        guard site.now > DayScript.calmAt else { return false }
+        return !reportedFault.holds(now: site.now) || site.nodes.indices.allSatisfy { site.problems(at: $0).isEmpty }
     }
 
     private func overbooking(in site: SimulatedSite) -> String? {
@@ -149,8 +159,7 @@ struct Invariants {
 
     /// After the last fault, no model of the site's own users starves.
     private func lastingConditionsOfTenants(in site: SimulatedSite) -> [(String, Double)] {
-        guard site.now > DayScript.calmAt else { return [] }
-        guard site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) else { return [] }
+        guard mustServe(site) else { return [] }
         let wanted = Set(site.sessions.filter { $0.requester == .own }.map(\.model) + site.pinnedModels).filter {
             !gpus.keepsFailing($0, in: site)
         }
@@ -162,6 +171,7 @@ struct Invariants {
     private func lastingConditions(in site: SimulatedSite) -> [(String, Double)] {
         var conditions =
             site.script.tenants.isEmpty ? [] : lastingConditionsOfTenants(in: site) + gpus.lastingConditions(in: site)
+        conditions += waits.lastingConditions(in: site)
         for job in site.scheduler.jobs where !job.hasEnded && !job.isEnding {
             let record = site.nodes[job.node].job(named: job.name)
             if record?.hasEnded ?? true {
@@ -170,8 +180,10 @@ struct Invariants {
             } else if record?.release != nil || job.state == .queued && job.cause == .launchFailed {
                 conditions.append(("job \(job.id) is of no use, and is not cancelled", Self.reactionSeconds))
             } else if job.isSuspended || job.state == .queued && [.held, .unrunnable].contains(job.cause) {
-                let isReported = problems(at: job.node, in: site).contains { $0.job == job.name }
+                let isReported = site.problems(at: job.node).contains { $0.job == job.name }
                 if !isReported { conditions.append(("no finding names job \(job.id)", Self.reactionSeconds)) }
+            } else if job.process == .hung {
+                conditions.append(("job \(job.id) hangs, and is not given up", Self.silenceSeconds + Self.reactionSeconds))
             }
         }
         let needed = neededServers(in: site)
@@ -181,14 +193,11 @@ struct Invariants {
         if !site.scheduler.jobs.contains(where: { $0.isUsable || $0.process == .hung }), !mayPause(in: site) {
             conditions.append(("a server is needed, and no job is on its way", 2 * Self.reactionSeconds))
         }
-        if site.now > DayScript.calmAt, site.nodes.indices.allSatisfy({ problems(at: $0, in: site).isEmpty }) {
-            conditions.append(("a server is needed, none answers, and no finding says why", 3 * Self.longestStartSeconds))
+        if mustServe(site) {
+            conditions.append(
+                ("a server is needed, none answers, and no recent fault explains it", 3 * Self.longestStartSeconds))
         }
         return conditions
-    }
-
-    private func problems(at node: Int, in site: SimulatedSite) -> [JobProblem] {
-        site.nodes[node].planner?.problems(now: site.time(at: node)) ?? []
     }
 
     /// Whether a failure, or a limit that still applies, explains that nothing is submitted.
@@ -208,8 +217,7 @@ struct Invariants {
             guard let record = site.nodes[job.node].job(named: job.name) else { continue }
             let counted = record.hours.nodes * 3600 / Double(site.script.nodesPerJob)
             let isFinal = job.hasEnded && record.hasEnded && record.id != nil && site.now - calmSince > 600 && job.runs == 1
-            // A scheduler forgets a run when it requeues the job.
-            let isForgotten = job.requeuedAt ?? .infinity <= calmSince
+            let isForgotten = forgottenRuns.contains(job.id)
             let isBlind = site.now - calmSince <= Self.reactionSeconds
             let tolerance = Double(job.runs) * Self.hoursToleranceSeconds
             let isTooLow = isFinal && !isForgotten && counted < job.totalSeconds - tolerance
@@ -218,32 +226,6 @@ struct Invariants {
             }
             let gpuHours = record.hours.nodes * Double(ListingPrinter.gpusPerNode)
             if (record.hours.gpus - gpuHours).magnitude > 0.001 { return "job \(job.id) has \(record.hours.gpus) GPU-hours" }
-        }
-        return nil
-    }
-
-    /// Holds, reservations, limits and suspensions do not become estimates.
-    private func estimates(in site: SimulatedSite) -> String? {
-        guard !hasMissedStart, let seconds = site.nodes.compactMap({ $0.planner?.startSeconds }).max() else { return nil }
-        return seconds > Self.longestStartSeconds ? "a start is expected to take \(Int(seconds)) s" : nil
-    }
-
-    /// Servers that answer only guests stay within the guests' budget.
-    private mutating func budget(seconds: Double, in site: SimulatedSite) -> String? {
-        let settings = site.script.settings
-        guard let budget = settings.guestBudget.nodeHours else { return nil }
-        let sessions = site.sessions
-        if sessions.contains(where: { $0.requester == .own }) { ownRequestAt = site.now }
-        let isForGuests =
-            !sessions.isEmpty && site.now - ownRequestAt > max(settings.idleSeconds, 300) + Self.reactionSeconds
-        for node in site.nodes.indices {
-            let day = Int(site.calendarTime / 86_400)
-            if day > guestUse[node].day { guestUse[node] = (day, 0) }
-            guard isForGuests else { continue }
-            guestUse[node].seconds += seconds * Double(site.openServers(at: node).count * site.script.nodesPerJob)
-            if guestUse[node].seconds > budget * 3600 + Self.reactionSeconds {
-                return "guests have had \(Int(guestUse[node].seconds)) node-seconds of \(Int(budget * 3600))"
-            }
         }
         return nil
     }

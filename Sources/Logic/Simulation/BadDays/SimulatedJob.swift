@@ -62,6 +62,9 @@ struct SimulatedJob {
     var isHealthy: Bool { state == .running && process != .hung && process != .none }
     var isServing: Bool { state == .running && process == .serving }
 
+    /// Whether it is queued, or its current run has yet to answer.
+    var isStarting: Bool { !hasEnded && !isEnding && process != .serving && process != .hung }
+
     /// Whether it sends reports to its node.
     var isReporting: Bool {
         guard state == .running || isEnding else { return false }

@@ -32,13 +32,15 @@ struct SimulatedSite {
     var nodes: [Node]
     var version = SiteVersion()
     var sharedFaults = SharedFaults()
+    /// That of the node at which the users come in.
+    let waitLog = WaitLog()
     /// The users who are there now.
     private(set) var sessions: [DayScript.Session] = []
     private(set) var now = 0.0
     /// How far the machines' clocks have been set ahead.
     private(set) var clockStep = 0.0
     private var invariants: Invariants
-    private var outcome: BadDays.Outcome
+    private(set) var outcome: BadDays.Outcome
     private let isTraced: Bool
     private var nextIncident = 0
     /// Until when steps are short, because something is happening.
@@ -63,27 +65,37 @@ struct SimulatedSite {
     }
 
     var calendarTime: Double { DayScript.epoch + now + clockStep }
+    var day: Int { Int(calendarTime / 86_400) }
     func time(at node: Int) -> Double { nodes[node].clockBase + now }
+
+    /// Whether listings are honest, and all nodes are up and in touch.
+    var isCalm: Bool {
+        scheduler.isHonest(now: now) && nodes.allSatisfy { $0.planner != nil } && !scheduler.has(.partition, now: now)
+    }
 
     mutating func run() -> BadDays.Outcome {
         if isTraced { trace("\(script.nodeCount) nodes, \(script.settings), \(script.sessions)") }
-        while now < DayScript.seconds, outcome.violation == nil {
-            let seconds = stepSeconds
-            now += seconds
-            let before = scheduler.jobs.map(\.state)
-            scheduler.advance(seconds: seconds, now: now)
-            beginIncidents()
-            sessions = script.sessions.filter { $0.time.contains(now) && !isRemoved(model: $0.model) }
-            restoreModels()
-            for index in nodes.indices { nodes[index].reporting = [] }
-            for index in scheduler.jobs.indices { runProcess(index, seconds: seconds) }
-            if before != scheduler.jobs.map(\.state) { noteEvent(isTraced ? scheduler.summary : "") }
-            if script.tenants.isEmpty { sendRequests() } else { sendRequestsToTenants() }
-            for index in nodes.indices { step(node: index) }
-            check { invariants, site in invariants.afterStep(of: seconds, in: site) }
-        }
+        while now < DayScript.seconds, outcome.violation == nil { advance() }
         outcome.jobs = scheduler.submissions
         return outcome
+    }
+
+    /// Simulates one step, and checks the rules.
+    mutating func advance() {
+        let seconds = stepSeconds
+        now += seconds
+        let before = scheduler.jobs.map(\.state)
+        scheduler.advance(seconds: seconds, now: now)
+        beginIncidents()
+        sessions = script.sessions.filter { $0.time.contains(now) && !isRemoved(model: $0.model) }
+        restoreModels()
+        for index in nodes.indices { nodes[index].reporting = [] }
+        for index in scheduler.jobs.indices { runProcess(index, seconds: seconds) }
+        if before != scheduler.jobs.map(\.state) { noteEvent(isTraced ? scheduler.summary : "") }
+        if script.tenants.isEmpty { sendRequests() } else { sendRequestsToTenants() }
+        for index in nodes.indices { step(node: index) }
+        logWaits()
+        check { invariants, site in invariants.afterStep(of: seconds, in: site) }
     }
 
     /// Most of a day is calm, and passes in long steps.

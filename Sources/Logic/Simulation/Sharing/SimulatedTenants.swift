@@ -9,8 +9,11 @@ struct SimulatedHost {
         let readyAt: Double
         /// Whether it answers nothing any more, and has a request that never ends.
         var isFrozen = false
+        var hasCrashedInLoad = false
         /// When its last process is gone, once it has been stopped or has crashed.
         var goneAt: Double?
+
+        var hangs: Bool { readyAt == .infinity }
     }
 
     /// By model.
@@ -18,8 +21,6 @@ struct SimulatedHost {
     private(set) var servers: [Server] = []
     private var ended: [String: String] = [:]
     private(set) var loads = 0
-    /// Whether a load has hung or crashed here, which can be a reason for another job.
-    private(set) var hasFailedStart = false
 
     init(commands: [String: String]) { self.commands = commands }
 
@@ -34,7 +35,6 @@ struct SimulatedHost {
         for order in orders where ended[order.name] == nil && !servers.contains(where: { $0.order == order }) {
             servers.append(Server(order: order, readyAt: now + loadSeconds(order)))
             loads += 1
-            if servers.last?.readyAt == .infinity { hasFailedStart = true }
         }
     }
 
@@ -42,10 +42,13 @@ struct SimulatedHost {
 
     mutating func crash(_ index: Int, goneAt time: Double) {
         stop(index, at: time)
-        if time < servers[index].readyAt { hasFailedStart = true }
+        if time < servers[index].readyAt { servers[index].hasCrashedInLoad = true }
     }
 
     mutating func freeze(_ index: Int) { servers[index].isFrozen = true }
+
+    /// Whether a load hangs or is crashing, which can be a reason for another job.
+    var hasFailingLoad: Bool { servers.contains { $0.hangs || $0.hasCrashedInLoad } }
 
     var inventory: JobInventory {
         var inventory = JobInventory(commands: commands)
