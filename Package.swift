@@ -20,9 +20,6 @@ let isBuiltForTests = Context.environment["MESHNODE_BUILD_FOR_TESTS"] != nil
 let optimized = isBuiltForTests ? settings : released
 let optimizedInReleases = isBuiltForTests ? unoptimized : released
 
-/// With the value `units`, no mesh runs on this build. The unit tests spend less time on the request path than it takes to optimize it.
-let optimizedForMeshes = Context.environment["MESHNODE_BUILD_FOR_TESTS"] == "units" ? unoptimized : optimized
-
 /// Swift checks at run time that no two accesses to a variable overlap. Releases leave that out of the modules in which `Benchmarks/budgets`
 /// shows a gain (docs/assess/performance.md, "Release builds").
 let unchecked: [SwiftSetting] =
@@ -104,8 +101,8 @@ let package = Package(
         .target(name: "CJobFiles", path: "Sources/Platform/CLibraries/CJobFiles", cSettings: readableByValgrind),
 
         module("Base", [], optimized + unchecked),
-        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimizedForMeshes + unchecked),
-        module("Trust", ["Base", "COpenSSL"], optimizedForMeshes),
+        module("Transport", ["Base", "CLinux", "COpenSSL", "CCurl"], optimizedInReleases + unchecked),
+        module("Trust", ["Base", "COpenSSL"], optimizedInReleases),
         module("Gossip"),
         module("Scaling", ["Base", "Gossip"]),
         module("Selection", ["Base", "Gossip"], optimized + unchecked),
@@ -114,11 +111,11 @@ let package = Package(
         module(
             "Globus", ["Base", "Logins", "Transport", "Trust", "CLinux", "CGlobusFiles"],
             exclude: ["Functions/inference.py", "Functions/status.py", "Functions/batch.py"], optimizedInReleases),
-        module("Dialects", ["Base", "Transport", "CLinux"], optimizedForMeshes),
+        module("Dialects", ["Base", "Transport", "CLinux"], optimizedInReleases),
         module("ServerProfiles", ["Dialects", "Selection"], optimizedInReleases),
-        module("APITypes", ["Dialects", "Scaling", "Selection", "Trust"], optimizedForMeshes + unchecked),
-        module("LocalModels", ["APITypes", "ServerProfiles"], optimizedForMeshes + unchecked),
-        module("Routing", ["LocalModels"], optimizedForMeshes + unchecked),
+        module("APITypes", ["Dialects", "Scaling", "Selection", "Trust"], optimizedInReleases + unchecked),
+        module("LocalModels", ["APITypes", "ServerProfiles"], optimizedInReleases + unchecked),
+        module("Routing", ["LocalModels"], optimizedInReleases + unchecked),
         .target(name: "Console", path: "Sources/Core/Console", exclude: ["Page"], cSettings: readableByValgrind),
         module(
             "Emulation", ["Base", "Transport", "Trust", "CLinux"],
