@@ -49,12 +49,8 @@ struct ScalingReport {
 
     private var verdicts: [(text: String, measured: Double, limit: Double)] {
         study.expectations.map { expected in
-            let more = expected.plus > 0 ? ", plus \(readable(expected.plus))" : ""
-            return (
-                "\(expected.measure.rawValue): at most \(readable(expected.times)) times \(expected.against.rawValue)'s\(more)",
-                figure(expected.measure, of: .mesh),
-                expected.times * figure(expected.measure, of: expected.against) + expected.plus
-            )
+            let limit = expected.limit(beside: figure(expected.measure, of: expected.against))
+            return (expected.summary, figure(expected.measure, of: .mesh), limit)
         }
     }
 
@@ -99,5 +95,13 @@ struct ScalingReport {
             "rows":[\(rows.joined(separator: ","))],"expectations":[\(expectations.joined(separator: ","))]}
 
             """
+    }
+}
+
+extension PolicyLimit where Measure: RawRepresentable<String>, Policy: RawRepresentable<String> {
+    /// Such as `nodeHours: at most 1.3 times oracle's`.
+    var summary: String {
+        let more = plus > 0 ? ", plus \(readable(plus))" : ""
+        return "\(measure.rawValue): at most \(readable(times)) times \(against.rawValue)'s\(more)"
     }
 }

@@ -23,9 +23,14 @@ struct SharingReport {
             let outcome = study.run(policy, seed: range.first + UInt64(index % range.count))
             sums.withLock { $0[policy, default: SharingStudy.Outcome()].add(outcome) }
         }
+        self.init(study, range, outcomes: sums.withLock { $0 })
+    }
+
+    /// - Parameter outcomes: summed over the seeds.
+    init(_ study: SharingStudy, _ range: SeedRange, outcomes: [SharingStudy.Policy: SharingStudy.Outcome]) {
         self.study = study
         self.range = range
-        outcomes = sums.withLock { $0 }
+        self.outcomes = outcomes
     }
 
     private subscript(policy: SharingStudy.Policy) -> SharingStudy.Outcome { outcomes[policy] ?? SharingStudy.Outcome() }
@@ -38,17 +43,30 @@ struct SharingReport {
         if shared.waitSeconds(percentile: 95) > self[.jobPerModel].waitSeconds(percentile: 95) {
             return "the p95 wait is longer with shared jobs than with a job for each model"
         }
-        guard Double(shared.loads) > Self.loadsAim * Double(self[.leastRecentlyUsed].loads) else { return nil }
-        return "shared jobs load more than half as often as plain swapping"
+        if Double(shared.loads) > Self.loadsAim * Double(self[.leastRecentlyUsed].loads) {
+            return "shared jobs load more than half as often as plain swapping"
+        }
+        for expected in study.expectations {
+            let measured = figure(expected.measure, of: .sharedJobs)
+            let limit = expected.limit(beside: figure(expected.measure, of: expected.against))
+            if measured > limit { return "\(expected.summary): measured \(readable(measured)), limit \(readable(limit))" }
+        }
+        return nil
+    }
+
+    private func figure(_ measure: SharingStudy.Measure, of policy: SharingStudy.Policy) -> Double {
+        let outcome = self[policy]
+        return switch measure {
+        case .nodeHours: outcome.nodeHours / Double(range.count)
+        case .loads: Double(outcome.loads) / Double(range.count)
+        case .waitMean: outcome.meanWaitSeconds
+        case .waitP95: outcome.waitSeconds(percentile: 95)
+        case .waitP99: outcome.waitSeconds(percentile: 99)
+        }
     }
 
     private func figures(of policy: SharingStudy.Policy) -> [(name: String, value: Double)] {
-        let outcome = self[policy]
-        return [
-            ("nodeHours", outcome.nodeHours / Double(range.count)), ("loads", Double(outcome.loads) / Double(range.count)),
-            ("wait.mean", outcome.meanWaitSeconds), ("wait.p95", outcome.waitSeconds(percentile: 95)),
-            ("wait.p99", outcome.waitSeconds(percentile: 99)),
-        ]
+        SharingStudy.Measure.allCases.map { ($0.rawValue, figure($0, of: policy)) }
     }
 
     var text: String {

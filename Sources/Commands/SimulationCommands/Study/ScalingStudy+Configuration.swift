@@ -7,6 +7,7 @@ import Trust
 extension ScalingStudy {
     /// A study holds all requests of a model in memory: about 10,000 for each of these.
     private static let maxRequestDays = 2000.0
+    fileprivate static let maxExpectations = 64
 
     package static func decode(_ fields: ConfigurationFields) -> ScalingStudy {
         var study = decodeFederation(fields, name: fields["scaling"].label())
@@ -14,13 +15,8 @@ extension ScalingStudy {
         let sites = study.sites
         study.partition = fields["partition"].optional { Incident.decode($0, sites) }
         study.maintenance = fields["maintenance"].optional { Incident.decode($0, sites) }
-        study.expectations = fields["expect"].list(atLeast: 1, atMost: 64) { item in
-            item.object {
-                Expectation(
-                    $0["measure"].enumeration(Measure.self) ?? .nodeHours,
-                    against: $0["against"].enumeration(Policy.self) ?? .oracle,
-                    times: $0["times"].number(in: 0...1000, default: 1), plus: $0["plus"].number(in: 0...1e6, default: 0))
-            }
+        study.expectations = fields["expect"].list(atLeast: 1, atMost: maxExpectations) {
+            Expectation.decode($0, placeholder: (.nodeHours, .oracle))
         }
         return study
     }
@@ -53,7 +49,26 @@ extension SharingStudy {
         study.gpusPerJob = fields["gpusPerJob"].integer(in: 1...SharedJobSettings.maxGPUs, default: study.gpusPerJob)
         let largest = Double(study.gpusPerJob)
         study.sizes = fields["sizes"].list(atLeast: 1, atMost: 1000) { $0.number(in: 0.01...largest) }
+        if fields["expect"].isPresent {
+            study.expectations = fields["expect"].list(atLeast: 1, atMost: ScalingStudy.maxExpectations) {
+                Expectation.decode($0, placeholder: (.nodeHours, .jobPerModel))
+            }
+        }
         return study
+    }
+}
+
+extension PolicyLimit
+where Measure: RawRepresentable<String> & CaseIterable, Policy: RawRepresentable<String> & CaseIterable {
+    /// - Parameter placeholder: stands in for invalid names, which fail the file.
+    fileprivate static func decode(_ cursor: ConfigurationCursor, placeholder: (measure: Measure, policy: Policy)) -> Self {
+        cursor.object { fields in
+            Self(
+                fields["measure"].enumeration(Measure.self) ?? placeholder.measure,
+                against: fields["against"].enumeration(Policy.self) ?? placeholder.policy,
+                times: fields["times"].number(in: 0...1000, default: 1), plus: fields["plus"].number(in: 0...1e6, default: 0)
+            )
+        }
     }
 }
 

@@ -48,17 +48,7 @@ package struct ScalingStudy: Sendable, Equatable {
         case waitMean = "wait.mean"
     }
 
-    /// A limit on one of the mesh's figures: `times` that of another policy, and `plus` more.
-    package struct Expectation: Sendable, Equatable {
-        package let measure: Measure
-        package let against: Policy
-        package let times: Double
-        package let plus: Double
-
-        package init(_ measure: Measure, against: Policy, times: Double, plus: Double) {
-            (self.measure, self.against, self.times, self.plus) = (measure, against, times, plus)
-        }
-    }
+    package typealias Expectation = PolicyLimit<Measure, Policy>
 
     package var name: String
     package var sites: [Site]

@@ -8,6 +8,15 @@ package struct SharingStudy: Sendable, Equatable {
         case sharedJobs, jobPerModel, leastRecentlyUsed
     }
 
+    package enum Measure: String, CaseIterable, Sendable {
+        case nodeHours, loads
+        case waitMean = "wait.mean"
+        case waitP95 = "wait.p95"
+        case waitP99 = "wait.p99"
+    }
+
+    package typealias Expectation = PolicyLimit<Measure, Policy>
+
     package struct Outcome: Sendable {
         package var nodeHours = 0.0
         package var loads = 0
@@ -45,6 +54,8 @@ package struct SharingStudy: Sendable, Equatable {
     package var gpusPerJob = 8
     /// The GPUs of the models, from the most popular on. The list is repeated.
     package var sizes: [Double] = [1]
+    /// Beyond those that hold for every such study.
+    package var expectations: [Expectation] = []
 
     static let tickSeconds = 5.0
 
