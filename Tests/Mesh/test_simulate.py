@@ -98,6 +98,28 @@ def test_the_script_goes_on_after_a_failure_and_names_it(tmp_path: pathlib.Path)
     assert failed_range in script("topology/routing/a-third-dies.json5", program=program).stderr
 
 
+def test_the_parts_of_the_long_run_have_all_its_work_once(tmp_path: pathlib.Path):
+    program = tmp_path / "meshnode"
+    program.write_text("#!/bin/sh\n")
+    program.chmod(0o755)
+
+    def work(*arguments: str) -> list[tuple[str, int]]:
+        result = script("--all", "--long", "--first", 10, *arguments, program=program)
+        assert result.returncode == 0, result.stderr
+        tasks = re.findall(r"^held .* s  (\S+) --seeds (\d+)\.\.(\d+)", result.stderr, re.MULTILINE)
+        return [(file, seed) for file, first, last in tasks for seed in range(int(first), int(last) + 1)]
+
+    parts = [work("--part", name) for name in script("--long", "--list-parts", program=program).stdout.splitlines()]
+    assert all(parts) and sorted(task for part in parts for task in part) == sorted(work())
+    refused = script("--long", "--part", "gossip gossip-large", program=program)
+    assert refused.returncode == 1 and "invalid --part" in refused.stderr
+
+
+def test_every_study_gets_drawn_seeds_in_ci():
+    rows = [line.split() for line in (ROOT / "topology/seeds").read_text().splitlines() if not line.startswith("#")]
+    assert [name for name, few, *_ in rows if few == "0" and not name.startswith("scenarios/")] == []
+
+
 @pytest.fixture
 def study(tmp_path: pathlib.Path) -> pathlib.Path:
     path = tmp_path / "small.json5"
@@ -123,6 +145,13 @@ def test_a_study_depends_on_its_seeds_alone(study: pathlib.Path):
     for one, other, mean in zip(first["rows"], second["rows"], both["rows"], strict=True):
         assert one["wait.mean"] != other["wait.mean"]
         assert mean["wait.mean"] == pytest.approx((one["wait.mean"] + other["wait.mean"]) / 2, abs=1e-5)
+
+
+def test_a_study_may_name_the_oracle_of_slots(study: pathlib.Path):
+    study.write_text(STUDY.replace('against: "oracle", atMost: 0.5', 'against: "slotOracle", atLeast: 1'))
+    result = run("simulate", study, "--json", seconds=RUN_SECONDS)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "slotOracle" in {row["placement"] for row in json.loads(result.stdout)["rows"]}
 
 
 def test_several_files(study: pathlib.Path, failing: pathlib.Path):
