@@ -2,7 +2,9 @@
 # The first level of scripts/test, which reads this file. It shares the build of scripts/demo.
 
 # Unit tests that simulate for long, as a pattern for `swift test --skip`. Without optimization they would take many minutes.
-slow_unit_tests='^SimulationTests\.|^GossipTests\.(Chaos|Quota|QuotaLending|QuotaProperty)Tests/|\.ShippedStudyTests/'
+slow_unit_tests='^SimulationTests\.|\.ShippedStudyTests/'
+slow_unit_tests="$slow_unit_tests"'|^GossipTests\.(Chaos|Convergence|Failure|Quota|QuotaLending|QuotaProperty)Tests/'
+slow_unit_tests="$slow_unit_tests"'|^ScalingTests\.(FaultyGPU|Lending|Planner|SlowLoad)Tests/'
 
 # Prints the tests of Tests/Mesh/first_level.txt, as arguments for pytest. It then collects no other file.
 listed_mesh_tests() { sed -n 's|^  *test_|Tests/Mesh/test_|p' Tests/Mesh/first_level.txt | LC_ALL=C sort -u; }
