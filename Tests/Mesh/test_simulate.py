@@ -77,7 +77,7 @@ def test_the_script_draws_seeds_that_can_be_run_again():
     assert first.returncode == again.returncode == 0, first.stderr + again.stderr
     drawn = re.search(r"--first (\d+)", first.stderr)[1]
     assert f"one-way-link.json5 --seeds {drawn}.." in first.stderr and drawn != "7"
-    assert "one-way-link.json5 --seeds 7..14" in again.stderr
+    assert "one-way-link.json5 --seeds 7..10" in again.stderr
 
 
 def test_the_script_goes_on_after_a_failure_and_names_it(tmp_path: pathlib.Path):
@@ -87,7 +87,7 @@ def test_the_script_goes_on_after_a_failure_and_names_it(tmp_path: pathlib.Path)
     result = script("--first", 8, program=program)
     assert result.returncode == 1
     assert "output of topology/scenarios/ghost.json5" in result.stderr and "output of topology/scenarios/chaos" not in result.stderr
-    assert result.stderr.rstrip().endswith("meshnode simulate topology/scenarios/ghost.json5 --seeds 8..15")
+    assert result.stderr.rstrip().endswith("meshnode simulate topology/scenarios/ghost.json5 --seeds 8..11")
     # Each scenario and study has its seeds, and those that failed once run too.
     for file in [*SCENARIOS.glob("*.json5"), *(ROOT / "topology/routing").glob("*.json5")]:
         assert file.name in script("--all", "--first", 9, file.relative_to(ROOT), program=program).stderr
