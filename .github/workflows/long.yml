@@ -44,7 +44,7 @@ jobs:
         run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates curl git zstd
       - uses: actions/checkout@v4
         with:
-          # The storms and the lives of sites build earlier releases from the history.
+          # The storms and the tests of compatibility build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Fetch the source of OpenPBS

@@ -144,7 +144,8 @@ def private(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tu
     loop.call_soon_threadsafe(listener.close)
 
 
-@pytest.mark.parametrize("is_new", [True, False], ids=["new", "used before, private authority"])
+@pytest.mark.parametrize("is_new", [pytest.param(True, marks=pytest.mark.long), False],
+                         ids=["new", "used before, private authority"])
 @pytest.mark.parametrize("client", [*COMMANDS, *PROGRAMS])
 def test_a_turn_with_a_tool(client: str, is_new: bool, private: tuple[str, pathlib.Path], mesh: Mesh,
                             server: StrictServer, installed: pathlib.Path, tmp_path: pathlib.Path,

@@ -2,6 +2,8 @@
 
 import datetime
 
+import pytest
+
 from testkit.rigs.job_sites import SECONDS, Federation, Traffic, model
 
 
@@ -10,6 +12,7 @@ def site(label, *, seconds=10, servers=None, **start):
                   start={"expectedSeconds": seconds, **start})]
 
 
+@pytest.mark.long
 def test_a_rush_at_one_site_starts_a_server_at_another_which_is_released_afterwards(slurm, tmp_path, record_property):
     budget = 0.5
     with Federation(tmp_path, slurm.environment, site("a", servers={"min": 1}), site("b", nodeHoursPerDay=budget),

@@ -3,10 +3,13 @@
 import datetime
 import zoneinfo
 
+import pytest
+
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import SECONDS, Sites, Traffic, model
 
 
+@pytest.mark.long
 def test_one_server_becomes_three_under_threefold_load_and_one_again(slurm, tmp_path, record_property):
     with Sites(tmp_path, [model(servers={"max": 4})], slurm.environment) as sites:
         traffic = Traffic(sites.entry)

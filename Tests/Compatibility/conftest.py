@@ -25,6 +25,8 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_itemcollected(item: pytest.Function) -> None:
     if "released_programs" in item.fixturenames:
         item.add_marker(pytest.mark.releases)
+    if item.get_closest_marker("slow_per_release") and item.callspec.params["release"] in releases.RELEASES[1:-1]:
+        item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:

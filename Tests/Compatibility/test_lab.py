@@ -9,6 +9,7 @@ from testkit.processes import wait_for
 from testkit.rigs.lab import SECONDS, Lab, stand_in_ollama
 
 
+@pytest.mark.slow_per_release
 @pytest.mark.timeout(300)
 def test_a_person_uses_the_models_of_a_release(tmp_path, released, release):
     with Lab(tmp_path) as lab, stand_in_ollama(lab, "smol"):

@@ -100,6 +100,7 @@ def members(tmp_path: pathlib.Path) -> Iterator[list[Member]]:
         stub.close()
 
 
+@pytest.mark.slow_per_release
 @pytest.mark.parametrize("order", [["alpha", "beta", "gamma"], ["beta", "gamma", "alpha"]],
                          ids=["entry-first", "servers-first"])
 def test_upgrade_under_load(released: pathlib.Path, members: list[Member], order: list[str]):

@@ -39,6 +39,11 @@ LONGEST_FILES = [f"test_{name}.py" for name in """
     provenance blocks variants vouching browser_calls tutorials""".split()]
 
 
+def asks_real_model_at_its_own_site(item: pytest.Function) -> bool:
+    """Each answer takes seconds of a processor. The same test at alpha has the same server, and a hop besides."""
+    return {"real_mesh", "site"} <= set(item.fixturenames) and item.callspec.params["site"] != "alpha"
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     places = {name: place for place, name in enumerate(LONGEST_FILES)}
@@ -47,6 +52,8 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
         if f"{item.path.name}::{item.originalname}" in first_level:
             item.add_marker("first_level")
+        if asks_real_model_at_its_own_site(item):
+            item.add_marker("long")
 
 
 class RealServers:

@@ -58,6 +58,7 @@ def test_langchain(chain):
     assert isinstance(chain.with_structured_output(Place).invoke(QUESTION), Place)
 
 
+@pytest.mark.long
 def test_a_batch(real_mesh: Mesh):
     client = real_mesh.client(real_mesh.node("alpha"))
     body = {"model": REAL_MODEL, "messages": [{"role": "user", "content": QUESTION}], "temperature": 0, "max_tokens": 20}

@@ -97,7 +97,8 @@ def test_the_serving_node_s_server_is_killed(fragile: Mesh):
     assert_whole(stream(fragile, "pair", max_tokens=60, when={9: kill_busy_backend(fragile)}), unbroken)
 
 
-@pytest.mark.parametrize("count", [21, 22, 23])
+@pytest.mark.parametrize("count", [21, pytest.param(22, marks=pytest.mark.long),
+                                   pytest.param(23, marks=pytest.mark.long)])
 def test_a_real_model_goes_on(start_mesh, real_servers: RealServers, count: int):
     """To read a text gives other roundings than to write it: asked is what the model has no two minds about at any token."""
     first_port, second_port = real_servers.ports

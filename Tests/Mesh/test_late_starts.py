@@ -106,6 +106,7 @@ def check_server_that_freezes_while_it_drains(folder):
     assert_stays_late([message for message in messages if "waits for the GPUs of frozen" in message])
 
 
+@pytest.mark.long
 @pytest.mark.timeout(480)
 def test_long_waits_are_reported_and_stuck_servers_make_room(tmp_path_factory):
     with concurrent.futures.ThreadPoolExecutor() as pool:

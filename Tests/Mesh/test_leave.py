@@ -114,6 +114,7 @@ def test_running_requests_are_finished_and_new_ones_answered_meanwhile(labs, is_
         assert TOLD in leaving.result()
 
 
+@pytest.mark.long
 def test_nobody_dials_a_site_that_has_left(labs):
     host, guest, third = labs
     guest.join(host, "--offer-models")
@@ -144,6 +145,7 @@ def test_nobody_dials_a_site_that_has_left(labs):
             former_port.accept()
 
 
+@pytest.mark.long
 def test_the_others_are_told_later_and_an_old_notice_harms_no_new_membership(labs):
     host, guest, _ = labs
     guest.join(host)
@@ -171,6 +173,7 @@ def test_the_others_are_told_later_and_an_old_notice_harms_no_new_membership(lab
     guest.use_model_of(host)
 
 
+@pytest.mark.long
 def test_a_node_that_was_revoked_while_down_says_so_and_is_missed_nowhere(labs):
     host, guest, _ = labs
     guest.join(host, "--offer-models")
@@ -190,6 +193,7 @@ def test_a_node_that_was_revoked_while_down_says_so_and_is_missed_nowhere(labs):
     await_no_findings(host)
 
 
+@pytest.mark.long
 def test_the_last_authority_is_warned_first(labs):
     host, guest, _ = labs
     guest.join(host)
@@ -208,6 +212,7 @@ def test_the_last_authority_is_warned_first(labs):
     guest.use_model_of(host)
 
 
+@pytest.mark.long
 def test_a_site_stays_until_its_last_node_has_left(labs):
     """These nodes were set up by `join`, and have no federation to return to."""
     host, _, facility = labs
@@ -227,6 +232,7 @@ def test_a_site_stays_until_its_last_node_has_left(labs):
 
 
 # It starts a node for each write. Each of these steps has its own time limit.
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("has_own_federation", [True, False])
 def test_a_kill_at_any_write_leaves_a_node_that_starts(labs, tmp_path, has_own_federation):

@@ -50,6 +50,7 @@ def shared(tmp_path_factory):
         yield lab
 
 
+@pytest.mark.long
 @pytest.mark.skipif(CHROMIUM is None, reason="there is no chromium")
 @pytest.mark.timeout(300)
 def test_from_two_commands_to_a_federation(lab):

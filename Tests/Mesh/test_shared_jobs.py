@@ -75,6 +75,7 @@ def test_an_idle_model_makes_room_first_and_a_busy_one_is_never_cut(tmp_path):
         assert held.result().startswith("busy hold") and large.result() == "large Hello."
 
 
+@pytest.mark.long
 def test_users_of_more_models_than_fit_take_turns_without_a_failure(tmp_path):
     sizes = {"a": 1, "b": 1, "c": 0.5, "large": 2}
     with SharedSites(tmp_path, [tenant(tmp_path, name, gpus) for name, gpus in sizes.items()]) as sites:
@@ -230,6 +231,7 @@ def test_a_successor_brings_the_models_up_before_it_takes_over(tmp_path, pbs):  
 
 
 # The planner's own waits take most of the default time limit.
+@pytest.mark.long
 @pytest.mark.timeout(6 * SECONDS)
 def test_swapping_brings_a_second_job_which_goes_when_its_model_idles(tmp_path, pbs):  # noqa: F811
     models = [tenant(tmp_path, name, start={"idleSeconds": 5}) for name in "abc"]

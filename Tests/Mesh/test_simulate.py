@@ -98,6 +98,7 @@ def test_the_script_goes_on_after_a_failure_and_names_it(tmp_path: pathlib.Path)
     assert failed_range in script("topology/routing/a-third-dies.json5", program=program).stderr
 
 
+@pytest.mark.long
 def test_the_parts_of_the_long_run_have_all_its_work_once(tmp_path: pathlib.Path):
     program = tmp_path / "meshnode"
     program.write_text("#!/bin/sh\n")

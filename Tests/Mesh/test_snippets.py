@@ -36,6 +36,9 @@ ABILITIES = {
     "reasoning": ("chat/completions", "reasoning_effort"),
     "logprobs": ("chat/completions", "logprobs"),
 }
+#: A request of JSON, one that sends a file, and one that gets a file.
+SAMPLE_ABILITIES = ["chat", "transcription", "speech"]
+CLIENTS = ["curl", "openai", "notebook", "r"]
 SHOWN = "from the stand-in"
 
 
@@ -88,16 +91,17 @@ def commands(client, steps, folder):
     return ["sh", "-ec", steps[2].replace("python3", sys.executable)], ""
 
 
-@pytest.mark.parametrize(
-    "client",
-    [
-        "curl",
-        "openai",
-        "notebook",
-        pytest.param("r", marks=pytest.mark.skipif(shutil.which("Rscript") is None, reason="there is no R")),
-    ],
-)
-@pytest.mark.parametrize("ability", ABILITIES)
+def case(client, ability):
+    """All clients but curl take seconds to start, so most of their cases are long."""
+    marks = []
+    if client != "curl" and ability not in SAMPLE_ABILITIES:
+        marks.append(pytest.mark.long)
+    if client == "r":
+        marks.append(pytest.mark.skipif(shutil.which("Rscript") is None, reason="there is no R"))
+    return pytest.param(client, ability, marks=marks)
+
+
+@pytest.mark.parametrize("client, ability", [case(client, ability) for client in CLIENTS for ability in ABILITIES])
 def test_they_run_as_printed(node, tmp_path, client, ability):
     setup = node.client.get("/page/setup", params={"model": "$m;#", "ability": ability, "dataClass": "phi"}).json()
     assert setup["abilities"] == list(ABILITIES)

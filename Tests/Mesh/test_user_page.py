@@ -438,6 +438,7 @@ def test_a_batch_from_its_mistakes_to_its_results(user: Visitor, tmp_path: pathl
     assert sorted(json.loads(line)["custom_id"] for line in results) == [f"q{number}" for number in range(5)]
 
 
+@pytest.mark.long
 def test_a_batch_of_200_megabytes_and_one_too_large(user: Visitor, tmp_path: pathlib.Path):
     path = write_batch(tmp_path / "large.jsonl", 20_000, "word " * 1970, name="slow")
     assert 200e6 < path.stat().st_size < 200 << 20
@@ -476,8 +477,15 @@ def test_by_keyboard_alone(user: Visitor):
     assert "OpenAI(" in user.wait("navigator.clipboard.readText()")
 
 
-@pytest.mark.parametrize("scheme", ["light", "dark"])
-@pytest.mark.parametrize("width", [1400, 420])
+@pytest.mark.parametrize(
+    "width, scheme",
+    [
+        (1400, "light"),
+        (420, "dark"),
+        pytest.param(1400, "dark", marks=pytest.mark.long),
+        pytest.param(420, "light", marks=pytest.mark.long),
+    ],
+)
 def test_every_page_fits_and_keeps_nobody_out(
     guest: Visitor, node: Node, tmp_path: pathlib.Path, width: int, scheme: str
 ):

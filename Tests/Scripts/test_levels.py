@@ -130,11 +130,12 @@ def test_all_draws_new_cells_and_says_how_to_repeat_them(project: Checkout):
 
 
 @pytest.mark.parametrize(("level", "expected"), [
-    ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long", "check-globus -m not long",
+    ("--all", ["released-program ce80511", "budgets --program", "check-slurm -m not long",
                "simulate --program", "storm --seed", "docs \n", "lint \n", "Tests/Functions", "Tests/Storm",
                "Tests/Scripts", "Tests/Mesh -m not long", "Tests/Compatibility -n 3 --dist loadfile -m not long",
-               "check-clients \n", "check-openid \n", "check-tarball \n"]),
-    ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus -m long",
+               "check-clients -m not long", "check-tarball \n"]),
+    ("--long", ["storm --storms", "storm --seconds", "fuzz", "check-slurm -m long", "check-globus \n",
+                "check-clients -m long", "check-openid \n",
                 "check-slurm -k six_real_models", "check-pbs -k six_real_models", "check-pbs -k not six_real_models",
                 "check-vllm --all -k test_turns.py", "check-vllm --all -k not test_turns.py", "growth --program",
                 "Tests/Mesh -m long", "Tests/Mesh/test_ways_and_rules.py\n", "Tests/Compatibility -n 2 -m long",

@@ -40,7 +40,7 @@ run_steps() { # argument of pytest...
 
     # These need no program, so they run beside its build.
     install_suite_needs soffice r-httr
-    in_jobs real-programs part "real programs" prepare_checks clients openid globus slurm
+    in_jobs real-programs part "real programs" prepare_checks clients slurm
     in_jobs meshes part "optional programs" prepare_optional_programs
     in_jobs sources part "lint" scripts/lint
     in_jobs sources part "function tests" run_pytest Tests/Functions
@@ -54,16 +54,13 @@ run_steps() { # argument of pytest...
 
     in_jobs release begin "simulations" when_idle scripts/simulate --program "$MESHNODE"
     in_jobs meshes part "mesh tests" run_mesh_tests 5 Tests/Mesh -m "not long" "$@"
-    # These mostly wait, each in a network of its own.
+    # These tests mostly wait, in a network of their own.
     in_jobs real-programs begin "real Slurm" scripts/check-slurm -m "not long"
-    in_jobs real-programs begin "real Globus agent" scripts/check-globus -m "not long"
     in_jobs release part "compatibility tests" run_pytest Tests/Compatibility -n 3 --dist loadfile -m "not long"
-    in_jobs real-programs part "real OpenID providers" scripts/check-openid
     in_jobs release part "budgets" Benchmarks/budgets --program "$MESHNODE"
     in_jobs release begin "storm" scripts/storm --seed 1
-    in_jobs real-programs part "real clients" scripts/check-clients
+    in_jobs real-programs part "real clients" scripts/check-clients -m "not long"
     in_jobs release finish "storm"
-    in_jobs real-programs finish "real Globus agent"
     in_jobs real-programs finish "real Slurm"
     in_jobs release finish "simulations"
     # It links the program again, so nothing may run that any more.

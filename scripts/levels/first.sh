@@ -39,5 +39,5 @@ print_level_left_out() { # [argument of pytest...]
         say "  the mesh tests that these arguments do not select: $*"
     fi
     say "  the unit tests that simulate for long"
-    say "  scripts/test --all: all of these, the linters, the tests of functions, scripts and compatibility, simulations, a storm, the release program and its budgets, real Slurm, Globus agent, clients and OpenID providers"
+    say "  scripts/test --all: all of these, the linters, the tests of functions, scripts and compatibility, simulations, a storm, the release program and its budgets, real Slurm and clients"
 }

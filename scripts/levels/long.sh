@@ -2,8 +2,8 @@
 # The level --long of scripts/test, which reads this file. Each part runs alone, and takes under an hour on two cores.
 
 list_parts() {
-    printf '%s\n' turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm \
-        storms-1 storms-2 long-storm lives ways-and-rules large-table growth fuzzing
+    printf '%s\n' turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm clients openid \
+        storms-1 storms-2 long-storm compatibility meshes ways-and-rules growth fuzzing
     simulations=$(scripts/simulate --long --list-parts) || return
     printf '%s\n' "$simulations" | sed 's/^/simulate-/'
 }
@@ -21,10 +21,11 @@ prepare_part() { # name
     turns-on-slurm) scripts/check-slurm --prepare && scripts/check-vllm --prepare --all ;;
     turns-on-pbs) [ -z "${OPENPBS:-}" ] || { scripts/check-pbs --prepare && scripts/check-vllm --prepare --all; } ;;
     turns-on-one-machine | vllm) scripts/check-vllm --prepare --all ;;
-    globus) scripts/check-globus --prepare ;;
+    globus | clients | openid) "scripts/check-$1" --prepare ;;
     slurm) scripts/check-slurm --prepare && scripts/check-vllm --prepare && prepare_releases ;;
     pbs) [ -z "${OPENPBS:-}" ] || { scripts/check-pbs --prepare && prepare_releases; } ;;
-    lives) prepare_releases ;;
+    compatibility) prepare_releases ;;
+    meshes) require chromium r-httr && scripts/real-llm prepare ;;
     esac
 }
 
@@ -33,16 +34,17 @@ run_part() { # name
     turns-on-slurm) scripts/check-slurm -k six_real_models ;;
     turns-on-pbs) check_pbs -k six_real_models ;;
     turns-on-one-machine) scripts/check-vllm --all -k test_turns.py ;;
-    globus) scripts/check-globus -m long ;;
+    globus | openid) "scripts/check-$1" ;;
+    clients) scripts/check-clients -m long ;;
     slurm) scripts/check-slurm -m long -k "not six_real_models" ;;
     pbs) check_pbs -k "not six_real_models" ;;
     vllm) scripts/check-vllm --all -k "not test_turns.py" ;;
     storms-1 | storms-2) run_storms --storms 10 ;;
     # Long enough to show what keeps growing.
     long-storm) run_storms --seconds 900 ;;
-    lives) run_pytest Tests/Compatibility -n 2 -m long ;;
+    compatibility) run_pytest Tests/Compatibility -n 2 -m long ;;
+    meshes) run_mesh_tests 3 Tests/Mesh -m long ;;
     ways-and-rules) run_pytest Tests/Mesh/test_ways_and_rules.py ;;
-    large-table) run_pytest Tests/Mesh -m long ;;
     growth) Benchmarks/growth --program "$MESHNODE" --size 300 ;;
     fuzzing) scripts/fuzz --seconds 300 ;;
     simulate-*) scripts/simulate --program "$MESHNODE" --all --long --part "${1#simulate-}" ;;
