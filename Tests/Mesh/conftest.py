@@ -14,6 +14,8 @@ pytest_plugins = ["testkit.isolation"]
 
 REAL_MODEL = "smollm2-135m-instruct"
 REAL_START_SECONDS = 90
+# On a busy machine, the real model takes half a second for a token.
+REAL_ANSWER_SECONDS = 100
 SITES = ["alpha", "beta", "gamma"]
 
 
@@ -108,6 +110,7 @@ def real_mesh(tmp_path_factory: pytest.TempPathFactory, real_servers: RealServer
     folder = tmp_path_factory.mktemp("real")
     first, second = real_servers.ports
     with Mesh(write_topology("real.json5", folder, FIRST_PORT=first, SECOND_PORT=second), folder) as running:
+        running.answer_seconds = REAL_ANSWER_SECONDS
         yield running
 
 

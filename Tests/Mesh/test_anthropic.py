@@ -8,7 +8,7 @@ import pytest
 from conftest import REAL_MODEL
 
 from testkit.inference.stub import CHAT_MODEL, USAGE
-from testkit.rigs.harness import REQUEST_SECONDS, Mesh, Node
+from testkit.rigs.harness import Mesh, Node
 
 SIMULATED = "common"
 MESSAGES = [{"role": "user", "content": "Hello."}]
@@ -17,7 +17,7 @@ WEATHER = {"name": "weather", "description": "The weather at a place.",
 
 
 def client(mesh: Mesh, node: Node, kind: type = anthropic.Anthropic, **options: object):
-    return kind(base_url=node.api, max_retries=0, timeout=REQUEST_SECONDS, **(options or {"api_key": mesh.tokens["user"]}))
+    return kind(base_url=node.api, max_retries=0, timeout=mesh.answer_seconds, **(options or {"api_key": mesh.tokens["user"]}))
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from conftest import REAL_MODEL
 
 from testkit.processes import wait_for
-from testkit.rigs.harness import REQUEST_SECONDS, Mesh
+from testkit.rigs.harness import Mesh
 
 QUESTION = "Name the capital of France."
 
@@ -26,7 +26,7 @@ def chain(real_mesh: Mesh, site: str):
 
     return ChatOpenAI(
         model=REAL_MODEL, base_url=f"{real_mesh.node(site).api}/v1", api_key=real_mesh.tokens["user"], temperature=0,
-        max_tokens=60, timeout=REQUEST_SECONDS, max_retries=0)
+        max_tokens=60, timeout=real_mesh.answer_seconds, max_retries=0)
 
 
 def test_a_typed_answer(real_mesh: Mesh, site: str):
@@ -40,7 +40,7 @@ def test_many_at_once(real_mesh: Mesh):
     async def ask() -> list[str]:
         node = real_mesh.node("alpha")
         async with openai.AsyncOpenAI(
-                base_url=f"{node.api}/v1", api_key=real_mesh.tokens["user"], timeout=REQUEST_SECONDS, max_retries=0) as client:
+                base_url=f"{node.api}/v1", api_key=real_mesh.tokens["user"], timeout=real_mesh.answer_seconds, max_retries=0) as client:
             async def one() -> str:
                 stream = await client.chat.completions.create(
                     model=REAL_MODEL, messages=[{"role": "user", "content": QUESTION}], temperature=0, max_tokens=20, stream=True)

@@ -66,6 +66,9 @@ def ended(process: subprocess.CompletedProcess) -> subprocess.CompletedProcess:
 class Mesh:
     """A running `meshnode up`. Use as a context manager: the end checks that no process is left."""
 
+    #: How long `client` and `post` wait for an answer.
+    answer_seconds: float = REQUEST_SECONDS
+
     def __init__(self, topology: pathlib.Path, folder: pathlib.Path, environment: dict[str, str] | None = None,
                  restarts: bool = False, ready_seconds: float = READY_SECONDS):
         self.topology = topology
@@ -136,7 +139,8 @@ class Mesh:
         import openai
 
         return openai.OpenAI(
-            base_url=f"{node.api}/v1", api_key=token or self.tokens["user"], max_retries=0, timeout=REQUEST_SECONDS)
+            base_url=f"{node.api}/v1", api_key=token or self.tokens["user"], max_retries=0,
+            timeout=self.answer_seconds)
 
     def headers(self, role: str | None) -> dict[str, str]:
         return {"Authorization": f"Bearer {self.tokens[role]}"} if role else {}
@@ -147,7 +151,8 @@ class Mesh:
     def post(self, node: Node, path: str, role: str | None = "user", headers: dict | None = None,
              **body: object) -> httpx.Response:
         return httpx.post(
-            f"{node.api}{path}", headers={**self.headers(role), **(headers or {})}, timeout=REQUEST_SECONDS, **body)
+            f"{node.api}{path}", headers={**self.headers(role), **(headers or {})}, timeout=self.answer_seconds,
+            **body)
 
     def chat(self, node: Node, model: str, headers: dict | None = None, **fields: object) -> httpx.Response:
         body = {"model": model, "messages": [{"role": "user", "content": "Hello."}], "max_tokens": 8, **fields}
