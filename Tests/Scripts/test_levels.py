@@ -32,6 +32,7 @@ def project(checkout: Checkout) -> Checkout:
     for path in ("Tests/testkit/requirements.txt", ".build-venv/installed", "Tests/Compatibility/ce80511/api.txt"):
         checkout.write(path, "")
     checkout.write("Tests/Mesh/first_level.txt", FIRST_LEVEL_LIST.read_text())
+    checkout.write(checkout.stand_ins / "calls", "")
     shutil.copytree(ROOT / ".ci", checkout.root / ".ci")
     return checkout
 
@@ -65,7 +66,7 @@ def test_the_first_level_runs_the_listed_meshes_and_ends_with_what_it_left_out(p
     assert calls(project).splitlines() == ["fips-provider prepare", mesh_call(project)]
     assert [line.split(":")[0].strip() for line in left_out(output).splitlines()] == [
         "[2] test_x.py", "the mesh tests that Tests/Mesh/first_level.txt does not name",
-        "the unit tests that simulate for long", "scripts/test --all", "scripts/test --long"]
+        "scripts/test --all", "scripts/test --long"]
 
 
 def test_the_first_level_builds_as_the_demo_does(project: Checkout):
@@ -78,10 +79,12 @@ def test_the_first_level_builds_as_the_demo_does(project: Checkout):
     assert run.startswith("test --skip-build ") and run.endswith(options)
 
 
-def test_all_runs_the_unit_tests_that_the_first_level_skips(project: Checkout):
+def test_long_runs_the_unit_tests_that_the_other_levels_skip(project: Checkout):
     project.run("scripts/test")
     project.run("scripts/test", "--all")
-    assert [" --skip " in call for call in project.builds() if call.startswith("test ")] == [True, False]
+    project.run("scripts/test", "--long", "unit-tests")
+    runs = [call for call in project.builds() if call.startswith("test ")]
+    assert [(" --skip " in call, "-Onone" in call) for call in runs] == [(True, True), (True, True), (False, False)]
 
 
 def test_the_first_level_installs_nothing_of_a_higher_one(project: Checkout):
@@ -174,6 +177,7 @@ def test_a_workflow_has_a_job_for_each_listed_name(project: Checkout, workflow: 
 
 @pytest.mark.parametrize(("arguments", "expected"), [
     (["--long", "fuzzing"], ["fuzz"]),
+    (["--long", "unit-tests"], ["build", "test"]),
     (["--long", "simulate-long/idle", "growth"], ["simulate", "growth", "build"]),
     (["--long", "globus"], ["check-globus", "check-globus", "build"]),
     (["--all", "--job", "sources"], ["lint", "python", "python", "python", "build", "test"])])

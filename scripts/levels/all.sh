@@ -14,13 +14,8 @@ in_jobs() { # jobs command...
     "$@"
 }
 
-# A build whose modules can be tested from within. Package.swift says which are optimized. Debug information takes long to make, and a
-# backtrace names its functions without it.
-for_unit_tests() ( # command...
-    export MESHNODE_BUILD_FOR_TESTS=units
-    "$@" -c release --scratch-path .build-test -debug-info-format none \
-        -Xswiftc -enable-testing -Xswiftc -warnings-as-errors -Xswiftc -num-threads -Xswiftc 2
-)
+# The build of `for_unit_tests` without optimization, which takes a third less time.
+for_quick_unit_tests() { for_unit_tests "$@" -Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo; }
 
 # The compiler takes about 8 % less time with this allocator. Never run the program with it: its users have that of the C library.
 with_jemalloc() ( # command...
@@ -36,7 +31,7 @@ run_steps() { # argument of pytest...
     export MESHNODE="$PWD/.build/release/meshnode"
     require jemalloc
     in_jobs "$jobs_with_program" begin "build" with_jemalloc build_release meshnode
-    in_jobs sources begin "build tests" when_idle with_jemalloc for_unit_tests swift_build --build-tests
+    in_jobs sources begin "build tests" when_idle with_jemalloc for_quick_unit_tests swift_build --build-tests
 
     # These need no program, so they run beside its build.
     install_suite_needs soffice r-httr
@@ -65,7 +60,7 @@ run_steps() { # argument of pytest...
     in_jobs release finish "simulations"
     # It links the program again, so nothing may run that any more.
     in_jobs release begin "tarball" scripts/check-tarball
-    in_jobs sources run_unit_tests for_unit_tests
+    in_jobs sources run_quick_unit_tests for_quick_unit_tests
     in_jobs release finish "tarball"
 }
 

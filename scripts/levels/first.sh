@@ -1,11 +1,6 @@
 # shellcheck shell=sh
 # The first level of scripts/test, which reads this file. It shares the build of scripts/demo.
 
-# Unit tests that simulate for long, as a pattern for `swift test --skip`. Without optimization they would take many minutes.
-slow_unit_tests='^SimulationTests\.|\.ShippedStudyTests/'
-slow_unit_tests="$slow_unit_tests"'|^GossipTests\.(Chaos|Convergence|Failure|Quota|QuotaLending|QuotaProperty)Tests/'
-slow_unit_tests="$slow_unit_tests"'|^ScalingTests\.(FaultyGPU|Lending|Planner|SlowLoad)Tests/'
-
 # Prints the tests of Tests/Mesh/first_level.txt, as arguments for pytest. It then collects no other file.
 listed_mesh_tests() { sed -n 's|^  *test_|Tests/Mesh/test_|p' Tests/Mesh/first_level.txt | LC_ALL=C sort -u; }
 
@@ -29,7 +24,7 @@ run_level() { # [argument of pytest...]
     # Not `when_idle`: on a busy machine it would never end.
     begin "build tests" unoptimized swift_build --build-tests
     part "mesh tests" run_mesh_tests 3 "$@"
-    run_unit_tests unoptimized --skip "$slow_unit_tests"
+    run_quick_unit_tests unoptimized
 }
 
 print_level_left_out() { # [argument of pytest...]
@@ -38,6 +33,5 @@ print_level_left_out() { # [argument of pytest...]
     else
         say "  the mesh tests that these arguments do not select: $*"
     fi
-    say "  the unit tests that simulate for long"
     say "  scripts/test --all: all of these, the linters, the tests of functions, scripts and compatibility, simulations, a storm, the release program and its budgets, real Slurm and clients"
 }

@@ -2,7 +2,7 @@
 # The level --long of scripts/test, which reads this file. Each part runs alone, and takes under an hour on two cores.
 
 list_parts() {
-    printf '%s\n' turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm clients openid \
+    printf '%s\n' unit-tests turns-on-slurm turns-on-pbs turns-on-one-machine globus slurm pbs vllm clients openid \
         storms-1 storms-2 long-storm compatibility meshes ways-and-rules growth fuzzing
     simulations=$(scripts/simulate --long --list-parts) || return
     printf '%s\n' "$simulations" | sed 's/^/simulate-/'
@@ -31,6 +31,7 @@ prepare_part() { # name
 
 run_part() { # name
     case $1 in
+    unit-tests) for_unit_tests swift_build --build-tests && swift_test for_unit_tests ;;
     turns-on-slurm) scripts/check-slurm -k six_real_models ;;
     turns-on-pbs) check_pbs -k six_real_models ;;
     turns-on-one-machine) scripts/check-vllm --all -k test_turns.py ;;
@@ -52,10 +53,13 @@ run_part() { # name
     esac
 }
 
+# The unit tests and the fuzzers have builds of their own.
+uses_release() { printf '%s\n' "$@" | grep -qvxE 'unit-tests|fuzzing'; } # name...
+
 uses_pytest() { # name...
     for candidate in "$@"; do
         case $candidate in
-        storms-* | long-storm | growth | fuzzing | simulate-*) ;;
+        unit-tests | storms-* | long-storm | growth | fuzzing | simulate-*) ;;
         *) return 0 ;;
         esac
     done
@@ -74,13 +78,12 @@ run_level() { # --list | [name...]
     start_run
 
     export MESHNODE="$PWD/.build/release/meshnode"
-    # The fuzzers have a build of their own.
-    [ "$*" = fuzzing ] || begin "build" build_release meshnode
+    if uses_release "$@"; then begin "build" build_release meshnode; fi
     if uses_pytest "$@"; then install_test_needs xz; fi
     for chosen in "$@"; do
         if uses_pytest "$chosen"; then part "prepare $chosen" prepare_part "$chosen"; fi
     done
-    [ "$*" = fuzzing ] || finish "build"
+    if uses_release "$@"; then finish "build"; fi
     require_parts "build"
 
     for chosen in "$@"; do
