@@ -9,8 +9,6 @@ from facility import MODEL, SECONDS, Facility, described
 from testkit.processes import wait_for
 from testkit.rigs.job_sites import Traffic
 
-pytestmark = pytest.mark.long
-
 #: A job takes tasks for 60 s, and asks for its successor after 15 s.
 SHORT_JOBS = {"drain_period: 39600": "drain_period: 60", "+ 37800": "+ 15"}
 

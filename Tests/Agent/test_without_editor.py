@@ -3,15 +3,12 @@
 import json
 import re
 
-import pytest
 from facility import SECONDS, Facility
 
 from testkit.processes import wait_for
 from testkit.rigs.harness import ROOT, run
 from testkit.rigs.job_sites import Node
 from testkit.stand_ins.model_hub import model_files, write_model
-
-pytestmark = pytest.mark.long
 
 
 class Operator:
