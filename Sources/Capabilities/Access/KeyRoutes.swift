@@ -175,6 +175,7 @@ extension AccessCapability {
             let hint = isUser ? "; that is a user, whose keys all end with meshnode users remove" : ""
             throw APIError(404, code: "key_not_found", "you have no key \(name.prefix(64)) here\(hint)")
         }
+        for worker in workers { worker.spawn { await meshState.endQueuedRequests(ofKey: id, on: $0) } }
         audit.record(
             .operator, actor: caller.user.identity.auditName, subject: "key \(key.id)",
             detail: "revoked, of \(key.owner.current.user.identity.username)")

@@ -98,6 +98,12 @@ package final class BackendsCapability: Capability {
                 guard let problem = model.driver?.server.problem else { continue }
                 health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
             }
+            for model in self.meshState.localModels {
+                guard case .tasks(let backend as GlobusBackend) = model.backend, let problem = backend.callbackProblem else {
+                    continue
+                }
+                health.add(NodeHealth.JobProblem(model: model.id, what: problem.what, advice: problem.advice))
+            }
             for problem in self.outdatedFunctions?.problems ?? [] { health.add(problem) }
         }
         registry.readinessChecks.append {

@@ -214,6 +214,8 @@ extension ModelConfiguration {
     fileprivate func gateSettings(_ configuration: NodeConfiguration) -> Gate.Settings {
         var settings = Gate.Settings(
             admission, configuration.limits, measures: backend.kind == .openai || backend.kind == .job)
+        // Somebody else's service reads the prompts of all its customers side by side.
+        if case .openAI(let server) = backend, server.isHosted { settings.paces = false }
         settings.isLending = start?.sites.isEmpty == false
         return settings
     }
@@ -245,11 +247,14 @@ extension Gate.Settings {
     /// - Parameter measures: whether responses come directly from a server, so that the time to first token reflects its load.
     package init(_ admission: AdmissionConfiguration, _ limits: LimitConfiguration, measures: Bool = false) {
         self.init()
-        queueLimit = admission.queueRequests ?? limits.queueRequests
-        queueNanoseconds = nanoseconds(admission.queueSeconds ?? limits.queueSeconds)
+        queueLimit = admission.queueRequests ?? limits.queueCapacity
+        queueNanoseconds = (admission.queueSeconds ?? limits.queueSeconds).map { nanoseconds($0) }
         batchShare = admission.batchShare ?? batchShare
         (reserve, weights) = (admission.reserve, admission.weights)
         mostSlots = admission.mostSlots ?? mostSlots
+        mostSlotsByMemory = admission.mostSlots ?? mostSlotsByMemory
+        let allowsQueue = queueLimit > 0 && queueNanoseconds != 0
+        paces = measures && allowsQueue && admission.feedback != false
         switch admission.feedback {
         case true?: feedback = .on
         case false?: feedback = .off

@@ -91,7 +91,7 @@ package enum StatusCommand {
                     site.site, nodes.listed, Set(site.nodes.compactMap(\.version)).sorted().joined(separator: ", "),
                     site.site == mesh.responder.site ? "here" : short(roundTrip, unit: " ms"),
                     "\(load.running)/\(load.slots)",
-                    "\(load.waiting)",
+                    waitingText(load.waiting, cause: load.waitCause),
                 ], [1: worst])
         }
         return table.text(palette) + more(mesh.sites.count - maxRows, "meshnode peers")

@@ -1,5 +1,6 @@
 import APITypes
 import Base
+import Gossip
 import OperatingSystem
 
 /// The problems in a federation as one node sees them, worst first.
@@ -29,6 +30,8 @@ package struct MeshFindings {
     private static let slowSubmissionSeconds = 30.0
     /// A healthy disk writes this many entries within seconds.
     private static let maxQueuedEntries = 1000
+    /// A few requests wait for a moment wherever several arrive together.
+    private static let maxBriefQueue = 16
 
     package var all: [Finding] {
         let findings =
@@ -307,14 +310,22 @@ extension MeshFindings {
             if total.failures > explained {
                 let slots = sites.contains { $0.contains(":") } ? nil : load.slots
                 findings.append(failedRequests(total, unexplained: total.failures - explained, slots: slots))
-            } else if load.waiting > 0, load.running >= load.slots {
-                findings.append(
-                    .warn("model", "\(model.id) is full: \(load.waiting) queued", "add sites, or slots at one")
-                        .about(model: model.id))
+            } else if let finding = longQueue(of: model.id, load) {
+                findings.append(finding.about(model: model.id))
             }
             if sites.count == 1 { findings += lastSite(model, usable[0].site) }
         }
         return findings + Dictionary(grouping: failing) { $0.site ?? "" }.sorted { $0.key < $1.key }.map(failingSite)
+    }
+
+    private func longQueue(of model: String, _ load: ModelLoads) -> Finding? {
+        if load.waiting > 0, load.running >= load.slots {
+            return .warn("model", "\(model) is full: \(load.waiting) queued", WaitCause.slots.advice)
+        }
+        guard load.waiting > Self.maxBriefQueue, let cause = load.waitCause.flatMap(WaitCause.init),
+            let advice = cause.advice
+        else { return nil }
+        return .warn("model", "\(model) is busy: \(load.waiting) requests wait \(cause.phrase)", advice)
     }
 
     /// Findings for successor models that no site offers, most likely because of a typo.
@@ -379,7 +390,7 @@ extension MeshFindings {
         let isAboutStart = ["asked to start it", "job", "is being started", "the model is"].contains(where: reason.contains)
         if isAboutStart { return "ask that site's operator; meshnode jobs and the log there say more" }
         if reason.hasPrefix("interrupted") { return "a server or its job has ended: the log at that site says why" }
-        return "add slots if it is full; else: meshnode receipts --outcome failed"
+        return "add servers if it is full; else: meshnode receipts --outcome failed"
     }
 
     /// The sites of one model that fail at least 10% of their attempts, and three times as often as the others.

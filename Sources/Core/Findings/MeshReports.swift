@@ -30,6 +30,7 @@ package struct TopologyResponse: Decodable {
         package var slots: Int?
         package var running: Int?
         package var waiting: Int?
+        var waitCause: String?
     }
     package struct Site: Decodable {
         package var site: String
@@ -151,6 +152,8 @@ package struct ModelLoads: Equatable {
     package var slots = 0
     package var running = 0
     package var waiting = 0
+    /// That of the longest queue.
+    package var waitCause: String?
 
     package init(_ models: [TopologyResponse.Model]) {
         let ids = Set(models.map(\.id))
@@ -159,5 +162,6 @@ package struct ModelLoads: Equatable {
             running += model.running ?? 0
             waiting += model.waiting ?? 0
         }
+        waitCause = models.max { $0.waiting ?? 0 < $1.waiting ?? 0 }?.waitCause
     }
 }

@@ -17,7 +17,7 @@ extension ModelLoad {
     public init(from decoder: any Decoder) throws {
         enum Key: CodingKey {
             case id, slots, running, waiting, tokensPerSecond, queueSeconds, timeToFirstTokenSeconds,
-                walltimeRemainingSeconds, servers, work
+                walltimeRemainingSeconds, servers, work, waitCause
         }
         let container = try decoder.container(keyedBy: Key.self)
         func count(_ key: Key) throws -> Int { Bounds.count(try container.decode(Int.self, forKey: key)) }
@@ -32,5 +32,7 @@ extension ModelLoad {
             walltimeRemainingSeconds: try number(.walltimeRemainingSeconds))
         servers = try container.decodeIfPresent(ServerReport.self, forKey: .servers)
         work = try container.decodeIfPresent(WorkReport.self, forKey: .work)
+        // A newer node may know more causes.
+        waitCause = try container.decodeIfPresent(String.self, forKey: .waitCause).flatMap(WaitCause.init)
     }
 }

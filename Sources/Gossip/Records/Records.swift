@@ -301,6 +301,8 @@ public struct ModelLoad: Codable, Sendable, Equatable {
     public var servers: ServerReport?
     /// Nil for a single server whose speed is not measured.
     public var work: WorkReport?
+    /// Nil if no request waits.
+    public var waitCause: WaitCause?
 
     public init(
         id: String, slots: Int, running: Int, waiting: Int, tokensPerSecond: Double? = nil, queueSeconds: Double? = nil,

@@ -201,7 +201,7 @@ extension ForwardTimeouts {
         self.init()
         firstByte = nanoseconds(configuration.timeouts.firstByteSeconds)
         stall = nanoseconds(configuration.timeouts.stallSeconds)
-        queue = nanoseconds(configuration.limits.queueSeconds)
+        if let seconds = configuration.limits.queueSeconds { queue = nanoseconds(seconds) }
         start = nanoseconds(configuration.timeouts.startSeconds)
         streamKeepAlive = nanoseconds(configuration.timeouts.streamKeepAliveSeconds)
     }

@@ -95,6 +95,7 @@ struct FirstByteTimer: Sendable {
             request.attempt.hasOtherServer = true
         }
         if request.attempt.hasOtherServer, request.inFlight.waitsAtHungServer(wait, now: now), mayRetry { throw error }
+        if let deadline = deadlineAfterQueue(wait, of: request, now: now) { return deadline }
         guard
             let deadline = wait.extended(
                 isAlive: isAlive(request), mayRetry: mayRetry, clientDeadline: request.deadline, now: now)
@@ -102,13 +103,32 @@ struct FirstByteTimer: Sendable {
         return deadline
     }
 
+    /// The next deadline while the time in another node's queue explains the silence, which that node limits itself. Otherwise nil.
+    private func deadlineAfterQueue(_ wait: FirstByteWait, of request: InferenceRequest, now: UInt64) -> UInt64? {
+        guard request.attempt.model == nil, now < request.deadline, let peer = target(of: request), peer.state == .running
+        else { return nil }
+        // A request with a slot waits there too while the servers have enough to read. Other answers show that they work.
+        let isAnswering = now < peer.load.answeredAt &+ QueueTime.behindOthers
+        let mayBeQueued = !request.attempt.isAdmitted && (request.inFlight.isQueued || isAnswering)
+        let isPlausible = request.patience == .deadline || now < wait.startedAt &+ QueueTime.behindOwn
+        if mayBeQueued, isPlausible, peer.load.sample().waiting > 0 { request.attempt.queuedUntil = now }
+        guard let queuedUntil = request.attempt.queuedUntil else { return nil }
+        let allowance = min(wait.patientDeadline - min(wait.startedAt, wait.patientDeadline), request.deadline - queuedUntil)
+        let limit = queuedUntil + allowance
+        return now < limit ? min(now &+ FirstByteWait.checkInterval, limit) : nil
+    }
+
+    private func target(of request: InferenceRequest) -> Candidate? {
+        let target = request.inFlight.target
+        return state.view.routes[request.inFlight.model]?.candidates.first { $0.node == target }
+    }
+
     /// Whether the server of the current attempt answers its health checks, as far as this node knows.
     private func isAlive(_ request: InferenceRequest) -> Bool {
         if let model = request.attempt.model {
             return model.lastState == .running && request.inFlight.server?.isDown(for: model) != true
         }
-        let target = request.inFlight.target
-        return state.view.routes[request.inFlight.model]?.candidates.first { $0.node == target }?.state == .running
+        return target(of: request)?.state == .running
     }
 
     /// Records a first-byte timeout and returns its failure.

@@ -39,11 +39,12 @@ final class Forwarder: Sendable {
         request.inFlight.setTarget(to: candidate.node)
         let hadRoom = upstream.link.isFar && candidate.load.sample().free > 0
         candidate.load.recordStart(now: request.loop.now)
-        // The node gives it a slot or refuses it at once.
-        if !queues { request.earlyHead?.didGetSlot() }
+        // A request that may not queue gets a slot or is refused at once.
+        if queues { request.didQueue(in: state) } else { request.earlyHead?.didGetSlot() }
         var call = UpstreamCall(to: upstream, .peer(candidate, queues: queues))
         request.beginWork(at: candidate.load.work)
         defer {
+            request.inFlight.isQueued = false
             request.inFlight.endWork()
             candidate.load.ended(reported: call.isLoadReported)
         }
@@ -206,6 +207,7 @@ final class Forwarder: Sendable {
             request.worker.pool.release(connection, for: request.cancellation)
             return refusal
         }
+        request.inFlight.isQueued = false
         request.earlyHead?.didGetSlot()
         request.inFlight.tap.begin(isEventStream: connection.isEventStream, publicName: call.destination.publicName)
         if request.route == .tasks { request.inFlight.tap.ignoreContent(mayBeJSON: connection.declaresJSON) }
@@ -290,7 +292,7 @@ final class Forwarder: Sendable {
                     continue
                 }
                 // A node says so once a request has its slot.
-                request.earlyHead?.didGetSlot()
+                request.didGetSlotAtPeer()
                 if stopAtContinue { return status }
             } catch { deadline = try timer.extend(wait, of: request, after: error) }
         }

@@ -65,7 +65,10 @@ enum RequestWriter {
             of: request.inFlight.client, isForm: request.route.isForm, to: connection, request.trace, headers, receiver,
             fixed: fixed)
         connection.field("Content-Length", length)
-        let expectsContinue = destination.server == nil && length > expectAbove && !request.attempt.sendsAtOnce
+        let isHeldBack = length > expectAbove && !request.attempt.sendsAtOnce
+        // A request can move only while it is known to wait. A stream gets its `100 Continue` without asking.
+        let asksForSlot = request.attempt.movableWait != nil && !request.isStream
+        let expectsContinue = destination.server == nil && (isHeldBack || asksForSlot)
         if expectsContinue { connection.field("Expect", "100-continue") }
         connection.endFields()
         guard !expectsContinue else { return .bodyAfterContinue }

@@ -114,6 +114,7 @@ struct TimedResponse<Source: ResponseSource>: ResponseSource {
 
     func didReceiveText() {
         clock?.firstToken(now: loop.now)
+        inFlight.paced?.didReceiveText(now: loop.now)
         inFlight.work?.answerBegan(now: loop.now)
     }
 

@@ -41,6 +41,7 @@ extension LocalRunner {
     ) async -> Attempt {
         let seconds = state.choice.secondsToFinish(request.needs, at: model.gate.load.sample())
         var wanted = ServerPool.Request(prompt: request.prompt, answerTokens: request.needs.answerTokens, seconds: seconds)
+        wanted.priority = request.priority
         let patience = min(request.deadline, request.loop.now &+ state.timeouts.start)
         var visit = Visit()
         while true {
@@ -55,6 +56,7 @@ extension LocalRunner {
                 request.inFlight.setServer(server, of: pool)
                 request.attempt.requestName = nil
                 request.attempt.poolWork = assignment.work
+                request.attempt.poolPacer = assignment.pacer
                 let mayMove = request.history.attemptsLeft > 1 && visit.receivedBy + 1 < Self.maxServersOfPool
                 request.attempt.hasOtherServer = mayMove && assignment.hasOther
                 request.attempt.failedServers = mayMove && !assignment.hasOther ? visit.failed : nil

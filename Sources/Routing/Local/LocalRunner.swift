@@ -43,7 +43,8 @@ public final class LocalRunner: Sendable {
             enterNow(model, request, queues: queues) ? nil : await queue(request, at: model, queues, from: state.me.siteName)
         if recorder.isTracing { request.trace?.queued(since: since, now: request.loop.now) }
         if let refused { return refused }
-        return await run(request, model, Slot(of: request.needsSlot ? model.gate : nil), queues: queues, fields: fields)
+        let slot = Slot(of: request.needsSlot ? model.gate : nil, as: request.entrant)
+        return await run(request, model, slot, queues: queues, fields: fields)
     }
 
     /// Admits a request if it need not wait. If it then holds a slot (`needsSlot`), wrap that in a `Slot` immediately so that it is released.
@@ -54,26 +55,40 @@ public final class LocalRunner: Sendable {
             pool.noteArrival(
                 of: request.inFlight.user?.identity, from: site == state.me.siteName ? nil : site, request.priority)
         }
-        request.isGuest =
-            model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
-        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, isGuest: request.isGuest)
+        let isGuest = model.gate.putsOwnersFirst && request.inFlight.peer.map { $0.siteName != state.me.siteName } ?? false
+        request.entrant = Entrant(
+            user: AdmissionRequest.key(request.user), isGuest: isGuest,
+            promptTokens: request.route.generatesText ? request.needs.promptTokens : 0)
+        return !request.needsSlot || model.gate.tryEnter(request.priority, rejectWhenFull: !queues, as: request.entrant)
     }
 
-    /// Queues for a slot after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
+    /// Queues after `enterNow` has failed, or rejects the request. Returns nil if it got a slot.
     ///
-    /// - Parameter entry: the entry site.
+    /// - Parameters:
+    ///   - queues: whether it may wait for a slot. Any request that has one may wait until a server can begin it.
+    ///   - entry: the entry site.
     @inline(never)
     func queue(_ request: InferenceRequest, at model: LocalModel, _ queues: Bool, from entry: String) async -> Attempt? {
         let gate = model.gate
         let inFlight = request.inFlight
-        guard queues || gate.isClosed else { return .refused(retryAfterSeconds: gate.retryAfterSeconds) }
-        let admission = request.admission(at: entry, weights: gate.settings.weights)
+        var admission = request.admission(at: entry, weights: gate.settings.weights)
+        admission.waitsForSlot = queues
+        request.didQueue(in: state)
+        defer { inFlight.isQueued = false }
         do throws(Gate.Refusal) {
             try await gate.enter(admission, for: inFlight.cancellation)
             return nil
         } catch {
             switch error {
-            case .full, .queueFull, .late: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
+            case .queueFull, .late:
+                guard !queues, request.priority == .interactive else { fallthrough }
+                // A plain refusal would contradict the free slots that the site reports, and count as its failure.
+                var failure = RoutingFailure(
+                    .overloaded, status: 503, "\(model.id) is at capacity at site \(state.me.site)",
+                    retryAfterSeconds: gate.retryAfterSeconds)
+                failure.isAtCapacity = true
+                return .failed(failure)
+            case .full: return .refused(retryAfterSeconds: gate.retryAfterSeconds)
             case .closed: return .failed(.stale("site \(state.me.site) has just released \(model.id)"))
             case .timedOut:
                 if request.loop.now >= request.deadline { return .failed(.deadline) }
@@ -261,6 +276,7 @@ public final class LocalRunner: Sendable {
         fields: (any ResponseSink) -> Void
     ) async -> Attempt {
         request.beginWork(at: request.attempt.poolWork ?? model.gate.load.work)
+        request.beginPacing(at: model.gate)
         let attempt = await forwarder.attempt(request, &call, fields: fields)
         request.inFlight.endWork()
         if case .answered = attempt { return attempt }
@@ -280,9 +296,11 @@ extension InferenceRequest {
     /// - Parameter entry: the entry site.
     fileprivate func admission(at entry: String, weights: QueueWeights) -> AdmissionRequest {
         var admission = AdmissionRequest(
-            priority: priority, entry: AdmissionRequest.key(entry), user: AdmissionRequest.key(user),
+            priority: priority, entry: AdmissionRequest.key(entry), user: entrant.user,
             tokens: needs.promptTokens + needs.answerTokens, deadline: deadline)
-        admission.isGuest = isGuest
+        admission.isGuest = entrant.isGuest
+        admission.promptTokens = entrant.promptTokens
+        admission.patience = patience
         admission.weigh(site: entry, project: project, by: weights)
         return admission
     }

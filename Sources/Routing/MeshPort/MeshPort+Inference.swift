@@ -124,7 +124,7 @@ extension MeshPort {
             await refuse(exchange, model, withoutSlot: refused)
             return false
         }
-        let slot = Slot(of: request.needsSlot ? model.gate : nil, isGuest: request.isGuest)
+        let slot = Slot(of: request.needsSlot ? model.gate : nil, as: request.entrant)
         guard await read(exchange, model, into: request, queues: queues) else { return false }
         if !local.crashes.log.isEmpty(now: request.loop.now) { await local.crashes.recall(request) }
         let attempt = await local.run(request, model, slot, queues: queues) {

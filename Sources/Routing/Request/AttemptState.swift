@@ -50,6 +50,10 @@ struct AttemptState {
     var isContinuation = false
     /// Whether the server moves its fingerprint to the usage event if there is one.
     var movesFingerprint = false
+    /// Whether the request may leave a queue for another site.
+    var isMovable = false
+    /// Set once such a request waits.
+    var movableWait: QueueMover.Wait?
     /// Nil if the attempt is not hedged.
     var hedge: Hedge?
     /// An SSE comment that names the serving site, if the response head was already sent.
@@ -67,6 +71,10 @@ struct AttemptState {
     var transfer: CachedTransfer?
     /// Whether the node has answered that its server is down.
     var isServerDown = false
+    /// Whether the node has said that the request has its slot.
+    var isAdmitted = false
+    /// When the request was last believed to be in the node's queue, in monotonic nanoseconds.
+    var queuedUntil: UInt64?
     /// How often the node has reported a crash ahead of its response.
     var reportedCrashes: UInt8 = 0
 
@@ -77,6 +85,7 @@ struct AttemptState {
     var requestName: String?
     /// The tracker of the server, if it is one of a pool.
     var poolWork: WorkTracker?
+    var poolPacer: Pacer?
     /// Whether another server of its pool is available if this one hangs.
     var hasOtherServer = false
     /// Set if none was available at first, but the request may still move to one that comes up: the servers that have failed it.
@@ -120,6 +129,34 @@ extension InferenceRequest {
         let work = tracker().begin(prompt, isStream: isStream && !isBuffered, now: loop.now)
         // A translation says that nothing was cached if its server has not said anything.
         inFlight.beginWork(work, mayInventZero: attempt.form.route.isTranslated)
+    }
+
+    /// Records that the request is sent to a server of this node, until `InFlightRequest.endWork`. Call it after `beginWork`.
+    @inline(never)
+    func beginPacing(at gate: Gate) {
+        guard route.generatesText, let pacer = attempt.poolPacer ?? gate.pacer else { return }
+        let uncached = inFlight.work?.uncachedTokens
+        let request = ServerPace.Request(
+            tokens: uncached ?? Double(needs.promptTokens), isCompared: uncached != nil, isStream: isStream,
+            isRow: priority == .batch)
+        inFlight.paced = PacedRequest(request, at: pacer, now: loop.now)
+        gate.didSend(entrant)
+    }
+
+    /// Records that the request may now wait in a queue, here or at another node.
+    @inline(never)
+    func didQueue(in state: MeshState) {
+        inFlight.isQueued = true
+        if attempt.isMovable, attempt.movableWait == nil { attempt.movableWait = QueueMover.of(worker, state).begin(self) }
+        earlyHead?.didQueue()
+    }
+
+    /// Records that another node has given the request a slot.
+    func didGetSlotAtPeer() {
+        if inFlight.isQueued { attempt.queuedUntil = loop.now }
+        attempt.isAdmitted = true
+        inFlight.isQueued = false
+        earlyHead?.didGetSlot()
     }
 }
 

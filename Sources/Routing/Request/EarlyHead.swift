@@ -3,7 +3,8 @@ import Transport
 
 /// Sends the head of a stream before its first event if that is late, so that keep-alives can follow. A later failure then becomes an error event.
 ///
-/// The time counts only once a site has given the request a slot, so a request in a queue still gets its real status.
+/// The time counts once a site has given the request a slot, so a request in a queue still gets its real status. Only in a long wait must the
+/// head go first, since proxies close a silent connection after a minute.
 final class EarlyHead {
     /// Where the current attempt runs.
     var origin: ResponseOrigin?
@@ -12,6 +13,8 @@ final class EarlyHead {
     private let interval: UInt64
     private let fields: (any ResponseSink, ResponseOrigin?) -> Void
     private var ticker: Ticker?
+    /// Whether the ticker is that of a queue.
+    private var isQueued = false
     /// When the request first had a slot, in monotonic nanoseconds.
     private var firstSlotAt: UInt64?
 
@@ -28,8 +31,15 @@ final class EarlyHead {
         self.fields = fields
     }
 
-    func didGetSlot() {
+    func didQueue() {
         guard ticker == nil, !sink.isHeadCommitted else { return }
+        isQueued = true
+        ticker = Ticker(loop: loop, every: QueueTime.behindOthers + interval) { [unowned self] in !send() }
+    }
+
+    func didGetSlot() {
+        guard ticker == nil || isQueued, !sink.isHeadCommitted else { return }
+        isQueued = false
         let since = firstSlotAt ?? loop.now
         firstSlotAt = since
         let delay = max(interval - min(loop.now - since, interval), min(Self.graceNanoseconds, interval))

@@ -75,6 +75,10 @@ public final class InFlightRequest {
     private var mayInventZero = false
     /// The current attempt as its place's tracker knows it.
     private(set) var work: TrackedRequest?
+    /// The same as the pace of a local server knows it.
+    var paced: PacedRequest?
+    /// Whether it waits in a queue, as far as this node knows.
+    var isQueued = false
 
     public init(
         _ client: RequestBytes, to sink: any ResponseSink, _ cancellation: RequestCancellation, on worker: WorkerContext
@@ -154,6 +158,7 @@ public final class InFlightRequest {
 
     /// Releases the slot once the server has finished, so that the next request need not wait for this client to read the response.
     func releaseSlot() {
+        paced.take()?.end(now: worker.loop.now)
         leaveServer()
         slot = nil
     }
@@ -166,6 +171,7 @@ public final class InFlightRequest {
     /// Lets the place's tracker learn from the attempt. Further calls do nothing.
     @inline(never)
     func endWork() {
+        paced.take()?.end(now: worker.loop.now)
         guard let work = work.take() else { return }
         let usage = tap.reportedUsage
         let cached = mayInventZero && usage.cachedTokens == 0 ? nil : usage.cachedTokens

@@ -57,8 +57,10 @@ public final class InferenceRequest {
     package var history = AttemptHistory()
     /// Nil until it is needed, which is only after a server has died.
     var fingerprint: RequestFingerprint?
-    /// Whether it gives way to this site's own users.
-    var isGuest = false
+    /// The request as the gate of a local model knows it.
+    var entrant = Entrant()
+    /// How long it is willing to wait in a queue.
+    var patience = Patience.ordinary
     /// Set for a line of a batch.
     package var backlog: Backlog?
     /// Set by `Mesh-Resume: continue`: if the stream breaks, another site continues it.
@@ -145,6 +147,16 @@ public final class InferenceRequest {
     func pause(nanoseconds: UInt64 = retryInterval) async -> Attempt? {
         let outcome = await OneShotWaiter().wait(for: cancellation, deadline: loop.now &+ nanoseconds)
         return outcome == .clientGone ? inFlight.cancelledAttempt() : nil
+    }
+
+    /// Sets `patience` at the entry node.
+    func decidePatience() {
+        if isRetried != nil || fallback.hasRunningMember {
+            patience = .brief
+        } else {
+            // Only a client's `Mesh-Deadline` makes the two equal.
+            patience = startDeadline == deadline ? .deadline : .ordinary
+        }
     }
 
     /// Whether a later member of its group is to answer instead.

@@ -25,6 +25,7 @@ extension PeerFields {
         request.needs.promptTokens = promptTokens
         request.needs.answerTokens = answerTokens
         request.priority = priority
+        request.patience = patience
         request.project = user?.project
         request.attempt.isContinuation = continues
         request.history = history
@@ -36,6 +37,7 @@ extension PeerFields {
     static func write(_ request: InferenceRequest, queues: Bool, to connection: HTTPClientConnection) {
         connection.field("Meshnode-Admission", queues ? "queue" : "refuse")
         if request.priority != .interactive { connection.field("Meshnode-Priority", request.priority.rawValue) }
+        if request.patience != .ordinary { connection.field("Meshnode-Wait", request.patience.rawValue) }
         connection.field("Meshnode-Tokens", tokens(request.needs.promptTokens, request.needs.answerTokens))
         if let left = secondsLeft(request.deadline, now: connection.stream.now) {
             connection.field("Meshnode-Deadline", left)

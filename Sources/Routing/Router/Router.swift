@@ -90,6 +90,7 @@ public final class Router: Sendable {
     @inline(never)
     private func begin(_ request: InferenceRequest, at routes: ModelRoutes) -> RequestProgress {
         state.policies.apply(to: &request.needs, model: routes.id)
+        request.decidePatience()
         if !request.mayWait, request.priority == .batch, request.needs.policy == .best {
             request.needs.policy = .spread
             request.needs.followsCaches = true
@@ -200,10 +201,21 @@ public final class Router: Sendable {
         let hedge = request.sink.isHeadCommitted ? nil : forwarder.hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
         request.attempt.hedge = hedge
+        request.attempt.isMovable = hedge == nil && isMovable(request, from: candidate, routes, progress.attemptPlan)
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
             index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
             hedge: hedge, startedAt: now)
+    }
+
+    /// Whether a request may leave a candidate's queue for a site that becomes free.
+    private func isMovable(
+        _ request: InferenceRequest, from candidate: Candidate, _ routes: ModelRoutes, _ attempts: AttemptPlan
+    ) -> Bool {
+        guard request.priority == .interactive, attempts.refusals < attempts.limits.refusals else { return false }
+        guard request.needs.policy != .home, request.needs.policy != .pinned else { return false }
+        // At another node it costs a round trip, which only pays if there is a second site.
+        return candidate.isLocal || routes.candidates.count > 1
     }
 
     /// Records how an attempt ended, and decides what follows.
@@ -214,6 +226,11 @@ public final class Router: Sendable {
     ) -> Next {
         var attempt = attempt
         request.earlyHead?.attemptEnded()
+        if let wait = request.attempt.movableWait.take(), QueueMover.of(request.worker, state).end(wait, after: attempt) {
+            progress.receipt.ended(.moved, now: request.loop.now)
+            progress.attemptPlan.refused(plan.index)
+            return .tryAnother
+        }
         let index = plan.hedge?.finish(&progress, &attempt, now: request.loop.now) ?? plan.index
         if case .clientGone = attempt, case .local(let model) = routes.targets[index] {
             progress.taskKeepsRunning = model.outlivesClients

@@ -32,10 +32,17 @@ extension MeshState {
         await endRequests(matching: BlockSet([block]), on: worker)
     }
 
-    private func endRequests(matching blocks: BlockSet, on worker: WorkerContext) async {
+    /// Ends a worker's queued requests of an API key that has been revoked.
+    public func endQueuedRequests(ofKey id: String, on worker: WorkerContext) async {
+        let block = Block(id: "of a revoked key", kind: .key, subject: id, reason: "", by: "", at: 0)
+        await endRequests(matching: BlockSet([block]), on: worker, onlyQueued: true)
+    }
+
+    private func endRequests(matching blocks: BlockSet, on worker: WorkerContext, onlyQueued: Bool = false) async {
         let registry = worker.attachment(RequestRegistry.self) { RequestRegistry() }
         var ended: [(request: InFlightRequest, serial: Int)] = []
-        for request in registry.requests where request.applyBlocks(blocks, me: me, nowSeconds: wallSeconds()) {
+        for request in registry.requests where request.isQueued || !onlyQueued {
+            guard request.applyBlocks(blocks, me: me, nowSeconds: wallSeconds()) else { continue }
             ended.append((request, request.serial))
         }
         guard !ended.isEmpty else { return }

@@ -72,9 +72,9 @@ public final class MeshState: Sendable {
         view.mesh[me]?.identity?.draining != true && blocks.current?.model(model, nowSeconds: wallSeconds()) == nil
     }
 
-    /// Hashes a request's prompt, unless there is only one server that could run it.
+    /// Hashes a request's prompt, unless its only server is idle.
     public func indexPrompt(of request: InferenceRequest, _ scan: InferenceBody, at routes: ModelRoutes) {
-        guard routes.hasChoice, request.route.generatesText else { return }
+        guard routes.tracksWork, request.route.generatesText else { return }
         let layout = PromptLayout(scan: scan, body: request.receivedBytes)
         let sharers = request.cacheSharers(in: routes.promptCache, user: request.inFlight.user ?? request.needs.user, at: me)
         request.prompt = layout.prefixes(model: routes.id, sharers: sharers, in: prefixes)

@@ -104,7 +104,7 @@ extension TraceSpan {
         case .failed, .interrupted:
             hasFailed = true
             set("error.type", word)
-        case .answered, .refused, .clientGone, .outrun: break
+        case .answered, .refused, .clientGone, .outrun, .moved: break
         }
     }
 }

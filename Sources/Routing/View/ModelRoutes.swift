@@ -55,8 +55,13 @@ public final class ModelRoutes: Sendable {
         pool = targets.lazy.compactMap { if case .local(let model) = $0 { model.pool } else { nil } }.first
     }
 
-    /// Whether more than one server may run a request. Only then are prompts hashed and their work tracked.
-    var hasChoice: Bool { candidates.count > 1 || pool?.hasSeveralServers == true }
+    /// Whether prompts are hashed and their work is tracked: if more than one server may run a request, or if the only one is busy, so that its
+    /// pace must know what it has cached.
+    var tracksWork: Bool {
+        if candidates.count > 1 || pool?.hasSeveralServers == true { return true }
+        guard case .local(let model) = targets.first else { return false }
+        return model.gate.settings.paces && model.gate.load.isShared
+    }
 
     /// What a prompt would meet in the local model's pool. Nil if there is no pool or no prompt.
     func poolOutlook(for prompt: PromptPrefixes?, _ needs: RequestNeeds, now: UInt64) -> Outlook? {

@@ -23,6 +23,7 @@ struct PeerFields: Equatable {
     var user = ""
     var mayQueue = false
     var priority = Priority.interactive
+    var patience = Patience.ordinary
     /// Estimated token counts.
     var promptTokens = 0
     var answerTokens = 0
@@ -39,6 +40,7 @@ struct PeerFields: Equatable {
 
     private enum Name: UInt8 {
         case model, requestID, user, admission, priority, tokens, deadline, identity, continues, keep, base, history, filled
+        case wait
 
         init?(_ text: UnsafeRawBufferPointer) {
             guard text.count > 9 else { return nil }
@@ -57,6 +59,7 @@ struct PeerFields: Equatable {
             case UInt8(ascii: "b"): self = .base
             case UInt8(ascii: "h"): self = .history
             case UInt8(ascii: "f"): self = .filled
+            case UInt8(ascii: "w"): self = .wait
             default: return nil
             }
             guard equalsFolded(text, self.text) else { return nil }
@@ -77,6 +80,7 @@ struct PeerFields: Equatable {
             case .base: "meshnode-base"
             case .history: "meshnode-history"
             case .filled: "meshnode-filled"
+            case .wait: "meshnode-wait"
             }
         }
     }
@@ -111,6 +115,11 @@ struct PeerFields: Equatable {
                 throw invalid(name, "interactive or batch")
             }
             priority = found
+        case .wait:
+            guard let found = Patience(rawValue: try text(value, name)) else {
+                throw invalid(name, "brief, ordinary or deadline")
+            }
+            patience = found
         case .tokens:
             var reader = Digits(value)
             guard reader.skip("prompt="), let prompt = reader.number(upTo: Self.maxTokens), reader.skip("; answer="),

@@ -56,6 +56,17 @@ private func settings(_ admission: String, measures: Bool = false) throws -> Gat
                 && overridden.mostSlots == 7)
     }
 
+    @Test(arguments: [("", true), ("feedback: false", false), ("queueRequests: 0", false), ("queueSeconds: 0", false)])
+    func aSiteThatWantsNoQueueOrMeasurementIsNotPaced(fields: String, paces: Bool) throws {
+        #expect(try settings(fields, measures: true).paces == paces)
+    }
+
+    @Test(arguments: [(1 << 20, 256), (512 << 20, 16_384), (1 << 40, 100_000)])
+    func memoryBoundsAQueueWithoutAWrittenLimit(bytes: Int, requests: Int) {
+        let settings = Gate.Settings(.initial, LimitConfiguration(heldBodiesBytes: bytes))
+        #expect(settings.queueLimit == requests && settings.queueNanoseconds == nil)
+    }
+
     @Test("feedback is used for unknown slot counts unless configured") func feedback() throws {
         #expect(try settings("").feedback == .off)
         #expect(try settings("", measures: true).feedback == .whereUnknown)

@@ -76,6 +76,10 @@ private func findings(replacing old: String = "", with new: String = "") throws 
             ),
             (#""b1","state":"running""#, #""b1","state":"maintenance""#, .fail, "model", "n is available at no site"),
             (#""running":2,"waiting":0"#, #""running":2,"waiting":5"#, .warn, "model", "n is full: 5 queued"),
+            (
+                #""running":2,"waiting":0"#, #""running":1,"waiting":17,"waitCause":"memory""#, .warn, "model",
+                "n is busy: 17 requests wait for KV memory"
+            ),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":-6"#, .warn, "clock", "b/b1 is 6.0 s behind"),
             (#""clockAheadSeconds":0.2"#, #""clockAheadSeconds":31"#, .fail, "clock", "b/b1 is 31.0 s ahead of"),
             (

@@ -56,6 +56,12 @@ class Node:
         self.earlier_logs = self.log
         self.log_file.write_text("")
 
+    def restart(self, **changes: object) -> None:
+        self.kill()
+        self.settings.update(changes)
+        self.path.write_text(json.dumps(self.settings))
+        self.start()
+
     @property
     def log(self) -> str:
         return self.earlier_logs + self.log_file.read_text()

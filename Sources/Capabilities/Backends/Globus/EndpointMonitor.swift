@@ -4,6 +4,7 @@ import Globus
 import Gossip
 import LocalModels
 import Routing
+import ServerProfiles
 import Transport
 
 /// How to run the status function for the models of one endpoint.
@@ -35,6 +36,8 @@ final class EndpointMonitor: Sendable {
         var reportedAt: UInt64 = 0
         var endpoint = EndpointAssessment.Endpoint.unknown
         var endpointAt: UInt64 = 0
+        /// Nil if the endpoint does not report them.
+        var workers: Int?
         var consoleNodes: Int?
         var consoleDueAt: UInt64 = 0
     }
@@ -102,9 +105,19 @@ final class EndpointMonitor: Sendable {
                 history: backend.history,
                 isBusy: isBusy, jobIdleSeconds: backend.settings.jobIdleSeconds, now: now)
             backend.lacksJob = assessment.lacksJob
-            if model.observe(assessment.observation) { hasChanged = true }
+            var observation = assessment.observation
+            observation.slots = slots(of: model)
+            if model.observe(observation) { hasChanged = true }
         }
         return hasChanged
+    }
+
+    /// A model's part of the endpoint's workers, less one for the node's own tasks. Nil if they are unknown.
+    private func slots(of model: LocalModel) -> Int? {
+        guard let workers = polled.withLock({ $0.workers }) else { return nil }
+        let settings = model.gate.settings
+        // An endpoint with few workers may start more for the tasks that wait.
+        return min(max((workers - 1) / models.count, settings.assumedSlots), settings.mostSlots)
     }
 
     /// Queries the service. On failure the last status stays valid for a while, so that one failed query takes no model out of service.
@@ -117,6 +130,7 @@ final class EndpointMonitor: Sendable {
             polled.withLock {
                 $0.endpoint = status.isOnline ? .online(managers: managers, waiting: waiting) : .offline
                 $0.endpointAt = now
+                $0.workers = status.totalWorkers
             }
             if status.isOnline, managers == nil { await readConsole(now: now) }
         } catch {

@@ -92,6 +92,15 @@ package final class GlobusBackend: Sendable {
     /// Whether a task calls back as soon as it starts.
     var expectsCallback: Bool { settings.style == .meshnode && history.callsBack == true }
 
+    /// Set if the last answer came through Globus, because the function could not reach this node.
+    var callbackProblem: (what: String, advice: String)? {
+        guard settings.style == .meshnode, history.callsBack == false else { return nil }
+        return (
+            "its function cannot reach \(settings.callbackURL), so no answer streams and none can be cancelled",
+            "let the compute nodes reach that address; meshnode globus check tests it"
+        )
+    }
+
     /// Identifies the process that runs the tasks: a templated endpoint has one per configuration.
     var userEndpoint: String { "\(settings.endpoint) \(settings.endpointConfig ?? "")" }
 

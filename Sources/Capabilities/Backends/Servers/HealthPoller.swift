@@ -185,11 +185,20 @@ final class HealthPoller: Sendable {
             if report.newModels.contains(model.upstreamModel) { model.refused.forget() }
             let (observation, load) = (report.observation(of: model.upstreamModel), report.load(of: model.upstreamModel))
             if model.observe(observation, load: (load.running ?? 0, load.waiting ?? 0), of: server) { hasChanged = true }
+            server.adjustPace(of: model, to: ServerPace.Report(load), isUp: report.isUp, now: now)
             if !isRetired.load(ordering: .relaxed) { model.runMaintenance() }
         }
         server.observe(tokenCount: report.load.tokenCount, now: now)
         let counts = report.load.running.flatMap { running in report.load.waiting.map { (running, $0) } }
-        server.measureLimit(counts, of: models, interval: interval, now: now)
+        server.measureLimit(counts, reportsMemory: report.load.memoryShare != nil, of: models, interval: interval, now: now)
         return hasChanged
+    }
+}
+
+extension ServerPace.Report {
+    /// Nil if the server does not report its queue.
+    fileprivate init?(_ load: ServerLoad) {
+        guard let running = load.running, let waiting = load.waiting else { return nil }
+        self.init(running: running, waiting: waiting, memoryShare: load.memoryShare)
     }
 }

@@ -129,6 +129,7 @@ extension OperationsCapability {
                 $0.field("slots", sample.slots)
                 $0.field("running", sample.running)
                 $0.field("waiting", sample.waiting)
+                $0.field("waitCause", sample.waiting > 0 ? reported?.waitCause?.rawValue : nil)
                 $0.field("tokensPerSecond", reported?.tokensPerSecond)
                 $0.field("queueSeconds", reported?.queueSeconds)
                 $0.field("timeToFirstTokenSeconds", reported?.timeToFirstTokenSeconds)
@@ -172,6 +173,7 @@ extension Schema {
                         "tokensPerSecond": .maybe(.number), "queueSeconds": .maybe(.number),
                         "timeToFirstTokenSeconds": .maybe(.number), "walltimeRemainingSeconds": .maybe(.number),
                         "lentNodeHours": .maybe(.number), "parent": .maybe(.text),
+                        "waitCause": .maybe(.enumeration(WaitCause.self)),
                     ]
                 ],
             ]

@@ -88,10 +88,18 @@ extension OperationsCapability {
                 $0.field("slots", sum(\.slots))
                 $0.field("running", sum(\.running))
                 $0.field("waiting", sum(\.waiting))
+                $0.field("waitCause", waitCause(of: id, at: candidates, in: view)?.rawValue)
                 $0.field("etaSeconds", best.variant.etaSeconds)
                 $0.field("walltimeRemainingSeconds", best.variant.walltimeRemainingSeconds)
             }
         }
+    }
+
+    /// Why requests wait at the node with the longest queue.
+    private func waitCause(of model: String, at candidates: [Candidate], in view: RoutingView) -> WaitCause? {
+        let longest = candidates.max { $0.load.sample().waiting < $1.load.sample().waiting }
+        guard let longest, longest.load.sample().waiting > 0 else { return nil }
+        return view.mesh[longest.node]?.load?.models.first { $0.id == model }?.waitCause
     }
 
     private func link(_ node: NodeView, _ writer: inout JSONWriter, now: UInt64) {
@@ -155,6 +163,7 @@ extension Schema {
                         "id": .text, "state": modelState, "backend": .text, "slots": .maybe(.integer),
                         "running": .maybe(.integer), "waiting": .maybe(.integer), "etaSeconds": .maybe(.number),
                         "walltimeRemainingSeconds": .maybe(.number), "parent": .maybe(.text),
+                        "waitCause": .maybe(.enumeration(WaitCause.self)),
                     ]
                 ],
             ]

@@ -11,6 +11,7 @@ struct LoadResponse: Decodable, Sendable {
         var slots: Int
         var running: Int
         var waiting: Int
+        var waitCause: String?
         var tokensPerSecond: Double?
         var queueSeconds: Double?
         var timeToFirstTokenSeconds: Double?
@@ -55,6 +56,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
         var running = 0
         var slots = 0
         var waiting = 0
+        var waitCause: String?
         /// Time from acquiring a slot to the first streamed token, as measured by the site.
         var timeToFirstTokenSeconds: Double?
         /// Generation speed of a single response.
@@ -92,6 +94,7 @@ struct TopFrame: Encodable, Equatable, Sendable {
                 sum.running += model.running
                 sum.slots += model.slots
                 sum.waiting += model.waiting
+                sum.waitCause = model.waitCause ?? sum.waitCause
                 sum.timeToFirstTokenSeconds = model.timeToFirstTokenSeconds ?? sum.timeToFirstTokenSeconds
                 sum.answerTokensPerSecond = model.tokensPerSecond ?? sum.answerTokensPerSecond
                 rows[key] = sum
@@ -125,7 +128,8 @@ struct TopFrame: Encodable, Equatable, Sendable {
                     row.model, row.site, short(row.requestsPerSecond), short(row.tokensPerSecond),
                     short(row.failuresPerSecond),
                     row.timeToFirstTokenSeconds.map { "\(hundredths($0)) s" } ?? "-",
-                    short(row.answerTokensPerSecond, unit: " tokens/s"), "\(row.waiting)",
+                    short(row.answerTokensPerSecond, unit: " tokens/s"),
+                    waitingText(row.waiting, cause: row.waitCause),
                     "\(row.running)/\(row.slots) \(Bar.text(share, width: Self.barWidth))",
                 ],
                 [4: row.failuresPerSecond > 0 ? .bad : nil, 7: row.waiting > 0 ? .warning : nil])

@@ -6,15 +6,25 @@ package struct LimitConfiguration: Equatable, Sendable {
     package var heldBodiesBytes = 536_870_912
     /// Maximum number of open client connections.
     package var connections = 10_000
-    /// Maximum number of queued requests per model.
-    package var queueRequests = 256
-    /// Maximum time that a request waits for a slot.
-    package var queueSeconds = 30.0
+    /// Maximum number of queued requests per model; nil for as many as `heldBodiesBytes` has room for.
+    package var queueRequests: Int?
+    /// Maximum time that a request waits in a queue; nil if that depends on whose requests it waits for.
+    package var queueSeconds: Double?
     /// Maximum number of models being started at once for other sites' users.
     package var startsForOthers = 4
 
     package static let queueRequestsRange = 0...100_000
     package static let queueSecondsRange = 0.0...3600.0
+
+    /// The memory that a queued request with a small body takes, with its connection.
+    private static let queuedRequestBytes = 32_768
+    private static let minQueueCapacity = 256
+
+    /// The number of requests that a model's queue holds.
+    package var queueCapacity: Int {
+        let byMemory = min(heldBodiesBytes / Self.queuedRequestBytes, Self.queueRequestsRange.upperBound)
+        return queueRequests ?? max(byMemory, Self.minQueueCapacity)
+    }
 }
 
 /// A node's timeouts, in seconds.

@@ -31,7 +31,8 @@ export function load(models) {
     const ids = new Set(models.map(model => model.id));
     const running = models.filter(model => model.state === "running" && !ids.has(model.parent));
     const sum = name => running.reduce((total, model) => total + (model[name] ?? 0), 0);
-    return { slots: sum("slots"), running: sum("running"), waiting: sum("waiting") };
+    const longestQueue = running.toSorted((a, b) => (b.waiting ?? 0) - (a.waiting ?? 0))[0];
+    return { slots: sum("slots"), running: sum("running"), waiting: sum("waiting"), waitCause: longestQueue?.waitCause };
 }
 
 /** Every model with the sites that offer it, keyed by model ID. */

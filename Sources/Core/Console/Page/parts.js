@@ -40,10 +40,15 @@ export const bar = (share, variant = "") => h("span", {
     class: `bar ${variant}`, "aria-hidden": "true", style: { "--share": Math.min(Math.max(share || 0, 0), 1) },
 });
 
-/** Busy slots out of the total. */
-export const slotUsage = ({ running, slots, waiting }) => slots
+const WAIT_CAUSES = new Map([
+    ["slots", " for a slot"], ["prompts", " behind unread prompts"], ["memory", " for KV memory"], ["batch", " as batch rows"],
+    ["server", " in the server's queue"],
+]);
+
+/** Busy slots out of the total, and why further requests wait. */
+export const slotUsage = ({ running, slots, waiting, waitCause }) => slots
     ? h("span", { class: "busy" }, bar(running / slots, running >= slots ? "full" : ""),
-        `${count(running)} of ${count(slots)}${waiting ? ` + ${count(waiting)} waiting` : ""}`)
+        `${count(running)} of ${count(slots)}${waiting ? ` + ${count(waiting)} waiting${WAIT_CAUSES.get(waitCause) ?? ""}` : ""}`)
     : h("span", { class: "muted" }, "–");
 
 /** A select field whose value is part of the page URL. */

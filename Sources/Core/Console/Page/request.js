@@ -19,7 +19,10 @@ function attempts(decision) {
     });
 }
 
-const ATTEMPT_RESULTS = { clientGone: "The client disconnected", outrun: "Another attempt was faster", refused: "The site was full" };
+const ATTEMPT_RESULTS = {
+    clientGone: "The client disconnected", outrun: "Another attempt was faster", refused: "The site was full",
+    moved: "Another site became free",
+};
 const capitalize = text => text[0].toUpperCase() + text.slice(1);
 
 function timeline(decision) {

@@ -31,6 +31,7 @@ export const outcomeKind = outcome => outcome.split(":", 1)[0];
 /** The style of each state. Shape and colour carry the same information. */
 export const STATE_STYLES = {
     alive: "good", running: "good", up: "good", answered: "good", refused: "idle", outrun: "idle", retried: "idle",
+    moved: "idle",
     suspect: "doubt", starting: "begins", queued: "begins", draining: "doubt", maintenance: "idle", stopped: "idle",
     left: "idle", unknown: "idle", clientGone: "idle", interrupted: "bad",
     unreachable: "bad", dead: "bad", failed: "bad", offline: "bad", disconnected: "bad", down: "bad",

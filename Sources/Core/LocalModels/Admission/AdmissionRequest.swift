@@ -12,6 +12,22 @@ public enum Priority: String, Sendable, CaseIterable {
     package var requester: Requester { self == .batch ? .batch : .own }
 }
 
+/// What a gate remembers of a request while it has a slot.
+public struct Entrant: Sendable {
+    /// The user, hashed with `AdmissionRequest.key`.
+    public var user: UInt64
+    /// Whether it gives way to the site's own users.
+    public var isGuest: Bool
+    /// The tokens that a server reads before it answers; 0 if the request generates no text.
+    public var promptTokens: Int
+
+    public init(user: UInt64 = 0, isGuest: Bool = false, promptTokens: Int = 0) {
+        self.user = user
+        self.isGuest = isGuest
+        self.promptTokens = promptTokens
+    }
+}
+
 /// The request metadata that a gate uses for admission. It contains nothing of the body.
 public struct AdmissionRequest: Sendable {
     public var priority: Priority
@@ -28,6 +44,13 @@ public struct AdmissionRequest: Sendable {
     public var tokens: Int
     /// When the client stops waiting for a response, in monotonic nanoseconds.
     public var deadline: UInt64
+    public var patience = Patience.ordinary
+    /// If false, it waits only for a server to begin it, and is rejected if it has no slot.
+    public var waitsForSlot = true
+    /// As in `Entrant`.
+    public var promptTokens = 0
+
+    var entrant: Entrant { Entrant(user: user, isGuest: isGuest, promptTokens: promptTokens) }
 
     public init(
         priority: Priority = .interactive, entry: UInt64 = 0, user: UInt64 = 0, tokens: Int = 0, deadline: UInt64 = .max

@@ -1,5 +1,7 @@
 /// A flow that is scheduled by a `DeficitRing`.
 protocol ScheduledFlow {
+    /// Its queued requests.
+    var count: Int { get }
     /// Whether the flow has queued work.
     var isWaiting: Bool { get }
 }
@@ -34,6 +36,18 @@ struct DeficitRing<Flow: ScheduledFlow> {
     var count: Int { indexByKey.count }
 
     func flow(of key: UInt64) -> Flow? { indexByKey[key].map { nodes[$0].flow } }
+
+    /// The flow with the most requests, once the flow of `key` has one more. That flow wins a tie.
+    ///
+    /// - Returns: nil if it has no request yet.
+    func longest(favoring key: UInt64?) -> (flow: Flow, isFavored: Bool)? {
+        guard let longest = indexByKey.values.max(by: { nodes[$0].flow.count < nodes[$1].flow.count }) else { return nil }
+        let favored = key.flatMap(flow(of:))
+        let favoredCount = key == nil ? 0 : (favored?.count ?? 0) + 1
+        if nodes[longest].flow.count > favoredCount { return (nodes[longest].flow, false) }
+        guard let favored, favored.isWaiting else { return nil }
+        return (favored, true)
+    }
 
     mutating func index(of key: UInt64, orInsert flow: @autoclosure () -> Flow) -> Int {
         indexByKey[key] ?? insert(key, flow())

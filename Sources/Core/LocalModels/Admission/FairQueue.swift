@@ -9,9 +9,6 @@ struct FairQueue<Element> {
         var capacity = 256
         /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
         var batchShare = 0.125
-        /// Whether a full queue still takes the requests of a site or project that has few in it. Otherwise the one that sends most would
-        /// fill it, whatever its weight.
-        var leavesRoom = false
     }
 
     struct Ticket: Equatable {
@@ -42,18 +39,33 @@ struct FairQueue<Element> {
     static func cost(_ tokens: Int) -> Int { min(max(tokens, minTokens), maxTokens) }
 
     /// Returns nil if the queue is full.
-    mutating func add(_ element: Element, _ request: AdmissionRequest) -> Ticket? {
-        guard count < settings.capacity || hasRoomLeft(for: request) else { return nil }
+    ///
+    /// - Parameter extraPlaces: places beyond the capacity.
+    mutating func add(_ element: Element, _ request: AdmissionRequest, extraPlaces: Int = 0) -> Ticket? {
+        count < settings.capacity + extraPlaces ? append(element, request) : nil
+    }
+
+    /// Like `add`, but in a full queue the site with the most requests, and there the project and the user with the most, lose their newest.
+    ///
+    /// - Returns: nil if that is the new request itself.
+    mutating func addDisplacing(_ element: Element, _ request: AdmissionRequest, extraPlaces: Int = 0)
+        -> (ticket: Ticket, displaced: Element?)?
+    {
+        if let ticket = add(element, request, extraPlaces: extraPlaces) { return (ticket, nil) }
+        let displaced =
+            batch.count > interactive.count
+            ? batch.removeNewestOfLongest(for: request, sparesOwn: request.priority == .batch)
+            : interactive.removeNewestOfLongest(for: request, sparesOwn: true)
+        guard let displaced else { return nil }
+        return (append(element, request), displaced)
+    }
+
+    private mutating func append(_ element: Element, _ request: AdmissionRequest) -> Ticket {
         let cost = Self.cost(request.tokens)
         let ticket =
             request.priority == .batch
             ? batch.add(element, request, cost: cost) : interactive.add(element, request, cost: cost)
         return Ticket(priority: request.priority, ticket: ticket)
-    }
-
-    private func hasRoomLeft(for request: AdmissionRequest) -> Bool {
-        settings.leavesRoom && count < 2 * settings.capacity
-            && interactive.count(like: request) + batch.count(like: request) < (settings.capacity + 3) / 4
     }
 
     /// Dequeues the next request, or returns nil if the queue is empty.
@@ -91,6 +103,11 @@ struct FairQueue<Element> {
         case .interactive: interactive.ahead(of: request)
         case .batch: interactive.count + batch.ahead(of: request)
         }
+    }
+
+    /// How many of those are the same user's.
+    func ownAhead(of request: AdmissionRequest) -> Int {
+        interactive.count(ofUser: request) + (request.priority == .batch ? batch.count(ofUser: request) : 0)
     }
 }
 
@@ -201,9 +218,22 @@ struct RoundRobinQueue<Element> {
         return true
     }
 
-    /// The queued requests of a request's site and project.
-    func count(like request: AdmissionRequest) -> Int {
-        sites.flow(of: request.entry)?.members.flow(of: request.project)?.count ?? 0
+    /// The queued requests of a request's user.
+    func count(ofUser request: AdmissionRequest) -> Int {
+        sites.flow(of: request.entry)?.members.flow(of: request.project)?.members.flow(of: request.user)?.count ?? 0
+    }
+
+    /// Makes room for a request, which counts as queued already.
+    ///
+    /// - Parameter sparesOwn: whether to remove nothing if the request's own user has the most.
+    mutating func removeNewestOfLongest(for request: AdmissionRequest, sparesOwn: Bool) -> Element? {
+        guard let site = sites.longest(favoring: request.entry) else { return nil }
+        let projects = site.flow.members
+        guard let project = projects.longest(favoring: site.isFavored ? request.project : nil),
+            let user = project.flow.members.longest(favoring: project.isFavored ? request.user : nil),
+            !(user.isFavored && sparesOwn)
+        else { return nil }
+        return take(user.flow.last)
     }
 
     /// Number of requests that would be served before a new one from this user, assuming similar costs and equal weights.

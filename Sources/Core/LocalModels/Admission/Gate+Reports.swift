@@ -1,5 +1,6 @@
 import Base
 import CLinux
+import Gossip
 
 extension Gate {
     /// Seconds after which a rejected request may find a slot: the time to drain the queue, clamped to 1...120, or 5 if unknown.
@@ -22,7 +23,7 @@ extension Gate {
                 batch: state.queue.count(.batch) + state.guestQueue.count(.batch),
                 expectedSeconds: isFree
                     ? 0 : state.rate.seconds(for: state.queue.ahead(of: newRequest) + 1, slots: state.slots, now: now),
-                statistics: state.statistics)
+                waitCause: state.waitCause, statistics: state.statistics)
         }
     }
 }
@@ -58,5 +59,7 @@ public struct AdmissionState: Sendable, Equatable {
     public var batch: Int
     /// Expected queue time of a request from a new user, or nil if unknown.
     public var expectedSeconds: Double?
+    /// Nil if the queue is empty.
+    public var waitCause: WaitCause?
     public var statistics: AdmissionStatistics
 }

@@ -6,7 +6,8 @@ import Synchronization
 import Transport
 
 /// Node-wide admission control for one model's backend: its slots and the queue in front of them. This is the only place that decides whether a
-/// request runs here now. It rejects without queueing if the caller prefers another node, the queue is full, or the request would time out.
+/// request runs here now: when it has a slot, and a server can begin it soon. It rejects without queueing if the caller prefers another node,
+/// the queue is full, or the request would time out.
 public final class Gate: Sendable {
     public enum Refusal: String, Error, Sendable, CaseIterable {
         /// No slot is free, and the caller does not want to wait.
@@ -22,120 +23,31 @@ public final class Gate: Sendable {
         case clientGone
     }
 
-    struct State {
-        /// The concurrency limit as configured or reported by the server.
-        var cap: Int
-        /// Whether the server's measured limit applies, and that limit if it has one.
-        var isMeasured: Bool
-        var measured: Int?
-        /// Whether a request has found no free slot since `takeDemand`.
-        var wasFull = false
-        var running = 0
-        /// Whether all requests are rejected.
-        var isClosed = false
-        /// Number of queued interactive requests, and since when there has been at least one, in monotonic nanoseconds.
-        var interactiveQueued = 0
-        var interactiveQueuedSince: UInt64 = 0
-        /// Those of them that are guests'.
-        var interactiveGuestsQueued = 0
-        /// Running batch requests that can be preempted, and those that are about to yield their slots.
-        var preemptible = 0
-        var yielding = 0
-        /// Arrival time of the last interactive request in monotonic nanoseconds, or 0 if there was none.
-        var interactiveAt: UInt64 = 0
-        var queue: FairQueue<OneShotWaiter>
-        /// Nil unless the site's own users come first. Other sites' users then have a queue of their own.
-        var reserve: OwnerReserve?
-        var guestQueue: FairQueue<OneShotWaiter>
-        var runningGuests = 0
-        var rate = ServiceRate()
-        var statistics = AdmissionStatistics()
-
-        /// The effective concurrency limit.
-        var slots: Int { isMeasured ? min(cap, measured ?? cap) : cap }
-        var hasRoom: Bool { running < slots && !isClosed }
-
-        /// Whether there is room for a batch request that retries by itself. Some slots are reserved while the model is in interactive use.
-        func hasRoomForBatch(now: UInt64) -> Bool {
-            guard interactiveAt != 0, now &- interactiveAt < Gate.interactiveUseNanoseconds, slots > 1 else {
-                return hasRoom
-            }
-            return hasRoom && running < slots - max(1, slots / Gate.reservedSlotDivisor)
-        }
-
-        var waiting: Int { queue.count + guestQueue.count }
-
-        func hasRoomForGuest(now: UInt64) -> Bool {
-            hasRoom
-                && reserve?.admitsGuest(slots: slots, running: running, guests: runningGuests, now: Double(now) * 1e-9)
-                    ?? true
-        }
-
-        /// Whether a new request would pass nobody that it should wait for.
-        func isNext(isGuest: Bool, _ priority: Priority, now: UInt64) -> Bool {
-            guard queue.isEmpty else { return false }
-            if isGuest { return guestQueue.isEmpty && hasRoomForGuest(now: now) }
-            return priority == .interactive || guestQueue.isEmpty || !hasRoomForGuest(now: now)
-        }
-
-        /// The queued interactive requests that could take the slot of a running one.
-        ///
-        /// - Parameter isGuest: whether that one is a guest's.
-        func contenders(forSlotOfGuest isGuest: Bool, now: UInt64) -> Int {
-            // Each slot that is being yielded may go to a guest too.
-            let guests = isGuest ? runningGuests - 1 : runningGuests + yielding
-            let admitsGuest = reserve?.admitsGuest(
-                slots: slots, running: running - 1, guests: guests, now: Double(now) * 1e-9)
-            return admitsGuest ?? true ? interactiveQueued : interactiveQueued - interactiveGuestsQueued
-        }
-
-        /// Gives the free slots to queued requests.
-        mutating func admitQueued(now: UInt64) -> [(waiter: OneShotWaiter, isGuest: Bool)] {
-            var admitted: [(waiter: OneShotWaiter, isGuest: Bool)] = []
-            while hasRoom, waiting > 0 {
-                let isGuest = queue.isEmpty
-                guard let next = isGuest ? hasRoomForGuest(now: now) ? guestQueue.next() : nil : queue.next() else { break }
-                (running, runningGuests) = (running + 1, runningGuests + (isGuest ? 1 : 0))
-                admitted.append((next, isGuest))
-            }
-            return admitted
-        }
-
-        @inline(never)
-        mutating func noteOwner(isBlocked: Bool, now: UInt64) {
-            reserve?.onOwnRequest(now: Double(now) * 1e-9)
-            guard isBlocked else { return }
-            let position = queue.count(.interactive) + 1
-            let (seconds, slots, guests) = (rate.seconds(for: position, slots: slots, now: now), slots, runningGuests)
-            reserve?.onOwnerBlocked(
-                position: position, seconds: seconds, slots: slots, guests: guests)
-        }
-    }
-
     public let settings: Settings
-    /// Whether `State.reserve` is set, without the lock.
+    /// Whether `GateState.reserve` is set, without the lock.
     private let hasReserve = Atomic(false)
-    let state: Locked<State>
+    let state: Locked<GateState>
     private let predecessor = Locked<Gate?>(nil)
     /// The model's measured speed.
     public let speed = GenerationSpeed()
     /// The load that route selection reads. Updated with every change of state.
     public let load: LiveLoad
+    /// The pace of its server. Nil if there is none, or if it has a pool, whose servers each have their own.
+    package let pacer: Pacer?
 
     /// - Parameter slots: the concurrency limit, or nil if it is not known yet.
-    public init(slots: Int?, settings: Settings = Settings(), load: LiveLoad = LiveLoad()) {
+    public init(slots: Int?, settings: Settings = Settings(), load: LiveLoad = LiveLoad(), hasPool: Bool = false) {
         self.settings = settings
         self.load = load
-        var queue = FairQueue<OneShotWaiter>.Settings()
+        var queue = FairQueue<QueuedRequest>.Settings()
         queue.capacity = settings.queueLimit
         queue.batchShare = settings.batchShare
         let isMeasured = settings.feedback == .on || settings.feedback == .whereUnknown && slots == nil
         let cap = slots ?? (isMeasured ? settings.mostSlots : settings.assumedSlots)
-        queue.leavesRoom = settings.weights != QueueWeights()
-        state = Locked(
-            State(
-                cap: cap, isMeasured: isMeasured, queue: FairQueue(settings: queue),
-                guestQueue: FairQueue(settings: queue)))
+        var initial = GateState(cap: cap, isCapAssumed: slots == nil, isMeasured: isMeasured, queue: queue)
+        pacer = hasPool ? nil : settings.makePacer(work: load.work)
+        if let pacer { initial.pace.pacers = [pacer] }
+        state = Locked(initial)
         state.withLock { report($0) }
         setLending(settings.isLending)
     }
@@ -154,13 +66,22 @@ public final class Gate: Sendable {
         precondition(slots > 0, "a gate has at least one slot")
         change { state in
             state.cap = slots
+            state.isCapAssumed = false
             // A reported limit is more reliable than a measured one.
             if settings.feedback == .whereUnknown { state.isMeasured = false }
         }
     }
 
     /// - Parameter limit: nil if the server has none.
-    func setMeasuredLimit(_ limit: Int?) { change { $0.measured = limit } }
+    func setMeasuredLimit(_ limit: Int?, reportsMemory: Bool = false) {
+        change { state in
+            state.measured = limit
+            if state.isMeasured, state.isCapAssumed { state.cap = settings.mostSlots(reportsMemory: reportsMemory) }
+        }
+    }
+
+    /// - Parameter pacers: those of its pool's servers that take requests.
+    func setPacers(_ pacers: [Pacer]) { state.withLock { $0.pace.pacers = pacers } }
 
     struct Demand {
         var running = 0
@@ -173,23 +94,24 @@ public final class Gate: Sendable {
     func takeDemand() -> Demand {
         state.withLock { state in
             defer { state.wasFull = false }
-            return Demand(running: state.running, queued: state.waiting, wasFull: state.wasFull || state.waiting > 0)
+            let isFull = state.waiting > 0 && !state.hasSlotToWaitIn(.interactive, isGuest: false, now: 0)
+            return Demand(running: state.running, queued: state.waiting, wasFull: state.wasFull || isFull)
         }
     }
 
     /// Applies a change to the concurrency limit and admits queued requests up to it.
-    private func change(_ body: (inout State) -> Void) {
+    private func change(_ body: (inout GateState) -> Void) {
         let now = mesh_monotonic_ns()
-        let admitted: [(waiter: OneShotWaiter, isGuest: Bool)] = state.withLock { state in
+        let admitted: [QueuedRequest] = state.withLock { state in
             let before = state.slots
             body(&state)
             guard state.slots != before else { return [] }
             let admitted = state.admitQueued(now: now)
-            state.rate.capacityChanged(isFull: !state.hasRoom, now: now)
+            state.rate.capacityChanged(isFull: !state.hasRoom || state.waiting > 0, now: now)
             report(state)
             return admitted
         }
-        for (waiter, isGuest) in admitted where !waiter.grant() { leave(isGuest: isGuest) }
+        wake(admitted)
     }
 
     /// How long after an interactive request the model counts as in interactive use.
@@ -197,110 +119,153 @@ public final class Gate: Sendable {
     /// One in this many slots, and at least one, is reserved for interactive requests.
     static let reservedSlotDivisor = 8
 
-    /// Takes a slot if one is free and the queue is empty. Each success must be balanced by one `leave`.
+    /// Takes a slot if one is free, the queue is empty, and a server can begin the request. Each success must be balanced by one `leave`.
     ///
     /// - Parameters:
     ///   - priority: a batch request leaves some slots free while the model is in interactive use.
-    ///   - rejectWhenFull: whether the caller tries another node on failure, instead of queueing.
-    ///   - isGuest: whether it is another site's user's, at a gate that puts owners first.
-    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true, isGuest: Bool = false) -> Bool {
+    ///   - rejectWhenFull: whether the caller tries another node if there is no slot, instead of queueing.
+    public func tryEnter(_ priority: Priority = .interactive, rejectWhenFull: Bool = true, as entrant: Entrant = Entrant())
+        -> Bool
+    {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
             if priority == .interactive { state.interactiveAt = now }
             let hasRoom = priority == .batch && rejectWhenFull ? state.hasRoomForBatch(now: now) : state.hasRoom
-            let mayEnter = hasRoom && state.isNext(isGuest: isGuest, priority, now: now)
-            if putsOwnersFirst, !isGuest, priority == .interactive { state.noteOwner(isBlocked: !mayEnter, now: now) }
-            guard mayEnter else {
+            let mayEnter =
+                hasRoom && state.isNext(isGuest: entrant.isGuest, priority, now: now) && state.canBegin(priority, now: now)
+            let isFull = !mayEnter && !state.hasSlotToWaitIn(priority, isGuest: entrant.isGuest, now: now)
+            if putsOwnersFirst, !entrant.isGuest, priority == .interactive { state.noteOwner(isBlocked: isFull, now: now) }
+            if isFull {
                 state.wasFull = true
                 if rejectWhenFull { state.statistics.refused[.full, default: 0] += 1 }
-                return false
             }
-            enter(&state, isGuest: isGuest)
-            return true
+            if mayEnter { enter(&state, entrant, now: now) }
+            return mayEnter
         }
     }
 
-    private func enter(_ state: inout State, isGuest: Bool) {
-        state.running += 1
-        if isGuest { state.runningGuests += 1 }
+    private func enter(_ state: inout GateState, _ entrant: Entrant, now: UInt64) {
+        state.occupy(entrant, now: now)
         state.statistics.admittedImmediately += 1
-        if !state.hasRoom { state.rate.becameFull(now: mesh_monotonic_ns()) }
+        if !state.hasRoom { state.rate.becameFull(now: now) }
         report(state)
     }
 
-    /// Takes a slot, queueing until the request's deadline or the queue timeout, whichever comes first.
+    /// Records that a request which has entered is now sent to its server, whose pace counts it from here on.
+    package func didSend(_ entrant: Entrant) { state.withLock { $0.pace.didSend(tokens: entrant.promptTokens) } }
+
+    /// Takes a slot after `tryEnter` has failed. The request waits until its deadline or the queue timeout, whichever comes first.
     public func enter(_ request: AdmissionRequest, for client: RequestCancellation) async throws(Refusal) {
         let startedAt = client.loop.now
-        let limit = min(startedAt &+ settings.queueNanoseconds, request.deadline)
-        switch step(request, limit, now: startedAt) {
+        switch step(request, now: startedAt) {
         case .entered: return
         case .refused(let refusal): throw refusal
-        case .wait(let waiter, let ticket):
+        case .wait(let wait):
             defer { if request.priority == .interactive { interactiveLeftQueue(isGuest: request.isGuest) } }
-            switch await waiter.wait(for: client, deadline: limit) {
+            wait.displaced?.waiter.grant()
+            if wait.startsPolling { pollServers() }
+            // Batch rows that wait for a server do not hold up an interactive request that one can begin.
+            if settings.paces { admitQueued() }
+            switch await wait.queued.waiter.wait(for: client, deadline: wait.limit) {
+            case .granted where wait.queued.isDisplaced.load(ordering: .relaxed):
+                throw abandon(wait.ticket, isGuest: request.isGuest, .queueFull)
             case .granted: entered(after: client.loop.now &- startedAt)
-            case .timedOut: throw abandon(ticket, isGuest: request.isGuest, .timedOut)
-            case .clientGone: throw abandon(ticket, isGuest: request.isGuest, .clientGone)
+            case .timedOut:
+                let isRowWithSlot = request.priority == .batch && !request.waitsForSlot
+                throw abandon(wait.ticket, isGuest: request.isGuest, isRowWithSlot ? .full : .timedOut)
+            case .clientGone: throw abandon(wait.ticket, isGuest: request.isGuest, .clientGone)
             }
         }
+    }
+
+    private struct Wait {
+        let queued: QueuedRequest
+        let ticket: FairQueue<QueuedRequest>.Ticket
+        /// In monotonic nanoseconds.
+        let limit: UInt64
+        /// The request whose place it has taken.
+        let displaced: QueuedRequest?
+        let startsPolling: Bool
     }
 
     private enum Step {
         case entered
-        case wait(OneShotWaiter, FairQueue<OneShotWaiter>.Ticket)
+        case wait(Wait)
         case refused(Refusal)
     }
 
-    /// - Parameter limit: the deadline for queueing, in monotonic nanoseconds.
-    private func step(_ request: AdmissionRequest, _ limit: UInt64, now: UInt64) -> Step {
+    private func step(_ request: AdmissionRequest, now: UInt64) -> Step {
         state.withLock { state in
+            func refuse(_ refusal: Refusal, _ state: inout GateState) -> Step {
+                state.statistics.refused[refusal, default: 0] += 1
+                return .refused(refusal)
+            }
+            if state.isClosed { return refuse(.closed, &state) }
+            // `tryEnter` has counted this refusal.
+            guard request.waitsForSlot || state.hasSlotToWaitIn(request.priority, isGuest: request.isGuest, now: now) else {
+                return .refused(.full)
+            }
             // An owner's batch request that queued behind a free slot might never be woken.
-            if state.hasRoom, state.isNext(isGuest: request.isGuest, .interactive, now: now) {
-                enter(&state, isGuest: request.isGuest)
+            if state.hasRoom, state.isNext(isGuest: request.isGuest, .interactive, now: now),
+                state.canBegin(request.priority, now: now)
+            {
+                enter(&state, request.entrant, now: now)
                 return .entered
             }
-            if state.isClosed {
-                state.statistics.refused[.closed, default: 0] += 1
-                return .refused(.closed)
-            }
-            if settings.rejectsLate, isLate(request, limit, state, now: now) {
-                state.statistics.refused[.late, default: 0] += 1
-                return .refused(.late)
-            }
-            let waiter = OneShotWaiter()
-            guard let ticket = request.isGuest ? state.guestQueue.add(waiter, request) : state.queue.add(waiter, request)
-            else {
-                state.statistics.refused[.queueFull, default: 0] += 1
-                return .refused(.queueFull)
-            }
+            let limit = state.waitLimit(of: request, written: settings.queueNanoseconds, now: now)
+            if settings.rejectsLate, state.isLate(request, limit: limit, now: now) { return refuse(.late, &state) }
+            let queued = QueuedRequest(request.entrant)
+            guard let (ticket, displaced) = state.enqueue(queued, request) else { return refuse(.queueFull, &state) }
+            displaced?.isDisplaced.store(true, ordering: .relaxed)
             if request.priority == .interactive {
                 if state.interactiveQueued == 0 { state.interactiveQueuedSince = now }
                 state.interactiveQueued += 1
                 if request.isGuest { state.interactiveGuestsQueued += 1 }
             }
+            let startsPolling = settings.paces && !state.isPolling
+            if startsPolling { state.isPolling = true }
             report(state)
-            return .wait(waiter, ticket)
+            return .wait(
+                Wait(queued: queued, ticket: ticket, limit: limit, displaced: displaced, startsPolling: startsPolling))
         }
     }
 
-    /// Whether the request is expected to time out in the queue.
-    private func isLate(
-        _ request: AdmissionRequest, _ limit: UInt64, _ state: borrowing State, now: UInt64
-    ) -> Bool {
-        guard limit > now else { return true }
-        // Batch requests are preempted for interactive ones, so their duration does not matter.
-        if request.priority == .interactive, state.preemptible > state.interactiveQueued { return false }
-        let turn =
-            (request.isGuest ? state.queue.count + state.guestQueue.ahead(of: request) : state.queue.ahead(of: request)) + 1
-        guard let seconds = state.rate.seconds(for: turn, slots: state.slots, now: now) else { return false }
-        return seconds * 1e9 > Double(limit - now)
+    /// A server gets room as time passes, so somebody must look while requests wait. The interval is short beside its queue.
+    private static let pollInterval = Duration.milliseconds(15)
+
+    private func pollServers() {
+        Task {
+            repeat {
+                try? await Task.sleep(for: Self.pollInterval)
+                admitQueued()
+            } while continuesPolling()
+        }
+    }
+
+    private func continuesPolling() -> Bool {
+        state.withLock { state in
+            state.isPolling = state.waiting > 0
+            state.pace.publish(queuedRequests: min(state.queue.count(.interactive), max(state.slots - state.running, 0)))
+            return state.isPolling
+        }
+    }
+
+    private func admitQueued() {
+        let now = mesh_monotonic_ns()
+        let admitted = state.withLock { state in
+            let admitted = state.admitQueued(now: now)
+            state.rate.capacityChanged(isFull: !state.hasRoom || state.waiting > 0, now: now)
+            if !admitted.isEmpty { report(state) }
+            return admitted
+        }
+        wake(admitted)
     }
 
     private func entered(after nanoseconds: UInt64) {
         state.withLock { $0.statistics.waited.add(Double(nanoseconds) * 1e-9) }
     }
 
-    private func abandon(_ ticket: FairQueue<OneShotWaiter>.Ticket, isGuest: Bool, _ refusal: Refusal) -> Refusal {
+    private func abandon(_ ticket: FairQueue<QueuedRequest>.Ticket, isGuest: Bool, _ refusal: Refusal) -> Refusal {
         state.withLock {
             $0.statistics.refused[refusal, default: 0] += 1
             if isGuest ? $0.guestQueue.remove(ticket) : $0.queue.remove(ticket) { report($0) }
@@ -309,20 +274,22 @@ public final class Gate: Sendable {
     }
 
     /// Releases a slot, handing it to the next queued request if there is one.
-    public func leave(isGuest: Bool = false) {
-        // If a request has given up in the meantime, its slot goes to the next.
-        var admitted = release(isGuest: isGuest)
-        while let (waiter, isGuest) = admitted.popLast() {
-            if !waiter.grant() { admitted += release(isGuest: isGuest) }
+    public func leave(as entrant: Entrant = Entrant()) { wake(release(entrant)) }
+
+    /// If a request has given up in the meantime, its slot goes to the next.
+    private func wake(_ admitted: consuming [QueuedRequest]) {
+        var position = 0
+        while position < admitted.count {
+            let next = admitted[position]
+            position += 1
+            if !next.waiter.grant() { admitted += release(next.entrant) }
         }
     }
 
-    private func release(isGuest: Bool) -> [(waiter: OneShotWaiter, isGuest: Bool)] {
+    private func release(_ entrant: Entrant) -> [QueuedRequest] {
         let now = mesh_monotonic_ns()
         return state.withLock { state in
-            state.running -= 1
-            precondition(state.running >= 0, "a slot was released twice")
-            if isGuest { state.runningGuests -= 1 }
+            state.vacate(entrant)
             let isAwaited = state.waiting > 0
             let admitted = isAwaited ? state.admitQueued(now: now) : []
             state.rate.slotReleased(slots: state.slots, isFull: isAwaited || !state.hasRoom, now: now)
@@ -394,7 +361,7 @@ public final class Gate: Sendable {
     public var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// This node's own requests do not wait behind guests.
-    private func report(_ state: borrowing State) {
+    private func report(_ state: borrowing GateState) {
         load.set(slots: state.slots, running: state.running, waiting: state.queue.count)
     }
 
@@ -413,9 +380,12 @@ extension Gate {
             case on
         }
 
-        /// Maximum number of queued requests, and maximum time in the queue.
+        /// Maximum number of requests that wait for a slot.
         public var queueLimit = 256
-        public var queueNanoseconds: UInt64 = 30_000_000_000
+        /// Maximum time in the queue, if the site has written one. Otherwise `QueueTime` decides.
+        public var queueNanoseconds: UInt64?
+        /// Whether a request with a slot waits until a server can begin it.
+        public var paces = false
         /// Share of all tokens that batch gets while interactive requests are queued, in 0..<1.
         public var batchShare = 0.125
         /// The share of the slots that other sites' users never hold.
@@ -428,9 +398,15 @@ extension Gate {
         public var assumedSlots = 32
         /// Concurrency limit of a server that is measured, until it shows that it runs fewer.
         public var mostSlots = 256
+        /// The same for a server that reports its memory, which then limits the requests. It is vLLM's own limit on large GPUs.
+        public var mostSlotsByMemory = 1024
         /// Whether to reject a request that is expected to time out in the queue.
         var rejectsLate = true
 
         public init() {}
+
+        func mostSlots(reportsMemory: Bool) -> Int { reportsMemory ? mostSlotsByMemory : mostSlots }
+
+        func makePacer(work: WorkTracker) -> Pacer? { paces ? Pacer(work: work, batchShare: batchShare) : nil }
     }
 }

@@ -1,4 +1,5 @@
 import Base
+import Selection
 
 /// How many requests a server is sent at once if nobody has said how many it can run.
 ///
@@ -122,19 +123,31 @@ package final class ServerLimit: Sendable {
 }
 
 extension InferenceServer {
+    /// Applies one poll to the pace of one of the server's models.
+    ///
+    /// - Parameter report: nil if the server does not report its queue.
+    package func adjustPace(of model: LocalModel, to report: ServerPace.Report?, isUp: Bool, now: UInt64) {
+        let pacer = model.gate.pacer ?? model.pool?.member(self)?.pacer
+        pacer?.pace.withLock { pace in
+            if !isUp { pace.forget() }
+            pace.onPoll(report, now: now)
+        }
+    }
+
     /// Applies one poll to the concurrency limits of the server's models.
     ///
     /// - Parameter interval: nanoseconds between polls.
     package func measureLimit(
-        _ reported: (running: Int, waiting: Int)?, of models: [LocalModel], interval: UInt64, now: UInt64
+        _ reported: (running: Int, waiting: Int)?, reportsMemory: Bool, of models: [LocalModel], interval: UInt64,
+        now: UInt64
     ) {
         let demands = models.map { $0.pool?.demand(at: self) ?? $0.gate.takeDemand() }
         let measured = limit.observe(reported, demands: demands, interval: interval, now: now)
         for model in models {
             if let pool = model.pool {
-                pool.setMeasuredLimit(measured, of: self)
+                pool.setMeasuredLimit(measured, reportsMemory: reportsMemory, of: self)
             } else {
-                model.gate.setMeasuredLimit(measured)
+                model.gate.setMeasuredLimit(measured, reportsMemory: reportsMemory)
             }
         }
     }

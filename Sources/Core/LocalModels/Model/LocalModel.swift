@@ -310,7 +310,7 @@ public final class LocalModel: Sendable {
         if observe(observed) { hooks?.changed() }
     }
 
-    /// The work at its servers, as far as it is tracked: see `ModelRoutes.hasChoice`.
+    /// The work at its servers, as far as it is tracked: see `ModelRoutes.tracksWork`.
     public func workReport(now: UInt64) -> WorkReport? {
         if let pool { return pool.workReport(now: now) }
         return WorkTracker.report(on: CollectionOfOne(gate.load.work), now: now)
@@ -324,6 +324,7 @@ public final class LocalModel: Sendable {
             id: id, slots: snapshot.slots, running: max(snapshot.running, min(observed.running, snapshot.slots)),
             waiting: max(snapshot.interactive + snapshot.batch, observed.waiting))
         load.queueSeconds = snapshot.expectedSeconds.map { ($0 * 10).rounded() / 10 }
+        load.waitCause = snapshot.waitCause ?? (observed.waiting > 0 ? .server : nil)
         load.walltimeRemainingSeconds = variant.walltimeRemainingSeconds
         load.tokensPerSecond = gate.speed.tokensPerSecond.map { Double(Int($0 * 10)) / 10 }
         load.timeToFirstTokenSeconds = gate.speed.firstTokenSeconds.map { Double(Int($0 * 100)) / 100 }
@@ -350,10 +351,13 @@ extension Variant {
 public struct Slot: ~Copyable, Sendable {
     /// nil if the request needs no slot.
     private let gate: Gate?
-    private let isGuest: Bool
+    private let entrant: Entrant
 
     /// - Parameter gate: The gate that the caller has entered; nil if it needs none.
-    public init(of gate: Gate?, isGuest: Bool = false) { (self.gate, self.isGuest) = (gate, isGuest) }
+    public init(of gate: Gate?, as entrant: Entrant = Entrant()) {
+        self.gate = gate
+        self.entrant = entrant
+    }
 
-    deinit { gate?.leave(isGuest: isGuest) }
+    deinit { gate?.leave(as: entrant) }
 }

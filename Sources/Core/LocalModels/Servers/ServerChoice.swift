@@ -14,14 +14,22 @@ struct ServerChoice {
         let occupancy: Double
         /// Whether it has just failed a request.
         let isAvoided: Bool
+        /// Whether its pace admits the request now.
+        var canBegin = true
+        /// Set for a batch row if chat needs the server's time.
+        var isKeptForChat = false
+        /// Set for an interactive request if a batch fills the server, and others are for chat.
+        var isLeftToRows = false
 
         fileprivate var isFull: Bool { taken >= slots }
-        /// A server of a lower tier wins, whatever it costs.
-        fileprivate var tier: Int { (isAvoided ? 2 : 0) + (isFull ? 1 : 0) }
     }
 
     /// The cost of a full server over an empty one. It decides where nothing else is known.
     private static let occupancySeconds = Choice.Settings().crowdedSeconds
+    /// The cost of a server that is left to rows. Only a long cached prompt outweighs it.
+    private static let besideRowsSeconds = 3.0
+    /// Fewer cached tokens than this are no reason to wait for a server.
+    private static let minCacheGainTokens = 256
     /// The longest wait for a slot of one server while another has room.
     private static let maxWaitSeconds = 10.0
 
@@ -37,13 +45,23 @@ struct ServerChoice {
             request.prompt.map { prompt in options.map { Optional($0.work.outlook(for: prompt, now: now)) } } ?? []
         let estimator = request.prompt.map { WorkEstimator($0, answerTokens: request.answerTokens, among: outlooks) }
         let estimates = outlooks.compactMap { $0.flatMap { estimator?.estimate($0) } }
+        func cachedTokens(_ index: Int) -> Int { estimates.isEmpty ? 0 : estimates[index].cachedTokens }
+        let cachedWhereReady = options.indices.lazy.filter { options[$0].canBegin }.map(cachedTokens).max()
+        /// A server of a lower tier wins, whatever it costs.
+        func tier(_ index: Int) -> Int {
+            let option = options[index]
+            let isWorthWaiting = cachedWhereReady.map { cachedTokens(index) >= $0 + Self.minCacheGainTokens } ?? true
+            let isLate = !option.canBegin && !isWorthWaiting
+            return (option.isAvoided ? 8 : 0) + (option.isFull ? 4 : 0) + (option.isKeptForChat ? 2 : 0) + (isLate ? 1 : 0)
+        }
         func cost(_ index: Int) -> Double {
-            let occupancy = options[index].occupancy * Self.occupancySeconds
+            let besideRows = options[index].isLeftToRows ? Self.besideRowsSeconds : 0
+            let occupancy = options[index].occupancy * Self.occupancySeconds + besideRows
             guard let estimator else { return occupancy }
             return occupancy + estimates[index].costSeconds
                 - (index == estimator.familiar ? estimates[index].marginSeconds : 0)
         }
-        guard let ready = options.indices.min(by: { (options[$0].tier, cost($0)) < (options[$1].tier, cost($1)) }) else {
+        guard let ready = options.indices.min(by: { (tier($0), cost($0)) < (tier($1), cost($1)) }) else {
             return nil
         }
         var chosen = ready

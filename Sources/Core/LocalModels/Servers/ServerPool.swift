@@ -29,11 +29,13 @@ package final class ServerPool: Sendable {
         /// The server's own counts.
         fileprivate var reported = (running: 0, waiting: 0)
         fileprivate var measuredSlots: Int?
+        fileprivate var reportsMemory = false
         fileprivate var end: End?
         /// Others are preferred until this time, in monotonic nanoseconds.
         fileprivate var avoidedUntil: UInt64 = 0
         fileprivate var ejection = Ejection()
-        fileprivate let work = WorkTracker()
+        fileprivate let work: WorkTracker
+        let pacer: Pacer?
         /// The requests that wait for one of its slots, because it has their prompts cached.
         fileprivate var waiters: [OneShotWaiter] = []
 
@@ -97,7 +99,7 @@ package final class ServerPool: Sendable {
         (declaredSlots, self.settings) = (slots, settings)
         var unmeasured = settings
         unmeasured.feedback = .off
-        gate = Gate(slots: slots, settings: unmeasured)
+        gate = Gate(slots: slots, settings: unmeasured, hasPool: true)
     }
 
     // MARK: Membership
@@ -120,7 +122,9 @@ package final class ServerPool: Sendable {
     package func add(_ server: InferenceServer, name: String, isOpen: Bool = true) {
         state.withLock { state in
             guard state.index(of: server) == nil else { return }
-            let member = Member(name: name, server: server, isOpen: isOpen)
+            let work = WorkTracker()
+            let member = Member(
+                name: name, server: server, isOpen: isOpen, work: work, pacer: settings.makePacer(work: work))
             state.replaceMembers(with: state.members + [member])
         }
     }
@@ -187,7 +191,7 @@ package final class ServerPool: Sendable {
         guard settings.feedback == .on || settings.feedback == .whereUnknown && known == nil else {
             return known ?? settings.assumedSlots
         }
-        return min(known ?? settings.mostSlots, member.measuredSlots ?? .max)
+        return min(known ?? settings.mostSlots(reportsMemory: member.reportsMemory), member.measuredSlots ?? .max)
     }
 
     /// All of a member that the gate's size depends on, but its requests.
@@ -199,10 +203,16 @@ package final class ServerPool: Sendable {
     private func resize(_ members: [Member]) {
         guard members.contains(where: \.isUsable) else { return }
         let ignoresEjections = !members.contains(where: \.isTrusted)
-        let total = members.reduce(0) { total, member in
+        var total = 0
+        var pacers: [Pacer] = []
+        for member in members {
             let takesRequests = ignoresEjections ? member.isUsable : member.isTrusted
-            return total + (takesRequests ? slots(of: member) : member.running)
+            total += takesRequests ? slots(of: member) : member.running
+            guard takesRequests, let pacer = member.pacer else { continue }
+            pacer.pace.withLock { $0.slots = slots(of: member) }
+            pacers.append(pacer)
         }
+        gate.setPacers(pacers)
         gate.resize(slots: total)
     }
 
@@ -219,7 +229,12 @@ package final class ServerPool: Sendable {
         }
     }
 
-    func setMeasuredLimit(_ limit: Int?, of server: InferenceServer) { change(server) { $0.measuredSlots = limit } }
+    func setMeasuredLimit(_ limit: Int?, reportsMemory: Bool, of server: InferenceServer) {
+        change(server) { member in
+            member.measuredSlots = limit
+            member.reportsMemory = reportsMemory
+        }
+    }
 
     // MARK: Choosing a server
 
@@ -231,6 +246,7 @@ package final class ServerPool: Sendable {
         let seconds: Double
         /// Whether it may wait for a full server that has its prompt cached.
         package var mayWait = true
+        package var priority = Priority.interactive
 
         package init(prompt: PromptPrefixes?, answerTokens: Int, seconds: Double) {
             self.prompt = prompt
@@ -242,6 +258,7 @@ package final class ServerPool: Sendable {
     package struct Assignment {
         package let server: InferenceServer
         package let work: WorkTracker
+        package let pacer: Pacer?
         /// Whether the request could move on to another server.
         package let hasOther: Bool
         /// Set if the request must first wait for a slot of the server. If it gives up, it must `withdraw`.
@@ -258,7 +275,8 @@ package final class ServerPool: Sendable {
     /// Picks the server for a request that has its slot. Each pick must be balanced by one `leave`. If all servers are ejected, none is.
     package func take(for request: Request, excluding tried: [InferenceServer], now: UInt64) -> Pick {
         state.withLock { state in
-            let options = options(among: state.members, seconds: request.seconds, excluding: tried, now: now)
+            var options = options(among: state.members, seconds: request.seconds, excluding: tried, now: now)
+            if settings.paces { applyPaces(of: state.members, to: &options, for: request.priority, now: now) }
             guard let choice = ServerChoice(among: options, for: request, now: now) else {
                 return self.options(among: state.members, seconds: 0, excluding: tried, now: now).isEmpty
                     ? .none : .endsTooSoon
@@ -272,6 +290,7 @@ package final class ServerPool: Sendable {
             state.members[chosen].running += 1
             var assignment = Assignment(
                 server: state.members[chosen].server, work: state.members[chosen].work,
+                pacer: state.members[chosen].pacer,
                 hasOther: options.count > 1 || chosen != choice.member)
             if tested != nil {
                 state.members[chosen].ejection.onTest(now: now)
@@ -310,6 +329,29 @@ package final class ServerPool: Sendable {
                     occupancy: Double(member.running) / Double(size), isAvoided: member.avoidedUntil > now))
         }
         return options
+    }
+
+    /// Notes which servers can begin a request. While a batch runs, chat keeps to the first few, and so leaves the others to the rows.
+    private func applyPaces(
+        of members: [Member], to options: inout [ServerChoice.Option], for priority: Priority, now: UInt64
+    ) {
+        var chatLoad = 0.0
+        var hasRows = false
+        for index in options.indices {
+            members[options[index].member].pacer?.pace.withLock { pace in
+                options[index].canBegin = pace.roomTokens(forRow: priority == .batch, now: now) > 0
+                options[index].isKeptForChat = priority == .batch && pace.hasChat && !options[index].canBegin
+                chatLoad += pace.chatLoad(now: now)
+                if pace.hasRows { hasRows = true }
+            }
+        }
+        guard priority == .interactive, hasRows else { return }
+        let chatServers = max(Int(min(chatLoad, Double(options.count)).rounded(.up)), 1)
+        for index in options.indices {
+            options[index].isLeftToRows = index >= chatServers
+            // A short wait at a server for chat is better than slow tokens beside the rows.
+            if index < chatServers { options[index].canBegin = true }
+        }
     }
 
     /// Takes a request out of a server's queue. It must still `leave`.
@@ -441,13 +483,19 @@ package final class ServerPool: Sendable {
         }
     }
 
+    /// The requests that a server runs at once. Its pace keeps it from building the queue by which its slots would be measured.
+    private func capacity(of member: Member) -> Int {
+        let saturated = declaredSlots == nil ? member.pacer?.pace.withLock { $0.saturatedRunning } : nil
+        return min(slots(of: member), saturated ?? .max)
+    }
+
     /// The load now, with the arrivals since the last call.
     package func takeLoad() -> RequestLoad {
         let (admission, atServers) = (gate.snapshot, reportedLoad.waiting)
         let turnedAway = [Gate.Refusal.queueFull, .late].reduce(0) { $0 + (admission.statistics.refused[$1] ?? 0) }
         return state.withLock { state in
             var load = RequestLoad()
-            load.slotsPerServer = state.members.filter(\.isUsable).map(slots).min() ?? declaredSlots ?? 1
+            load.slotsPerServer = state.members.filter(\.isUsable).map(capacity).min() ?? declaredSlots ?? 1
             load.areSlotsEstimated = declaredSlots == nil
             // Clients that retry at once would otherwise look like many.
             let refused = min(turnedAway - state.turnedAway, load.slotsPerServer)

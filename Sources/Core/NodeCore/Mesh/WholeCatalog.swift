@@ -130,7 +130,8 @@ struct CatalogPublication {
     }
 
     private static func maxBytes(of load: ModelLoad) -> Int {
-        2 * load.id.utf8.count + 220 + (load.servers == nil ? 0 : 240) + (load.work == nil ? 0 : 130)
+        let optional = (load.servers == nil ? 0 : 240) + (load.work == nil ? 0 : 130) + (load.waitCause == nil ? 0 : 24)
+        return 2 * load.id.utf8.count + 220 + optional
     }
 
     /// A record is in base64, and has a header, a signature, and names of up to 63 bytes.

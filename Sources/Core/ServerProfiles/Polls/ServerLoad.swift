@@ -6,6 +6,8 @@ package struct LoadGauges: Sendable {
     var path: String?
     var running: [String] = []
     var waiting: [String] = []
+    /// The share of its KV memory that running requests hold, from 0 to 1.
+    var memory: [String] = []
     /// Counters that grow with each generated token.
     var tokens: [String] = []
     /// Gauges that are 0 while it sleeps. It then passes its health check, and queues requests for good.
@@ -20,6 +22,8 @@ package struct LoadGauges: Sendable {
 package struct ServerLoad: Equatable {
     package var running: Int?
     package var waiting: Int?
+    /// The share of its KV memory that running requests hold.
+    package var memoryShare: Double?
     var isAsleep = false
     var hasToolParser = false
     /// Grows with each token that the server generates.
@@ -33,9 +37,10 @@ package struct ServerLoad: Equatable {
 
     /// - Parameter metrics: in Prometheus' text format.
     init(_ metrics: [UInt8], _ names: LoadGauges) {
-        let all = [names.running, names.waiting, names.tokens, names.awake, names.toolParser].joined()
+        let all = [names.running, names.waiting, names.memory, names.tokens, names.awake, names.toolParser].joined()
         let gauges = PrometheusGauges(metrics, names: Set(all), countedLabels: names.countedLabels)
         tokenCount = names.tokens.lazy.compactMap(gauges.counter).first
+        memoryShare = names.memory.lazy.compactMap(gauges.mean).first.map { min(max($0, 0), 1) }
         isAsleep = names.awake.contains { gauges[$0] == 0 }
         hasToolParser = names.toolParser.contains { gauges[$0] != nil }
         running = names.running.lazy.compactMap { gauges[$0] }.first.map(Bounds.count)
@@ -46,6 +51,7 @@ package struct ServerLoad: Equatable {
 /// Selected gauges from Prometheus' text format, each summed over its labels. Series that repeat or divide another are skipped.
 struct PrometheusGauges {
     private var sums: [String: Double] = [:]
+    private var seriesCounts: [String: Double] = [:]
 
     init(_ text: [UInt8], names: Set<String>, countedLabels: [String: String] = [:]) {
         let labels = countedLabels.map { Label(opening: Array("\($0)=\"".utf8), value: Array("\($1)\"".utf8)) }
@@ -57,6 +63,7 @@ struct PrometheusGauges {
                 let value = Double(String(decoding: line[line.index(after: space)...], as: UTF8.self)), value.isFinite
             else { continue }
             sums[name, default: 0] += value
+            seriesCounts[name, default: 0] += 1
         }
     }
 
@@ -70,6 +77,9 @@ struct PrometheusGauges {
     }
 
     func counter(_ name: String) -> Double? { sums[name] }
+
+    /// The mean over its series. A server with several engines has one for each.
+    func mean(_ name: String) -> Double? { sums[name].map { $0 / (seriesCounts[name] ?? 1) } }
 
     subscript(name: String) -> Int? { sums[name].map { Int(min(max($0, 0), 1e9)) } }
 }

@@ -13,6 +13,7 @@ public final class LiveLoad: Sendable {
     private let failureCount = Atomic<Int>(0)
     private let triedNanoseconds = Atomic<UInt64>(0)
     private let recoveredNanoseconds = Atomic<UInt64>(0)
+    private let answeredNanoseconds = Atomic<UInt64>(0)
     private let nextProbeNanoseconds = Atomic<UInt64>(0)
     private let contradictions = Atomic<Int>(0)
     private let walltimeEndNanoseconds = Atomic<UInt64>(0)
@@ -81,6 +82,9 @@ public final class LiveLoad: Sendable {
         reportReceivedAt.store(.max, ordering: .relaxed)
     }
 
+    /// Whether several requests run or wait there.
+    package var isShared: Bool { runningCount.load(ordering: .relaxed) + waitingCount.load(ordering: .relaxed) > 1 }
+
     /// Records that this node sent a request there.
     ///
     /// - Parameter now: monotonic nanoseconds.
@@ -130,11 +134,15 @@ public final class LiveLoad: Sendable {
     ///
     /// - Parameter now: monotonic nanoseconds.
     public func succeeded(now: UInt64) {
+        answeredNanoseconds.store(now, ordering: .relaxed)
         contradictions.store(0, ordering: .relaxed)
         // A single failure does not trigger slow start.
         if failureCount.exchange(0, ordering: .relaxed) > 1 { recoveredNanoseconds.store(now, ordering: .relaxed) }
         failedNanoseconds.store(0, ordering: .relaxed)
     }
+
+    /// When the last successful response ended, in monotonic nanoseconds, or 0 if there was none.
+    public var answeredAt: UInt64 { answeredNanoseconds.load(ordering: .relaxed) }
 
     /// Records a rejection that carried a load report. Repeated rejections while reporting free slots count as a failure.
     public func refused(now: UInt64) {

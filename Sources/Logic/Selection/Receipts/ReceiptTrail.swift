@@ -29,6 +29,8 @@ public struct ReceiptTrail: Sendable {
         case answered, refused, clientGone
         /// A concurrent attempt got its first byte sooner.
         case outrun
+        /// It left its queue, because another site had become free.
+        case moved
         case failed(String)
         case interrupted(String)
 
@@ -38,6 +40,7 @@ public struct ReceiptTrail: Sendable {
             case .refused: "refused"
             case .clientGone: "clientGone"
             case .outrun: "outrun"
+            case .moved: "moved"
             case .failed(let reason): "failed: \(reason)"
             case .interrupted(let reason): "interrupted: \(reason)"
             }
@@ -329,6 +332,7 @@ extension ReceiptTrail.Mark {
         guard picked != nil else { return .none }
         switch ended {
         case .refused: return queued ? .failed : .refused
+        case .moved: return .refused
         case .failed: return .failed
         case nil, .answered, .interrupted, .clientGone, .outrun: return .none
         }

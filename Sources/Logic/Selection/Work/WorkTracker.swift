@@ -14,6 +14,12 @@ public final class WorkTracker: Sendable {
         var running = 0
         var lastSentAt: UInt64?
         var hasReportedCachedTokens = false
+        /// Its part of the requests that have a slot and wait at this node, and the uncached tokens of a typical prompt.
+        var queuedRequests = 0.0
+        var meanUncachedTokens = 0.0
+
+        /// The prompt tokens that wait for one of this node's servers, there and at the node.
+        var waitingTokens: Double { queue.tokens + queuedRequests * meanUncachedTokens }
 
         var readingSpeed: Double? { reported?.report.readingSpeed ?? speed.reading }
 
@@ -33,6 +39,9 @@ public final class WorkTracker: Sendable {
     /// A gossiped report may be this old when it arrives, in nanoseconds.
     private static let gossipDelay: UInt64 = 10_000_000_000
 
+    /// The weight of the newest prompt in the mean length.
+    private static let promptWeight = 0.2
+
     fileprivate let state = Locked(State())
 
     public init() {}
@@ -45,7 +54,7 @@ public final class WorkTracker: Sendable {
             return Outlook(
                 match: match,
                 waitingTokens: state.reported?.waitingTokens(cachedTokens: match.expectedTokens, now: now)
-                    ?? state.queue.tokens,
+                    ?? state.waitingTokens,
                 readingSpeed: state.readingSpeed, writingSpeed: state.reported?.report.writingSpeed ?? state.speed.writing,
                 isSpeedOutdated: state.lastSentAt != nil && !state.hasSent(within: Self.speedLifetime, now: now),
                 meanAnswerTokens: state.speed.meanAnswerTokens,
@@ -66,6 +75,7 @@ public final class WorkTracker: Sendable {
             let ahead = state.queue.tokens
             state.cache.insert(prompt, uncachedTokens: uncached)
             state.reported?.add(tokens: uncached)
+            state.meanUncachedTokens += (uncached - state.meanUncachedTokens) * Self.promptWeight
             state.running += 1
             state.lastSentAt = now
             let id = state.queue.append(tokens: uncached, isStream: isStream)
@@ -73,6 +83,9 @@ public final class WorkTracker: Sendable {
         }
         return TrackedRequest(prompt, at: self, start, isStream: isStream)
     }
+
+    /// Sets how many requests wait at this node until the place can begin them.
+    public func setQueuedRequests(_ count: Double) { state.withLock { $0.queuedRequests = count } }
 
     /// Call this when the place has stopped. Its successor starts with an empty cache, and may run on other hardware.
     public func forget() {
@@ -109,8 +122,8 @@ public final class WorkTracker: Sendable {
         for server in servers {
             server.state.withLock { state in
                 state.advance(to: now)
-                least = min(least, state.queue.tokens)
-                total += state.queue.tokens
+                least = min(least, state.waitingTokens)
+                total += state.waitingTokens
                 reading.add(state.speed.reading)
                 writing.add(state.speed.writing)
             }
@@ -173,6 +186,9 @@ public final class TrackedRequest {
         self.start = start
         self.isStream = isStream
     }
+
+    /// The tokens of its prompt that the place is expected to read.
+    public var uncachedTokens: Double { max(prompt.tokens - start.match.expectedTokens, 0) }
 
     /// Records the first token of a stream, or the arrival of a whole answer. Further calls do nothing.
     public func answerBegan(now: UInt64) {

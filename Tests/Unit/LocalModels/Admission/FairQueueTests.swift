@@ -128,6 +128,39 @@ private func tokens(_ served: [(TestRequest, tokens: Int)], _ isOf: (TestRequest
         #expect(order == Array(0..<40) + Array(100..<104))
     }
 
+    /// Each request is named by its site, its user and its number. The queue holds five.
+    @Test(
+        arguments: [
+            (queued: [111, 112, 113, 121, 211], new: 212, loser: 113),
+            (queued: [111, 112, 121, 122, 123], new: 131, loser: 123),
+            // The site counts first, although its users each have fewer.
+            (queued: [111, 121, 122, 211, 212], new: 311, loser: 122),
+            (queued: [111, 112, 113, 121, 211], new: 114, loser: 114),
+            // The new request loses a tie.
+            (queued: [111, 112, 113, 211, 212], new: 213, loser: 213),
+            (queued: [111, 211, 311, 411, 511], new: 611, loser: 611),
+        ] as [(queued: [Int], new: Int, loser: Int)])
+    func inAFullQueueTheSiteAndUserWithTheMostLoseTheirNewest(queued: [Int], new: Int, loser: Int) {
+        func request(_ name: Int) -> AdmissionRequest {
+            AdmissionRequest(entry: UInt64(name / 100), user: UInt64(name / 10 % 10))
+        }
+        var queue = FairQueue<Int>(settings: .init(capacity: 5))
+        for name in queued { _ = queue.add(name, request(name)) }
+        let result = queue.addDisplacing(new, request(new))
+        #expect(result?.displaced ?? new == loser)
+        var left: Set<Int> = []
+        while let next = queue.next() { left.insert(next) }
+        #expect(left == Set(queued + [new]).subtracting([loser]))
+    }
+
+    @Test func aUsersChatTakesThePlaceOfTheirOwnFlexRequest() {
+        var queue = FairQueue<Int>(settings: .init(capacity: 2))
+        for number in 1...2 { _ = queue.add(number, AdmissionRequest(priority: .batch)) }
+        let flex = queue.addDisplacing(3, AdmissionRequest(priority: .batch))
+        let chat = queue.addDisplacing(4, AdmissionRequest())
+        #expect(flex == nil && chat?.displaced == 2)
+    }
+
     @Test func theQueueIsBounded() {
         var settings = FairQueue<Int>.Settings()
         settings.capacity = 3

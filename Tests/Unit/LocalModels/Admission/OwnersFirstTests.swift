@@ -20,7 +20,8 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
     var state = Gate(slots: slots, settings: settings).state.withLock { $0 }
     var (own, guest) = (SeededGenerator(seed: seed), SeededGenerator(seed: ~seed))
     func exponential(_ random: inout SeededGenerator) -> Double { -binaryLogarithm(1 - random.unit()) * 0.693 }
-    let (meanSeconds, waiter) = (8.0, OneShotWaiter())
+    let meanSeconds = 8.0
+    let (owner, visitor) = (QueuedRequest(Entrant()), QueuedRequest(Entrant(isGuest: true)))
     var ends: [(at: Double, isGuest: Bool)] = []
     var queued: [(at: Double, seconds: Double)] = []
     var (waits, guests, arrivesAt) = ([Double](), 0, 1.0)
@@ -34,13 +35,13 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         } else {
             for _ in 0..<burst {
                 state.noteOwner(isBlocked: state.running + state.queue.count >= slots, now: clock)
-                _ = state.queue.add(waiter, AdmissionRequest())
+                _ = state.queue.add(owner, AdmissionRequest())
                 queued.append((now, meanSeconds * exponential(&own)))
             }
             arrivesAt += exponential(&own) * meanSeconds * Double(burst) / (ownLoad * Double(slots))
         }
-        while hasGuests, state.guestQueue.count < slots { _ = state.guestQueue.add(waiter, AdmissionRequest()) }
-        for (_, isGuest) in state.admitQueued(now: clock) {
+        while hasGuests, state.guestQueue.count < slots { _ = state.guestQueue.add(visitor, AdmissionRequest()) }
+        for isGuest in state.admitQueued(now: clock).map(\.entrant.isGuest) {
             let request = isGuest ? (at: now, seconds: meanSeconds * exponential(&guest)) : queued.removeFirst()
             ends.append((now + request.seconds, isGuest))
             if isGuest { guests += 1 } else { waits.append(now - request.at) }
@@ -65,7 +66,7 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         var settings = Gate.Settings()
         settings.reserve = 0.25
         let gate = Gate(slots: 8, settings: settings)
-        #expect((0..<8).count { _ in gate.tryEnter(isGuest: true) } == 6)
+        #expect((0..<8).count { _ in gate.tryEnter(as: Entrant(isGuest: true)) } == 6)
         #expect((0..<8).count { _ in gate.tryEnter() } == 2)
     }
 
@@ -73,7 +74,7 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         var settings = Gate.Settings()
         settings.reserve = 0.5
         let gate = Gate(slots: 8, settings: settings)
-        #expect((0..<8).count { _ in gate.tryEnter(isGuest: true) } == 4)
+        #expect((0..<8).count { _ in gate.tryEnter(as: Entrant(isGuest: true)) } == 4)
         #expect(gate.tryEnter())
         gate.state.withLock { state in
             state.interactiveQueued = 1
@@ -105,18 +106,18 @@ private func simulate(slots: Int, ownLoad: Double, burst: Int, hasGuests: Bool, 
         let senders: [(site: String, project: String?, share: Double)] = [
             ("b", nil, 0.5 / 4.5), ("a", "climate", 2 / 4.5), ("a", "other", 1 / 4.5), ("c", nil, 1 / 4.5),
         ]
-        var queue = FairQueue<(sender: Int, tokens: Int)>(settings: .init(capacity: 64, leavesRoom: true))
+        var queue = FairQueue<(sender: Int, tokens: Int)>(settings: .init(capacity: 64))
         var served = senders.map { _ in 0.0 }
         for _ in 0..<4000 {
             for (index, sender) in senders.enumerated() {
                 var request = AdmissionRequest(
                     entry: AdmissionRequest.key(sender.site), tokens: .random(in: 300...4000, using: &random))
                 request.weigh(site: sender.site, project: sender.project, by: weights)
-                for _ in 0..<(index == 0 ? 3 : 1) { _ = queue.add((index, request.tokens), request) }
+                for _ in 0..<(index == 0 ? 3 : 1) { _ = queue.addDisplacing((index, request.tokens), request) }
             }
             if let next = queue.next() { served[next.sender] += Double(next.tokens) }
         }
         for (tokens, sender) in zip(served, senders) { #expect(abs(tokens / served.reduce(0, +) / sender.share - 1) < 0.05) }
-        #expect(queue.count <= 128)
+        #expect(queue.count <= 64)
     }
 }

@@ -1,0 +1,13 @@
+/// Why requests for a model wait at a node.
+public enum WaitCause: String, Codable, Sendable, CaseIterable {
+    /// All slots are in use.
+    case slots
+    /// The servers have enough prompts to read.
+    case prompts
+    /// The servers' KV memory is full.
+    case memory
+    /// Only batch rows wait, for the time that interactive requests and earlier rows leave.
+    case batch
+    /// They wait in a server's own queue, and not at the node.
+    case server
+}
