@@ -60,27 +60,29 @@ def url(port: int) -> str:
     return f"http://127.0.0.1:{port}"
 
 
-def start_nginx(setup: Setup) -> list[str]:
-    port = free_port()
-    servers = " ".join(f"server 127.0.0.1:{server};" for server in setup.link_first_site())
-    values = {"FOLDER": str(setup.folder), "ROLE": "nginx", "SERVER": NGINX_SERVER.format(servers=servers, port=port)}
+def run_nginx(server_ports: list[int], folder: pathlib.Path, stack: contextlib.ExitStack) -> int:
+    """Returns its port."""
+    port: int = free_port()
+    servers = " ".join(f"server 127.0.0.1:{server};" for server in server_ports)
+    values = {"FOLDER": str(folder), "ROLE": "nginx", "SERVER": NGINX_SERVER.format(servers=servers, port=port)}
     text = (ROOT / "Benchmarks/nginx.conf.in").read_text()
     for name, value in values.items():
         text = text.replace(f"@{name}@", value)
-    configuration = setup.folder / "nginx.conf"
+    configuration = folder / "nginx.conf"
     configuration.write_text(text)
-    command = [shutil.which("nginx") or "/usr/sbin/nginx", "-e", "stderr", "-p", setup.folder, "-c", configuration]
-    setup.stack.enter_context(running(command, f"{url(port)}/health", setup.folder, {}))
-    return [url(port)]
+    command = [shutil.which("nginx") or "/usr/sbin/nginx", "-e", "stderr", "-p", folder, "-c", configuration]
+    stack.enter_context(running(command, f"{url(port)}/health", folder, {}))
+    return port
 
 
-def start_smg(setup: Setup) -> list[str]:
-    port = free_port()
+def run_smg(server_ports: list[int], folder: pathlib.Path, stack: contextlib.ExitStack) -> int:
+    """Returns its port."""
+    port: int = free_port()
     command = [ROOT / ".build-smg/bin/smg", "launch", "--host", "127.0.0.1", "--port", port, "--policy", "cache_aware",
                "--prometheus-host", "127.0.0.1", "--prometheus-port", free_port(), "--log-level", "error",
-               "--disable-tokenizer-autoload", "--worker-urls", *map(url, setup.link_first_site())]
-    setup.stack.enter_context(running(command, f"{url(port)}/readiness", setup.folder, {}))
-    return [url(port)]
+               "--disable-tokenizer-autoload", "--worker-urls", *map(url, server_ports)]
+    stack.enter_context(running(command, f"{url(port)}/readiness", folder, {}))
+    return port
 
 
 def close_quietly(sites: PooledSites) -> None:
@@ -114,8 +116,8 @@ def by_site(values: list[int]) -> dict[str, list[int]]:
 
 ROUTERS: dict[str, Callable[[Setup], list[str]]] = {
     "limit": lambda setup: [url(setup.server_ports[0])],
-    "nginx": start_nginx,
-    "smg": start_smg,
+    "nginx": lambda setup: [url(run_nginx(setup.link_first_site(), setup.folder, setup.stack))],
+    "smg": lambda setup: [url(run_smg(setup.link_first_site(), setup.folder, setup.stack))],
     "pool": start_pool,
     "sites": functools.partial(start_sites, slots=SLOTS),
     "sites-no-slots": functools.partial(start_sites, slots=None),

@@ -1,32 +1,19 @@
 """Jobs of PBS, at a stand-in for its commands."""
 
-import contextlib
 import json
 import os
-import shlex
-import signal
-import sys
 
 import pytest
 
 from testkit.processes import wait_for, wait_until_gone
 from testkit.rigs.job_sites import SECONDS, Sites, model
-from testkit.standalone import STANDALONE
+from testkit.stand_ins.pbs import pbs_commands
 
 
 @pytest.fixture
 def pbs(tmp_path):
-    folder = tmp_path / "pbs"
-    folder.mkdir()
-    stand_in = STANDALONE / "pbs_stand_in.py"
-    for name in ("qsub", "qselect", "qstat", "qdel"):
-        command = shlex.join([sys.executable, str(stand_in), str(folder), name])
-        (folder / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
-        (folder / name).chmod(0o755)
-    yield folder
-    for path in folder.glob("*.json"):
-        with contextlib.suppress(ProcessLookupError, TypeError):
-            os.killpg(json.loads(path.read_text())["pid"], signal.SIGKILL)
+    with pbs_commands(tmp_path) as folder:
+        yield folder
 
 
 def open_sites(folder, pbs, **settings):

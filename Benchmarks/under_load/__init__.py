@@ -1,0 +1,1 @@
+"""Chat, batches and bursts on the same servers. See Benchmarks/README.md."""

@@ -1,0 +1,95 @@
+"""Chat, batches and bursts behind each router. The servers are stand-ins that step like vLLM. One JSON line a run."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import concurrent.futures
+import contextlib
+import functools
+import gc
+import itertools
+import json
+import pathlib
+import resource
+import tempfile
+import time
+
+from cache_routing.arguments import existing_file, positive_integer
+from cache_routing.routers import SETTLE_SECONDS
+
+from testkit.inference.stepping_server import SteppingServer
+from testkit.processes import release_ports
+from testkit.rigs.harness import PROGRAM
+
+from .routers import ROUTERS, ROUTERS_WITH_BATCHES, Setup
+from .works import DEFAULT_SERVERS, WORKS, Figures, Run
+
+LAG_INTERVAL_SECONDS = 0.05
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="Benchmarks/load", description=__doc__)
+    parser.add_argument("--program", type=existing_file, default=PROGRAM, help="measure this one instead of a build")
+    parser.add_argument("--router", nargs="+", choices=ROUTERS, default=list(ROUTERS))
+    parser.add_argument("--work", nargs="+", choices=WORKS, default=list(WORKS))
+    parser.add_argument("--servers", type=positive_integer, default=DEFAULT_SERVERS, help="the load grows with them")
+    parser.add_argument("--seed", type=int, default=0, help="picks texts, lengths and pauses")
+    parser.add_argument("--jobs", type=positive_integer, default=1, help="measurements at a time")
+    return parser.parse_args()
+
+
+async def record_lags(lags: list[float]) -> None:
+    """The servers and the users share one event loop. If it runs late, the figures are wrong."""
+    while True:
+        due = time.monotonic() + LAG_INTERVAL_SECONDS
+        await asyncio.sleep(LAG_INTERVAL_SECONDS)
+        lags.append(time.monotonic() - due)
+
+
+async def perform(options: argparse.Namespace, work: str, router: str, folder: pathlib.Path) -> Figures:
+    servers = [SteppingServer() for _ in range(options.servers)]
+    with contextlib.ExitStack() as stack:
+        stack.callback(release_ports)
+        for server in servers:
+            stack.callback((await server.start()).close)
+        setup = Setup(options.program, [server.port for server in servers], WORKS[work].limits, folder, stack)
+        port = await asyncio.to_thread(ROUTERS[router], setup)
+        await asyncio.sleep(SETTLE_SECONDS)
+        run = Run(port, servers, has_batches=router in ROUTERS_WITH_BATCHES, seed=options.seed)
+        lags: list[float] = []
+        run.spawn(record_lags(lags))
+        figures = await WORKS[work].perform(run)
+        for task in run.tasks:
+            task.cancel()
+        await asyncio.gather(*run.tasks, return_exceptions=True)
+    return {**figures, "preemptions": sum(server.engine.preemptions for server in servers),
+            "p99LagSeconds": round(sorted(lags)[len(lags) * 99 // 100], 3)}
+
+
+def measure(options: argparse.Namespace, case: tuple[str, str]) -> Figures:
+    work, router = case
+    # A full collection would stall the servers.
+    gc.disable()
+    with tempfile.TemporaryDirectory(prefix="load-") as folder:
+        figures = asyncio.run(perform(options, work, router, pathlib.Path(folder)))
+    gc.collect()
+    return {"work": work, "router": router, "servers": options.servers, "seed": options.seed, **figures}
+
+
+def raise_file_limit() -> None:
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+
+
+def main() -> None:
+    options = parse_options()
+    raise_file_limit()
+    cases = itertools.product(options.work, options.router)
+    with concurrent.futures.ProcessPoolExecutor(options.jobs) as processes:
+        for figures in processes.map(functools.partial(measure, options), cases):
+            print(json.dumps(figures), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,202 @@
+"""What users do in each work, and the figures that it yields. Rates and numbers of users are for eight servers."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import dataclasses
+import functools
+import itertools
+import math
+import random
+import statistics
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+
+from testkit.inference.stepping_engine import BYTES_PER_TOKEN
+from testkit.inference.stepping_server import SteppingServer
+
+from .client import USER_TOKENS, Answer, ask, call, chat_body, upload_rows
+
+Figures = dict[str, object]
+
+DEFAULT_SERVERS = 8
+#: The script that stands for a batch has this many requests in flight.
+SCRIPT_REQUESTS = 256
+#: Under overload, an answer is good if it begins within this time.
+GOOD_SECONDS = 5
+
+
+class Run:
+    def __init__(self, port: int, servers: list[SteppingServer], has_batches: bool, seed: int):
+        self.port = port
+        self.servers = servers
+        self.has_batches = has_batches
+        self.seed = seed
+        self.began_at = time.monotonic()
+        self.answers: dict[str, list[Answer]] = collections.defaultdict(list)
+        self.tasks: set[asyncio.Task[object]] = set()
+
+    def scaled(self, amount: float) -> float:
+        return amount * len(self.servers) / DEFAULT_SERVERS
+
+    def draws(self, *name: object) -> random.Random:
+        return random.Random(f"{self.seed} {name}")
+
+    def text(self, tokens: float, *name: object) -> str:
+        """The same name gives the same text."""
+        return self.draws(*name).randbytes(int(tokens) * BYTES_PER_TOKEN // 2 + 1).hex()
+
+    def spawn(self, work: Coroutine[None, None, object]) -> None:
+        task = asyncio.create_task(work)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+
+    async def until(self, seconds: float) -> None:
+        await asyncio.sleep(self.began_at + seconds - time.monotonic())
+
+    async def ask(self, group: str, user: int, texts: list[str], tokens: int, is_stream: bool = True) -> bool:
+        answer = Answer(time.monotonic(), tokens)
+        self.answers[group].append(answer)
+        await ask(self.port, user, chat_body(texts, tokens, is_stream), answer)
+        return answer.failure is None
+
+    def asked_after(self, group: str, seconds: float) -> list[Answer]:
+        return [answer for answer in self.answers[group] if answer.asked_at >= self.began_at + seconds]
+
+    def rows_per_second(self, since_seconds: float) -> float:
+        since = self.began_at + since_seconds
+        rows: int = sum(moment > since for server in self.servers for moment in server.whole_answer_times)
+        return round(rows / (time.monotonic() - since), 1)
+
+
+def summary(answers: list[Answer]) -> Figures:
+    """A request without a first token counts with the time that it has waited."""
+    now = time.monotonic()
+    waits = sorted((answer.first_token_at or now) - answer.asked_at for answer in answers if not answer.failure) or [0]
+    token_times = [(answer.ended_at - answer.first_token_at) / (answer.tokens - 1)
+                   for answer in answers if answer.ended_at and answer.first_token_at]
+    return {"requests": len(answers), "firstTokenSeconds": round(statistics.fmean(waits), 2),
+            "p95FirstTokenSeconds": round(waits[len(waits) * 95 // 100], 2),
+            "tokenMilliseconds": round(1000 * statistics.fmean(token_times or [0])),
+            "unfinished": sum(not answer.failure and not answer.ended_at for answer in answers),
+            "failed": collections.Counter(answer.failure for answer in answers if answer.failure)}
+
+
+def lognormal(draws: random.Random, median: float, sigma: float, most: int) -> int:
+    return max(int(min(draws.lognormvariate(math.log(median), sigma), most)), 2)
+
+
+async def questions(run: Run, per_second: float, seconds: float, median_tokens: int = 800) -> None:
+    """Single questions of forty users, at random times, whether or not earlier ones are answered."""
+    draws = run.draws("questions")
+    moment = 0.0
+    for number in itertools.count():
+        moment += draws.expovariate(run.scaled(per_second))
+        if moment > seconds:
+            return
+        await run.until(moment)
+        question = run.text(lognormal(draws, median_tokens, 0.9, 16_000), "question", number)
+        user = 1 + number % (len(USER_TOKENS) - 1)
+        run.spawn(run.ask("chat", user, ["Be helpful.", question], lognormal(draws, 170, 0.6, 800)))
+
+
+async def prepare_batch(run: Run) -> Callable[[], Coroutine[None, None, object]]:
+    """Returns what starts a batch whose rows have about 3,000 tokens. The run's clock starts anew."""
+    draws = run.draws("rows")
+    instructions = run.text(200, "instructions")
+    rows = [chat_body([instructions, run.text(draws.uniform(1000, 4600), "row", number)], draws.randint(50, 150), False)
+            for number in range(round(run.scaled(3200)))]
+    remaining = iter(rows)
+
+    async def send_rows() -> None:
+        for row in remaining:
+            await ask(run.port, 0, row, Answer(0, 0))
+
+    async def run_script() -> None:
+        await asyncio.gather(*(send_rows() for _ in range(round(run.scaled(SCRIPT_REQUESTS)))))
+
+    request = await upload_rows(run.port, rows) if run.has_batches else None
+    run.began_at = time.monotonic()
+    return functools.partial(call, run.port, "/v1/batches", request) if request else run_script
+
+
+async def chat(run: Run) -> Figures:
+    await questions(run, 8, 80)
+    await run.until(85)
+    return {"chat": summary(run.answers["chat"])}
+
+
+async def rows(run: Run) -> Figures:
+    start_batch = await prepare_batch(run)
+    run.spawn(start_batch())
+    await run.until(85)
+    return {"rowsPerSecond": run.rows_per_second(45)}
+
+
+async def batch(run: Run) -> Figures:
+    start_batch = await prepare_batch(run)
+    run.spawn(questions(run, 8, 80))
+    await run.until(10)
+    run.spawn(start_batch())
+    await run.until(85)
+    return {"chat": summary(run.asked_after("chat", 10)), "rowsPerSecond": run.rows_per_second(45)}
+
+
+async def agent(run: Run, number: int) -> None:
+    """Each turn adds a tool's result. A failed turn is repeated."""
+    draws = run.draws("agent", number)
+    texts = [run.text(5000, "instructions"), run.text(6000, "task", number)]
+    await asyncio.sleep(draws.uniform(0, 8))
+    for turn in itertools.count():
+        tokens = draws.randint(30, 170)
+        while not await run.ask("agents", 0, texts, tokens):
+            await asyncio.sleep(1)
+        texts += [run.text(tokens, "call", number, turn), run.text(draws.uniform(400, 3200), "result", number, turn)]
+        await asyncio.sleep(draws.expovariate(2))
+
+
+async def heavy(run: Run) -> Figures:
+    for number in range(round(run.scaled(200))):
+        run.spawn(agent(run, number))
+    await questions(run, 4, 80)
+    await run.until(88)
+    turns = sum(answer.ended_at is not None for answer in run.answers["agents"])
+    return {"chat": summary(run.asked_after("chat", 40)), "turns": turns}
+
+
+async def overload(run: Run) -> Figures:
+    await questions(run, 60, 120, median_tokens=1350)
+    await run.until(120 + GOOD_SECONDS)
+    late = run.asked_after("chat", 60)
+    good = sum((answer.first_token_at or math.inf) - answer.asked_at <= GOOD_SECONDS for answer in late)
+    return {"chat": summary(late), "goodPerSecond": round(good / 60, 1)}
+
+
+def short_chat(run: Run, number: int) -> tuple[list[str], int]:
+    """The texts and the answer's tokens of a request with about the lengths of ShareGPT's."""
+    draws = run.draws("short chat", number)
+    question = run.text(lognormal(draws, 130, 1, 1024), number)
+    return ["Be helpful.", question], lognormal(draws, 150, 0.8, 1000)
+
+
+async def burst(run: Run) -> Figures:
+    requests = [run.ask("burst", 0, *short_chat(run, number), is_stream=False) for number in range(1000)]
+    answered = sum(await asyncio.gather(*requests))
+    return {"answered": answered, "perSecond": round(answered / (time.monotonic() - run.began_at), 1)}
+
+
+@dataclasses.dataclass(frozen=True)
+class Work:
+    perform: Callable[[Run], Awaitable[Figures]]
+    limits: dict[str, int] = dataclasses.field(default_factory=dict)
+
+
+WORKS = {
+    "chat": Work(chat),
+    "rows": Work(rows),
+    "batch": Work(batch),
+    "heavy": Work(heavy),
+    "overload": Work(overload, limits={"queueSeconds": 3}),
+    "burst": Work(burst),
+}
