@@ -198,6 +198,7 @@ def test_queued_requests_move_to_a_site_that_becomes_free(stack, tmp_path, enter
     wait_for("both are queued", lambda: gauge(slow, "waiting") == 2, SECONDS)
     fast.command("undrain").check_returncode()
     assert (free.result().status_code, free.result().headers["x-mesh-site"]) == (200, "fast")
+    assert "moved" in node.command("why", free.result().headers["x-request-id"]).stdout
     servers["slow"].opened.set()
     assert statuses([running, tied]) == [200, 200]
     assert servers["slow"].arrivals == ["running", "tied"]

@@ -12,6 +12,8 @@ struct RequestProgress {
     var failures = 0
     /// Healthy nodes that rejected this request.
     var rejectedBy: [NodeID] = []
+    /// How often it has left a queue because another site became free.
+    var moves = 0
     var triedDirectly = false
     /// Whether a server has rejected the prompt as too long for its variant.
     var retriedWithLongerContext = false
@@ -27,6 +29,18 @@ struct RequestProgress {
     var receipt: ReceiptTrail {
         @inline(__always) _read { yield slot.trail }
         @inline(__always) _modify { yield &slot.trail }
+    }
+
+    /// Begins a new attempt plan, whose candidates may differ from the earlier ones.
+    mutating func startPlan(at routes: ModelRoutes, after earlier: ModelRoutes) {
+        var stillUnreached: UInt64 = 0
+        for (index, candidate) in routes.candidates.enumerated() {
+            let before = earlier.candidates.firstIndex { $0.node == candidate.node }
+            if let before, unreached & (1 << UInt64(before)) != 0 { stillUnreached |= 1 << UInt64(index) }
+        }
+        unreached = stillUnreached
+        attemptPlan = AttemptPlan()
+        receipt.startPlan(among: routes.candidates)
     }
 
     /// Records a failure to report. An overload or quota error, which has a retry time, takes precedence over a mere connection failure.

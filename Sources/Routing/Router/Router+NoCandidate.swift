@@ -21,14 +21,7 @@ extension Router {
                 && state.choice.exclusion(of: candidate, for: request.needs, now: now) == nil
         }
         guard hasUsableCandidate else { return nil }
-        var unreached: UInt64 = 0
-        for (index, candidate) in routes.candidates.enumerated() {
-            let before = exhausted.candidates.firstIndex { $0.node == candidate.node }
-            if let before, progress.unreached & (1 << UInt64(before)) != 0 { unreached |= 1 << UInt64(index) }
-        }
-        progress.unreached = unreached
-        progress.attemptPlan = AttemptPlan()
-        progress.receipt.startPlan(among: routes.candidates)
+        progress.startPlan(at: routes, after: exhausted)
         return routes
     }
 

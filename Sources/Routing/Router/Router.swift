@@ -147,6 +147,10 @@ public final class Router: Sendable {
                     await forwarder.send(
                         request, to: upstream, routes.candidates[plan.index], queues: plan.queues, fields: withOrigin)
                 }
+            if request.attempt.movableWait != nil, let current = routesAfterMove(attempt, request, routes, &progress) {
+                routes = current
+                continue
+            }
             switch next(after: attempt, plan, request, routes, &progress) {
             case .end(let failure): return failure
             case .tryAnother: continue
@@ -201,21 +205,29 @@ public final class Router: Sendable {
         let hedge = request.sink.isHeadCommitted ? nil : forwarder.hedge(request, step, routes, progress.attemptPlan)
         hedge?.swapReceipt(&progress.receipt)
         request.attempt.hedge = hedge
-        request.attempt.isMovable = hedge == nil && isMovable(request, from: candidate, routes, progress.attemptPlan)
+        // To watch a queue at another node costs a round trip, which only pays if there is a second site.
+        let canWatch = hedge == nil && (candidate.isLocal || candidates.count > 1)
+        request.attempt.isMovable =
+            canWatch && request.priority == .interactive && QueueMove.isAllowed(request.needs, moves: progress.moves)
         if case .local = routes.targets[step.index] { request.inFlight.setTarget(to: nil) }
         return Plan(
             index: step.index, choiceQueues: step.queues, queues: step.queues && request.mayWait, origin: origin,
             hedge: hedge, startedAt: now)
     }
 
-    /// Whether a request may leave a candidate's queue for a site that becomes free.
-    private func isMovable(
-        _ request: InferenceRequest, from candidate: Candidate, _ routes: ModelRoutes, _ attempts: AttemptPlan
-    ) -> Bool {
-        guard request.priority == .interactive, attempts.refusals < attempts.limits.refusals else { return false }
-        guard request.needs.policy != .home, request.needs.policy != .pinned else { return false }
-        // At another node it costs a round trip, which only pays if there is a second site.
-        return candidate.isLocal || routes.candidates.count > 1
+    /// Ends the watch over a queued attempt. If the request has left its queue for another site, returns the routes to choose from now.
+    @inline(never)
+    private func routesAfterMove(
+        _ attempt: Attempt, _ request: InferenceRequest, _ routes: ModelRoutes, _ progress: inout RequestProgress
+    ) -> ModelRoutes? {
+        guard let wait = request.attempt.movableWait.take(), QueueMover.of(request.worker, state).end(wait, after: attempt)
+        else { return nil }
+        request.earlyHead?.attemptEnded()
+        progress.receipt.ended(.moved, now: request.loop.now)
+        progress.moves += 1
+        let current = state.view.routes[routes.id] ?? routes
+        progress.startPlan(at: current, after: routes)
+        return current
     }
 
     /// Records how an attempt ended, and decides what follows.
@@ -226,11 +238,6 @@ public final class Router: Sendable {
     ) -> Next {
         var attempt = attempt
         request.earlyHead?.attemptEnded()
-        if let wait = request.attempt.movableWait.take(), QueueMover.of(request.worker, state).end(wait, after: attempt) {
-            progress.receipt.ended(.moved, now: request.loop.now)
-            progress.attemptPlan.refused(plan.index)
-            return .tryAnother
-        }
         let index = plan.hedge?.finish(&progress, &attempt, now: request.loop.now) ?? plan.index
         if case .clientGone = attempt, case .local(let model) = routes.targets[index] {
             progress.taskKeepsRunning = model.outlivesClients

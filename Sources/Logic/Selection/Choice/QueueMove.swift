@@ -2,6 +2,12 @@
 public enum QueueMove {
     /// A shorter wait is no reason to send data to another site.
     private static let minWaitSeconds = 2.0
+    private static let maxMoves = 3
+
+    /// - Parameter moves: how often the request has moved.
+    public static func isAllowed(_ needs: RequestNeeds, moves: Int) -> Bool {
+        moves < maxMoves && needs.policy != .home && needs.policy != .pinned
+    }
 
     /// How many requests may go from a queue to a candidate. At most half go, or the first site would run dry in its turn.
     ///

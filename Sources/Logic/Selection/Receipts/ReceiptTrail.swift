@@ -332,9 +332,8 @@ extension ReceiptTrail.Mark {
         guard picked != nil else { return .none }
         switch ended {
         case .refused: return queued ? .failed : .refused
-        case .moved: return .refused
         case .failed: return .failed
-        case nil, .answered, .interrupted, .clientGone, .outrun: return .none
+        case nil, .answered, .interrupted, .clientGone, .outrun, .moved: return .none
         }
     }
 }
