@@ -79,10 +79,12 @@ class Connection(asyncio.Protocol):
             self.respond(200, self.server.metrics(), "text/plain")
         elif path in PAGES:
             self.respond(200, json.dumps(PAGES[path]))
-        elif path == CHAT and not is_probe(data) and (body := json.loads(data))["model"] == MODEL:
-            self.generate(body)
-        else:
+        elif path != CHAT or is_probe(data):
             self.respond(404, json.dumps({"detail": "Not Found"}))
+        elif (body := json.loads(data))["model"] != MODEL:
+            self.respond(404, json.dumps({"error": {"message": f"The model `{body['model']}` does not exist."}}))
+        else:
+            self.generate(body)
 
     def respond(self, status: int, text: str, media_type: str = "application/json") -> None:
         head = f"HTTP/1.1 {status} \r\nContent-Type: {media_type}\r\nContent-Length: {len(text)}\r\n\r\n"
