@@ -53,6 +53,8 @@ struct Verdict: Equatable {
     struct Circumstances {
         /// Whether no candidate was expected to have a free slot.
         var wasLastChoice = false
+        /// Whether the attempt took so long that a rejection is the end of a wait. A request with a slot may wait for a server too.
+        var hasWaited = false
         /// Whether the request may queue. Batch lines may not.
         var mayWait = true
         /// Whether any free slot would do. Batch requests leave some free, and suspects take turns.
@@ -112,9 +114,10 @@ struct Verdict: Equatable {
             return Verdict(next: .tryAnother, blame: .loadReport, exclusion: .rejected, reply: .earlierFailure)
         }
         let isFromServer = failure.upstreamResponse != nil
+        let wasQueued = circumstances.wasLastChoice || circumstances.hasWaited
         switch failure.kind {
         // It has waited out the queue timeout, and another queue would not be shorter.
-        case .overloaded where !isFromServer && circumstances.wasLastChoice && circumstances.mayWait:
+        case .overloaded where !isFromServer && wasQueued && circumstances.mayWait:
             return Verdict(next: .end, reply: .failure)
         // It would fail in the same way everywhere.
         case .unsupported where isFromServer && !failure.isSpecificToSite:

@@ -19,12 +19,16 @@ struct AttemptJudge: Sendable {
     let timer: FirstByteTimer
     let recent: RecentRequests
 
+    /// A site that does not queue a request rejects it within this time, in nanoseconds.
+    private static let maxRejectionDelay: UInt64 = 2_000_000_000
+
     /// Judges an attempt, and counts it against its candidate if the verdict says so.
     @discardableResult
     func assess(_ attempt: Attempt, at placement: borrowing AttemptPlacement, _ request: InferenceRequest) -> Verdict {
         let now = request.loop.now
         var circumstances = Verdict.Circumstances(
-            wasLastChoice: placement.wasLastChoice, mayWait: request.mayWait,
+            wasLastChoice: placement.wasLastChoice, hasWaited: now > placement.startedAt &+ Self.maxRejectionDelay,
+            mayWait: request.mayWait,
             takesAnySlot: request.priority == .interactive && !request.history.crashes.isSuspect,
             isBlocked: request.inFlight.isBlocked, isPastDeadline: now >= request.deadline,
             isLastAttempt: request.attemptsLeftAfterFailure == 0)

@@ -46,6 +46,7 @@ private let cases: [VerdictCase] = [
     .init("full queue", refusal, lastChoice, .tryAnother, .nobody, .rejected, .atCapacity),
     .init("may not queue", refusal, .init(wasLastChoice: true, mayWait: false), .end, .nobody, .rejected, .atCapacity),
     .init("queue timeout", node(.overloaded), lastChoice, .end, .nobody, nil, .failure),
+    .init("timeout of a request with a slot", node(.overloaded), .init(hasWaited: true), .end, .nobody, nil, .failure),
     .init("server's queue is full", server(503, "full"), lastChoice, .tryAnother, .nobody, .rejected, .failure),
     .init("server's rate limit", server(429, "slower"), usual, .tryAnother, .nobody, .rejected, .failure),
     .init("model just stopped", .failed(.stale("why")), usual, .tryAnother, .loadReport, .rejected, .earlierFailure),
