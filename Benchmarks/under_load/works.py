@@ -21,6 +21,8 @@ from .client import USER_TOKENS, Answer, ask, call, chat_body, upload_rows
 Figures = dict[str, object]
 
 DEFAULT_SERVERS = 8
+ROWS = 2400
+ROW_POLL_SECONDS = 0.1
 #: The script that stands for a batch has this many requests in flight.
 SCRIPT_REQUESTS = 256
 #: Under overload, an answer is good if it begins within this time.
@@ -64,10 +66,13 @@ class Run:
     def asked_after(self, group: str, seconds: float) -> list[Answer]:
         return [answer for answer in self.answers[group] if answer.asked_at >= self.began_at + seconds]
 
-    def rows_per_second(self, since_seconds: float) -> float:
-        since = self.began_at + since_seconds
-        rows: int = sum(moment > since for server in self.servers for moment in server.whole_answer_times)
-        return round(rows / (time.monotonic() - since), 1)
+    async def rows_per_second(self) -> float:
+        """Waits for the end of the batch that has just begun."""
+        since = time.monotonic()
+        count = round(self.scaled(ROWS))
+        while sum(server.whole_answers for server in self.servers) < count:
+            await asyncio.sleep(ROW_POLL_SECONDS)
+        return round(count / (time.monotonic() - since), 1)
 
 
 def summary(answers: list[Answer]) -> Figures:
@@ -101,17 +106,23 @@ async def questions(run: Run, per_second: float, seconds: float, median_tokens: 
         run.spawn(run.ask("chat", user, ["Be helpful.", question], lognormal(draws, 170, 0.6, 800)))
 
 
+async def ask_until_answered(port: int, body: dict[str, object]) -> None:
+    answer = Answer(0, 0)
+    while answer.ended_at is None:
+        await ask(port, 0, body, answer)
+
+
 async def prepare_batch(run: Run) -> Callable[[], Coroutine[None, None, object]]:
     """Returns what starts a batch whose rows have about 3,000 tokens. The run's clock starts anew."""
     draws = run.draws("rows")
     instructions = run.text(200, "instructions")
     rows = [chat_body([instructions, run.text(draws.uniform(1000, 4600), "row", number)], draws.randint(50, 150), False)
-            for number in range(round(run.scaled(3200)))]
+            for number in range(round(run.scaled(ROWS)))]
     remaining = iter(rows)
 
     async def send_rows() -> None:
         for row in remaining:
-            await ask(run.port, 0, row, Answer(0, 0))
+            await ask_until_answered(run.port, row)
 
     async def run_script() -> None:
         await asyncio.gather(*(send_rows() for _ in range(round(run.scaled(SCRIPT_REQUESTS)))))
@@ -130,17 +141,16 @@ async def chat(run: Run) -> Figures:
 async def rows(run: Run) -> Figures:
     start_batch = await prepare_batch(run)
     run.spawn(start_batch())
-    await run.until(85)
-    return {"rowsPerSecond": run.rows_per_second(45)}
+    return {"rowsPerSecond": await run.rows_per_second()}
 
 
 async def batch(run: Run) -> Figures:
     start_batch = await prepare_batch(run)
-    run.spawn(questions(run, 8, 80))
+    run.spawn(questions(run, 8, math.inf))
     await run.until(10)
     run.spawn(start_batch())
-    await run.until(85)
-    return {"chat": summary(run.asked_after("chat", 10)), "rowsPerSecond": run.rows_per_second(45)}
+    rows_per_second = await run.rows_per_second()
+    return {"chat": summary(run.asked_after("chat", 10)), "rowsPerSecond": rows_per_second}
 
 
 async def agent(run: Run, number: int) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import time
 
 from testkit.inference.caching_server import CHAT, DEFAULT_OUTPUT_TOKENS, MODEL, PAGES, WORD, prompt_text
 from testkit.inference.stepping_engine import Engine, Hardware, Sequence
@@ -20,8 +19,8 @@ class SteppingServer:
 
     def __init__(self, hardware: Hardware = Hardware()):
         self.engine = Engine(hardware)
-        #: When each answer that was not streamed has ended, by the monotonic clock.
-        self.whole_answer_times: list[float] = []
+        #: The answers that were not streamed.
+        self.whole_answers = 0
         self.port = 0
 
     async def start(self) -> asyncio.Server:
@@ -103,7 +102,7 @@ class Connection(asyncio.Protocol):
 
     def send_whole(self, sequence: Sequence) -> None:
         if sequence.is_over:
-            self.server.whole_answer_times.append(time.monotonic())
+            self.server.whole_answers += 1
             self.respond(200, json.dumps({**completion(sequence, is_event=False), "usage": usage(sequence)}))
 
     def send_event(self, sequence: Sequence) -> None:
