@@ -1,3 +1,4 @@
+import Gossip
 import Selection
 import Testing
 
@@ -57,6 +58,17 @@ import Testing
         for _ in 0..<3 { add(request, to: &state) }
         let admitted = [0, 1, Self.second].map { state.admitQueued(now: Self.now + $0).count }
         #expect(admitted == [1, 0, 1])
+    }
+
+    @Test func aWaitHasItsCause() {
+        var state = makeState(slots: 2, runningFor: [1], pacers: 1)
+        #expect(state.waitCause == nil)
+        add(AdmissionRequest(priority: .batch), to: &state)
+        #expect(state.waitCause == .batch)
+        add(AdmissionRequest(), to: &state)
+        #expect(state.waitCause == .prompts)
+        state.occupy(Entrant(), now: Self.now)
+        #expect(state.waitCause == .slots)
     }
 
     @Test func rowsThatWaitForTheirShareHoldUpNoGuestsChat() throws {
