@@ -11,6 +11,7 @@ import time
 
 from testkit.inference.caching_server import CHAT, MODEL
 
+BATCH_POLL_SECONDS = 0.5
 USER_TOKENS = [hashlib.sha256(f"user{number}".encode()).hexdigest() for number in range(41)]
 
 
@@ -77,3 +78,13 @@ async def upload_rows(port: int, rows: list[dict[str, object]]) -> bytes:
             f'--B\r\nContent-Disposition: form-data; name="file"; filename="rows.jsonl"\r\n\r\n{lines}\r\n--B--\r\n')
     _, file = await call(port, "/v1/files", form.encode(), media_type="multipart/form-data; boundary=B")
     return json.dumps({"input_file_id": json.loads(file)["id"], "endpoint": CHAT, "completion_window": "24h"}).encode()
+
+
+async def run_batch(port: int, rows: list[dict[str, object]]) -> int:
+    """Returns how many of the rows were answered."""
+    _, text = await call(port, "/v1/batches", await upload_rows(port, rows))
+    path = f"/v1/batches/{json.loads(text)['id']}"
+    while json.loads(text)["status"] in ("validating", "in_progress", "finalizing"):
+        await asyncio.sleep(BATCH_POLL_SECONDS)
+        _, text = await call(port, path, b"", method="GET")
+    return int(json.loads(text)["request_counts"]["completed"])

@@ -23,7 +23,7 @@ from testkit.inference.stepping_server import SteppingServer
 from testkit.processes import release_ports
 from testkit.rigs.harness import PROGRAM
 
-from .client import USER_TOKENS, call, chat_body, upload_rows
+from .client import USER_TOKENS, chat_body, run_batch
 from .main import raise_file_limit
 from .paper_server import HARDWARE
 from .paper_ways import WAYS
@@ -35,7 +35,6 @@ REQUESTS = 1000
 MAX_SENDING_SECONDS = 60
 SESSIONS = 700
 REQUESTS_OF_SESSION = 2
-BATCH_POLL_SECONDS = 0.5
 
 
 def figures(run: Run) -> Figures:
@@ -68,12 +67,7 @@ async def sessions(run: Run) -> Figures:
 
 async def batch(run: Run) -> Figures:
     rows = [chat_body(*short_chat(run, number), is_stream=False) for number in range(REQUESTS)]
-    _, text = await call(run.port, "/v1/batches", await upload_rows(run.port, rows))
-    path = f"/v1/batches/{json.loads(text)['id']}"
-    while json.loads(text)["status"] in ("validating", "in_progress", "finalizing"):
-        await asyncio.sleep(BATCH_POLL_SECONDS)
-        _, text = await call(run.port, path, b"", method="GET")
-    answered = json.loads(text)["request_counts"]["completed"]
+    answered = await run_batch(run.port, rows)
     return {"requests": REQUESTS, "answered": answered,
             "perSecond": round(answered / (time.monotonic() - run.began_at), 2)}
 
@@ -87,10 +81,15 @@ class Experiment:
 
 at_once = functools.partial(at_rate, math.inf)
 EXPERIMENTS = {
-    **{f"rate-{rate}": Experiment(functools.partial(at_rate, rate)) for rate in (1, 5, 10, 20)},
+    "rate-1": Experiment(functools.partial(at_rate, 1)),
+    "rate-5": Experiment(functools.partial(at_rate, 5)),
+    "rate-10": Experiment(functools.partial(at_rate, 10)),
+    "rate-20": Experiment(functools.partial(at_rate, 20)),
     "at-once": Experiment(at_once),
     # An endpoint for tasks has one server.
-    **{f"servers-{count}": Experiment(at_once, count, ("direct", "job")) for count in (2, 3, 4)},
+    "servers-2": Experiment(at_once, 2, ("direct", "job")),
+    "servers-3": Experiment(at_once, 3, ("direct", "job")),
+    "servers-4": Experiment(at_once, 4, ("direct", "job")),
     "sessions": Experiment(sessions),
     "batch": Experiment(batch, ways=("job", "task")),
 }

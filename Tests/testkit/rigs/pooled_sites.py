@@ -24,7 +24,8 @@ def token_settings() -> list[dict]:
 
 class PooledSites(Sites):
     def __init__(self, folder: pathlib.Path, pools: dict[str, list[str]], *, backend: dict | None = None,
-                 programs: dict[str, pathlib.Path] | None = None, round_trip_seconds: float = 0, **settings: object):
+                 programs: dict[str, pathlib.Path] | None = None, round_trip_seconds: float = 0, model: str = "m",
+                 **settings: object):
         """`pools` has each site's server URLs, in the order of `nodes`. `backend` has settings such as `slots`."""
         contextlib.ExitStack.__init__(self)
         self.folder = folder
@@ -37,10 +38,10 @@ class PooledSites(Sites):
         try:
             for site, urls in pools.items():
                 servers = {"urls": urls} if len(urls) > 1 else {"url": urls[0]}
-                model = {"id": "m", "backend": {"kind": "openai", **servers, **(backend or {})}}
+                entry = {"id": model, "backend": {"kind": "openai", **servers, **(backend or {})}}
                 port = free_port()
                 address = self._public_address(port, round_trip_seconds)
-                self.add(site, "n1", program=(programs or {}).get(site, PROGRAM), seeds=seeds, models=[model],
+                self.add(site, "n1", program=(programs or {}).get(site, PROGRAM), seeds=seeds, models=[entry],
                          listen={"api": f"127.0.0.1:{free_port()}", "mesh": f"127.0.0.1:{port}"},
                          advertise={"mesh": f"https://{address}"}, **settings)
                 seeds.append(address)
