@@ -24,8 +24,9 @@ public struct ServerPace: Sendable {
     public struct Ticket: Sendable {
         fileprivate let request: Request
         fileprivate let sentAt: UInt64
-        /// The unread tokens before it.
+        /// The unread tokens before it: as estimated, and at most.
         fileprivate let tokensAhead: Double
+        fileprivate let maxTokensAhead: Double
         /// The end of its prompt in `UnreadPrompts`; nil if it is not counted there.
         fileprivate let position: Double?
     }
@@ -102,6 +103,13 @@ public struct ServerPace: Sendable {
     private var readingSpeed: Double { reading.tokensPerSecond ?? ServerSpeed.typicalReading }
     private var intakeSpeed: Double { intake.tokensPerSecond ?? readingSpeed }
 
+    /// The reading speed by which rows get their share beside chat. Until it is measured, slow first tokens show a slow server, such as a CPU.
+    private var rowSpeed: Double {
+        if let measured = reading.tokensPerSecond { return measured }
+        let byDelay = delaySeconds.map { Self.minSampleTokens / $0 } ?? .infinity
+        return min(ServerSpeed.typicalReading, intakeSpeed, byDelay)
+    }
+
     private var windowTokens: Double {
         max(intakeSpeed * (Self.queueSeconds + (delaySeconds ?? 0)), Self.minWindowTokens)
     }
@@ -121,7 +129,7 @@ public struct ServerPace: Sendable {
     /// The prompt tokens that the server can take now. Any number above 0 admits a request of any length.
     public mutating func roomTokens(forRow isRow: Bool, now: UInt64) -> Double {
         advance(to: now)
-        let allowed = isRow ? share.rowSeconds * readingSpeed : .infinity
+        let allowed = isRow ? share.rowSeconds * rowSpeed : .infinity
         guard running < slots, allowed > 0 else { return 0 }
         guard !hasForeignQueue else { return allowed }
         if isMemoryFull, isReporting(now: now) {
@@ -136,28 +144,37 @@ public struct ServerPace: Sendable {
     /// Records that a request is sent. The caller must `end` the result.
     public mutating func begin(_ request: Request, now: UInt64) -> Ticket {
         advance(to: now)
-        share.begin(isRow: request.isRow, readingSeconds: request.tokens / readingSpeed)
+        share.begin(isRow: request.isRow, readingSeconds: request.tokens / rowSpeed)
         if request.isRow {
             let mean = meanRowTokens ?? request.tokens
             meanRowTokens = mean + (request.tokens - mean) * Self.rowWeight
         }
         let ahead = prompts.tokens
+        let maxAhead = prompts.unansweredTokens
         let isObservable = request.isStream || isReporting(now: now)
         let position = isObservable ? prompts.append(tokens: request.tokens, isStream: request.isStream) : nil
-        return Ticket(request: request, sentAt: now, tokensAhead: ahead, position: position)
+        return Ticket(request: request, sentAt: now, tokensAhead: ahead, maxTokensAhead: maxAhead, position: position)
     }
 
     /// Records the first token of a stream. Call it at most once for a ticket.
     public mutating func onFirstToken(of ticket: Ticket, now: UInt64) {
         guard ticket.request.isStream, let position = ticket.position else { return }
         advance(to: now)
-        prompts.confirm(upTo: position)
+        prompts.didAnswer(upTo: position)
         sinceLastPoll.sawFirstToken = true
         let seconds = Double(now - min(ticket.sentAt, now)) * 1e-9
         learnDelay(seconds, wasAlone: ticket.tokensAhead == 0)
+        learnReading(from: ticket, seconds: seconds)
+    }
+
+    private mutating func learnReading(from ticket: Ticket, seconds: Double) {
+        let expected = seconds * readingSpeed
         let tokens = ticket.tokensAhead + ticket.request.tokens
-        let mayBeCached = !ticket.request.isCompared && tokens > seconds * readingSpeed
-        if tokens >= Self.minSampleTokens, !mayBeCached { reading.add(tokens: tokens, seconds: seconds) }
+        let mayBeCached = !ticket.request.isCompared && tokens > expected
+        if tokens >= Self.minSampleTokens, !mayBeCached { return reading.add(tokens: tokens, seconds: seconds) }
+        // If the server is much slower than assumed, the prompts before this one only seemed to be read.
+        let maxTokens = ticket.maxTokensAhead + ticket.request.tokens
+        if maxTokens >= Self.minSampleTokens, maxTokens < expected { reading.add(tokens: maxTokens, seconds: seconds) }
     }
 
     private mutating func learnDelay(_ seconds: Double, wasAlone: Bool) {
@@ -169,7 +186,7 @@ public struct ServerPace: Sendable {
     public mutating func end(_ ticket: Ticket, now: UInt64) {
         advance(to: now)
         share.end(isRow: ticket.request.isRow)
-        if let position = ticket.position { prompts.confirm(upTo: position) }
+        if let position = ticket.position { prompts.didAnswer(upTo: position) }
     }
 
     // MARK: Polls

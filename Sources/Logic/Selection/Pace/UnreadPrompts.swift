@@ -16,8 +16,11 @@ struct UnreadPrompts {
     private var unconfirmedStreams = 0
     private var sentPosition = 0.0
     private var readPosition = 0.0
+    private var answeredPosition = 0.0
 
     var tokens: Double { sentPosition - readPosition }
+    /// The tokens that no answer has shown to be read. A poll shows only that the server has begun a prompt.
+    var unansweredTokens: Double { sentPosition - answeredPosition }
     var unconfirmedCount: Int { unconfirmed.count }
     var hasUnconfirmedWholeAnswer: Bool { unconfirmed.count > unconfirmedStreams }
     /// All tokens before this position are known to be read.
@@ -37,8 +40,14 @@ struct UnreadPrompts {
         readPosition = max(readPosition, min(readPosition + tokens, firstStream?.end ?? sentPosition))
     }
 
+    /// Records the first token or the end of the request whose prompt ends at a position.
+    mutating func didAnswer(upTo position: Double) {
+        answeredPosition = max(answeredPosition, position)
+        confirm(upTo: position)
+    }
+
     /// Records that all tokens up to a position are read.
-    mutating func confirm(upTo position: Double) {
+    private mutating func confirm(upTo position: Double) {
         readPosition = max(readPosition, position)
         var count = 0
         while count < unconfirmed.count, unconfirmed[count].end <= position {

@@ -42,6 +42,16 @@ import Testing
         #expect(waitSeconds(of: AdmissionRequest(user: 1), state) == 30)
     }
 
+    @Test func aUsersRequestsAreCountedInAnyOrder() {
+        var counts = UserCounts()
+        for user: UInt64 in [1, 2, 2] { counts.add(user) }
+        counts.remove(1)
+        counts.add(2)
+        #expect([counts[1], counts[2]] == [0, 3])
+        for _ in 0..<3 { counts.remove(2) }
+        #expect(counts[2] == 0)
+    }
+
     @Test func aDeadlineLengthensAWaitButNotBeyondAWrittenLimit() {
         let state = makeState(slots: 1, runningFor: [1])
         var request = AdmissionRequest(user: 2, deadline: Self.now + 3000 * Self.second)

@@ -139,6 +139,17 @@ private struct PacedServer {
         #expect(afterChat == 1000)
     }
 
+    @Test func aQuestionThatWaitsBehindRowsShowsASlowServer() {
+        var pace = ServerPace(batchShare: 0.125)
+        _ = pace.begin(Self.chat, now: Self.second)
+        for _ in 0..<2 { _ = pace.begin(Self.row, now: Self.second) }
+        let question = pace.begin(ServerPace.Request(tokens: 10, isStream: true), now: 2 * Self.second)
+        pace.onFirstToken(of: question, now: 10 * Self.second)
+        // A row takes four seconds.
+        let count = rows(at: &pace, from: 10 * Self.second)
+        #expect(count == 2)
+    }
+
     @Test(arguments: [(batchShare: 0.0, expected: 0...1), (batchShare: 0.125, expected: 12...14)])
     func besideHeavyChatRowsGetTheBatchShare(batchShare: Double, expected: ClosedRange<Int>) {
         var pace = ServerPace(batchShare: batchShare)
