@@ -141,10 +141,11 @@ private struct PacedServer {
 
     @Test func aQuestionThatWaitsBehindRowsShowsASlowServer() {
         var pace = ServerPace(batchShare: 0.125)
-        _ = pace.begin(Self.chat, now: Self.second)
-        for _ in 0..<2 { _ = pace.begin(Self.row, now: Self.second) }
-        let question = pace.begin(ServerPace.Request(tokens: 10, isStream: true), now: 2 * Self.second)
-        pace.onFirstToken(of: question, now: 10 * Self.second)
+        let question = ServerPace.Request(tokens: 10, isStream: true)
+        pace.onPoll(ServerPace.Report(running: 0, waiting: 0), now: Self.second)
+        pace.onFirstToken(of: pace.begin(question, now: Self.second), now: Self.second + 10_000_000)
+        for _ in 0..<2 { _ = pace.begin(Self.row, now: Self.second + 10_000_000) }
+        pace.onFirstToken(of: pace.begin(question, now: 2 * Self.second), now: 10 * Self.second)
         // A row takes four seconds.
         let count = rows(at: &pace, from: 10 * Self.second)
         #expect(count == 2)
