@@ -53,7 +53,7 @@ struct AttemptState {
     /// Whether the request may leave a queue for another site.
     var isMovable = false
     /// Set once such a request waits.
-    var movableWait: QueueMover.Wait?
+    var movableWait: QueueWait?
     /// Nil if the attempt is not hedged.
     var hedge: Hedge?
     /// An SSE comment that names the serving site, if the response head was already sent.
@@ -141,14 +141,6 @@ extension InferenceRequest {
             isRow: priority == .batch)
         inFlight.paced = PacedRequest(request, at: pacer, now: loop.now)
         gate.didSend(entrant)
-    }
-
-    /// Records that the request may now wait in a queue, here or at another node.
-    @inline(never)
-    func didQueue(in state: MeshState) {
-        inFlight.isQueued = true
-        if attempt.isMovable, attempt.movableWait == nil { attempt.movableWait = QueueMover.of(worker, state).begin(self) }
-        earlyHead?.didQueue()
     }
 
     /// Records that another node has given the request a slot.

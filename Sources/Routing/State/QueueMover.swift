@@ -5,25 +5,12 @@ import Transport
 /// Takes requests that entered at this node out of their queues, here or at another node, when another site has become free. The router then
 /// chooses again. Confined to its worker.
 final class QueueMover {
-    /// An attempt that may wait in a queue.
-    final class Wait {
-        fileprivate unowned let request: InferenceRequest
-        /// In monotonic nanoseconds.
-        fileprivate let since: UInt64
-        fileprivate var isInterrupted = false
-
-        fileprivate init(_ request: InferenceRequest) {
-            self.request = request
-            since = request.loop.now
-        }
-    }
-
     private static let interval: UInt64 = 500_000_000
 
     private let state: MeshState
     private let loop: Loop
     /// By model.
-    private var waits: [String: [ObjectIdentifier: Wait]] = [:]
+    private var waits: [String: [ObjectIdentifier: QueueWait]] = [:]
     private var ticker: Ticker?
     private var isTicking = false
 
@@ -37,8 +24,8 @@ final class QueueMover {
     }
 
     /// The caller must `end` the result.
-    func begin(_ request: InferenceRequest) -> Wait {
-        let wait = Wait(request)
+    fileprivate func begin(_ request: InferenceRequest) -> QueueWait {
+        let wait = QueueWait(request)
         waits[request.inFlight.model, default: [:]][ObjectIdentifier(wait)] = wait
         if !isTicking {
             isTicking = true
@@ -48,7 +35,7 @@ final class QueueMover {
     }
 
     /// - Returns: whether the attempt has ended because the request is to move.
-    func end(_ wait: Wait, after attempt: Attempt) -> Bool {
+    func end(_ wait: QueueWait, after attempt: Attempt) -> Bool {
         let request = wait.request
         waits[request.inFlight.model]?[ObjectIdentifier(wait)] = nil
         guard wait.isInterrupted else { return false }
@@ -86,12 +73,22 @@ final class QueueMover {
         }
     }
 
-    private func canMove(_ wait: Wait, from source: Candidate, to target: Candidate) -> Bool {
+    private func canMove(_ wait: QueueWait, from source: Candidate, to target: Candidate) -> Bool {
         let request = wait.request
         let isAtSource = (request.inFlight.target ?? state.me) == source.node
         guard isAtSource, request.inFlight.isQueued, request.cancellation.reason == nil else { return false }
         let waitedSeconds = Double(loop.now - wait.since) * 1e-9
         return QueueMove.isDue(request.needs, waitedSeconds: waitedSeconds, settings: state.choice.settings)
             && state.choice.exclusion(of: target, for: request.needs, now: loop.now) == nil
+    }
+}
+
+extension InferenceRequest {
+    /// Records that the request may now wait in a queue, here or at another node.
+    @inline(never)
+    func didQueue(in state: MeshState) {
+        inFlight.isQueued = true
+        if attempt.isMovable, attempt.movableWait == nil { attempt.movableWait = QueueMover.of(worker, state).begin(self) }
+        earlyHead?.didQueue()
     }
 }
